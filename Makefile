@@ -11,7 +11,7 @@ BIN := .venv/bin
 PROGRAMS := .venv/.kilolock-programs
 STAMP := .venv/.kilolock-setup
 
-.PHONY: help setup db serve test test-slow chaos lint format proto verify demo big-demo drift-demo bench shots docs clean
+.PHONY: help setup db serve test test-slow chaos lint format proto verify demo big-demo drift-demo bench shots docs surface clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 12
@@ -82,6 +82,9 @@ docs: setup ## write the reference pages in docs/, and build the site in site/
 	$(BIN)/python -m tests.support.commands
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build
 	@echo "To read it: $(BIN)/python -m http.server --bind 127.0.0.1 --directory site 8000"
+
+surface: setup ## record new commands, flags, routes, functions and columns as public
+	$(BIN)/python -m tests.support.surface
 
 clean: ## remove what the other targets made, but not the embedded database
 	rm -rf .venv .pytest_cache .mypy_cache .ruff_cache .hypothesis build dist site
