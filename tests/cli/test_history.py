@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.graph import _tree
+from cli.commands.graph import _tree
 from tests.support.client import Kl, Place, Put
 from tests.support.documents import Json, instance, resource, state
 

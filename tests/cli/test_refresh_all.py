@@ -9,7 +9,7 @@ from threading import Thread
 
 import pytest
 
-from cli import refresh_all
+from cli.commands import refresh_all
 from tests.support.client import Kl
 from tests.support.clusters import Cluster, Database
 from tests.support.documents import ENCRYPTED

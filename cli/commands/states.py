@@ -131,8 +131,8 @@ def status(ctx: click.Context, name: str | None) -> None:
 
 def _tell_unfinished() -> None:
     """Say whether a `kl plan` or `kl apply` in this folder was cut off."""
-    from cli.project import ERRORED, is_applying, tell, unfinished_runs
-    from cli.terraform import data_folder
+    from cli.planning.project import ERRORED, is_applying, tell, unfinished_runs
+    from cli.planning.terraform import data_folder
 
     folder, data = Path.cwd(), data_folder(Path.cwd())
     if not is_applying(data) and ((folder / ERRORED).exists() or unfinished_runs(data)):

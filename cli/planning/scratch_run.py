@@ -9,7 +9,7 @@ import msgspec
 from cli.configuration.cut import Cut
 from cli.configuration.graph import Node
 from cli.configuration.scratch import bring_back, write_scratch
-from cli.project import Project
+from cli.planning.project import Project
 from pyengine.errors import KilolockError
 
 T = TypeVar("T")

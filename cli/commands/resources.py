@@ -7,7 +7,7 @@ import click
 import msgspec
 
 from cli.client import call
-from cli.documents import pull, push
+from cli.commands.documents import pull, push
 from cli.options import (
     ADDRESS,
     STATE,

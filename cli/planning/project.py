@@ -21,7 +21,7 @@ from cli.client import call, use
 from cli.configuration.graph import Configuration
 from cli.options import settings_of, slice_of
 from cli.output import age, name_part
-from cli.terraform import Program
+from cli.planning.terraform import Program
 from pyengine.errors import KilolockError
 
 # Terraform then waits for over four minutes while the server is away.

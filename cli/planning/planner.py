@@ -21,9 +21,9 @@ from cli.configuration.cut import Cut, Scope, cut, with_old_addresses
 from cli.configuration.graph import Node, node_of, show
 from cli.configuration.syntax import FullPlanNeededError
 from cli.output import shorten
-from cli.planning import PlanFailedError, Scratch
-from cli.project import Project, Run, tell
-from cli.scope import Unconfigured, as_targets, find_scope, removal_hint
+from cli.planning.project import Project, Run, tell
+from cli.planning.scope import Unconfigured, as_targets, find_scope, removal_hint
+from cli.planning.scratch_run import PlanFailedError, Scratch
 from pyengine.errors import KilolockError
 
 _FLAG_VARIABLES: Final = ("TF_CLI_ARGS", "TF_CLI_ARGS_plan", "TF_CLI_ARGS_apply")

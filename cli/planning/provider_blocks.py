@@ -23,9 +23,9 @@ from cli.configuration.cut import Scope, cut
 from cli.configuration.graph import Configuration, without_default_host
 from cli.configuration.providers import ProviderBlock, add_resources, provider_nodes
 from cli.configuration.syntax import FullPlanNeededError
-from cli.planning import Scratch
-from cli.project import Project
-from cli.terraform import find_program
+from cli.planning.project import Project
+from cli.planning.scratch_run import Scratch
+from cli.planning.terraform import find_program
 from pyengine.codec import ProviderConfig
 from pyengine.errors import KilolockError
 from pyengine.provider.address import parse_config_address

@@ -121,7 +121,7 @@ def refresh(
     """
     search = SearchPath.from_environment(search_path)
     if every:
-        from cli.refresh_all import refresh_all
+        from cli.commands.refresh_all import refresh_all
 
         if name is not None:
             raise click.UsageError("-all and the name of a state exclude each other", ctx)

@@ -10,6 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from cli.client import Client, call, use
+from cli.commands.refresh import concurrency_option, search_path_option
 from cli.options import (
     TEXT,
     Group,
@@ -20,8 +21,7 @@ from cli.options import (
     state_option,
 )
 from cli.output import cell, print_json, print_table
-from cli.refresh import concurrency_option, search_path_option
-from cli.terraform import TerraformCommand, flags_of, variable_flags
+from cli.planning.terraform import TerraformCommand, flags_of, variable_flags
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.provider.address import config_address
 from pyengine.provider.discovery import SearchPath
@@ -124,8 +124,8 @@ def configure(
 
 def _configure_all(ctx: click.Context, search_path: tuple[Path, ...]) -> int:
     """Store all provider blocks of the current folder. Name those that cannot be stored."""
-    from cli.planning import PlanFailedError
-    from cli.provider_blocks import store_blocks
+    from cli.planning.provider_blocks import store_blocks
+    from cli.planning.scratch_run import PlanFailedError
 
     state = state_of(ctx)
     try:

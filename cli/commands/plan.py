@@ -6,10 +6,10 @@ from typing import Final
 import click
 
 from cli.configuration.syntax import FullPlanNeededError
-from cli.planning import CHANGES
-from cli.project import Project, tell
-from cli.scoped import Request, plan_scope
-from cli.terraform import TerraformCommand, find_program, flags_of, terraform_flags
+from cli.planning.planner import Request, plan_scope
+from cli.planning.project import Project, tell
+from cli.planning.scratch_run import CHANGES
+from cli.planning.terraform import TerraformCommand, find_program, flags_of, terraform_flags
 from pyengine.errors import KilolockError
 
 scope_options: Final = (

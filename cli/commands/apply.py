@@ -14,14 +14,14 @@ from typing import Final
 
 import click
 
+from cli.commands.plan import scope_options
 from cli.configuration.scratch import CONFIGURATION
 from cli.configuration.syntax import FullPlanNeededError
 from cli.output import count, shorten
-from cli.plan import scope_options
-from cli.planning import PlanFailedError
-from cli.project import ERRORED, Project, Run, tell, unfinished_runs
-from cli.scoped import Request, plan_outputs, plan_scope
-from cli.terraform import TerraformCommand, find_program, flags_of, terraform_flags
+from cli.planning.planner import Request, plan_outputs, plan_scope
+from cli.planning.project import ERRORED, Project, Run, tell, unfinished_runs
+from cli.planning.scratch_run import PlanFailedError
+from cli.planning.terraform import TerraformCommand, find_program, flags_of, terraform_flags
 from pyengine.errors import EXIT_FAILED, KilolockError
 
 _ROUNDS: Final = 5

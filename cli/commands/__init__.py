@@ -1,0 +1,1 @@
+"""The Click commands of kl: parse, call, render."""

@@ -1,0 +1,1 @@
+"""Plan and apply a scope with the real Terraform or OpenTofu binary."""
