@@ -21,7 +21,8 @@ from pyengine.install import with_release
 from pyengine.places import Places
 from pyengine.query import Limits, QueryDoor
 from pyengine.settings import Settings
-from server import auth, backend, call, engine, logs, metrics, query, web
+from server import auth, logs, web
+from server.api import backend, call, engine, metrics, query
 from server.bodies import DRAIN_BYTES
 from server.connections import refuse_odd_headers
 from server.web.frame import show_error

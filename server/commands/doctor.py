@@ -15,7 +15,13 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from pyengine import db, install
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings
-from server.options import administrator, as_json, database_options, print_json, settings_of
+from server.commands.options import (
+    administrator,
+    as_json,
+    database_options,
+    print_json,
+    settings_of,
+)
 
 Status = Literal["ok", "warning", "critical"]
 

@@ -17,7 +17,7 @@ from psycopg.types.json import Json
 from pyengine import db, install
 from pyengine.errors import KilolockError
 from pyengine.settings import check_url
-from server.options import administrator, data_dir_option, settings_of
+from server.commands.options import administrator, data_dir_option, settings_of
 
 _LOGIN: Final = ("user", "password", "passfile", "options", "application_name")
 _FIND: Final = """

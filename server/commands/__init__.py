@@ -12,11 +12,11 @@ from pyengine import install, programs
 from pyengine.embedded import embedded
 from pyengine.errors import EXIT_USAGE, KilolockError
 from pyengine.settings import Settings
-from server import credentials
-from server.backup import backup, restore
-from server.doctor import doctor
-from server.options import administrator, database_options, require_embedded, settings_of
-from server.place import place
+from server.commands import credentials
+from server.commands.backup import backup, restore
+from server.commands.doctor import doctor
+from server.commands.options import administrator, database_options, require_embedded, settings_of
+from server.commands.place import place
 
 
 def main(args: Sequence[str] | None = None) -> None:

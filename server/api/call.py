@@ -12,7 +12,7 @@ from sanic import Blueprint, HTTPResponse, Request
 from pyengine import calls, db
 from pyengine.errors import CODES
 from pyengine.places import Places
-from server import engine
+from server.api import engine
 from server.auth import caller_of
 from server.bodies import read_body
 

@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Meta, Raw, Struct, field
 
 from pyengine.errors import KilolockError
-from server.backend import decode
+from server.api.backend import decode
 
 # PostgreSQL cannot store a NUL in a text.
 Text = Annotated[str, Meta(pattern=r"^[^\x00]*$")]

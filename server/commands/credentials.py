@@ -12,7 +12,13 @@ import msgspec
 
 from pyengine import calls, db
 from pyengine.places import Places
-from server.options import administrator, as_json, database_options, print_json, settings_of
+from server.commands.options import (
+    administrator,
+    as_json,
+    database_options,
+    print_json,
+    settings_of,
+)
 
 _PERMISSIONS: Final = click.Choice(
     ["state:read", "state:write", "outputs:read", "metrics:read", "admin"]

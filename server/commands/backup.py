@@ -17,7 +17,7 @@ from pyengine import db, install, programs
 from pyengine.embedded import SUPERUSER, embedded
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings
-from server.options import administrator, database_options, settings_of
+from server.commands.options import administrator, database_options, settings_of
 
 _file = click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 

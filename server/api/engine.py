@@ -16,7 +16,7 @@ from sanic import Blueprint, HTTPResponse, Request
 from pyengine import calls, db, statefile, states
 from pyengine.errors import KilolockError
 from pyengine.places import Places
-from server import engine_types as types
+from server.api import engine_types as types
 from server.auth import caller_of
 from server.bodies import read_body
 
