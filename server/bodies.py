@@ -17,8 +17,14 @@ LOCK_INFO_BYTES: Final = 1 << 20
 _SILENCE_SECONDS: Final = 60
 
 
-async def read_body(request: Request, limit: int) -> bytes:
-    """Return the whole body. Refuses a content coding, too many bytes, and a wrong Content-MD5."""
+async def read_body(request: Request, limit: int | None = None) -> bytes:
+    """Return the whole body. Refuses a content coding, too many bytes, and a wrong Content-MD5.
+
+    `limit` is the route's fixed limit. Routes that carry state have none: KL_MAX_BODY applies.
+    """
+    advice = "a fixed limit of this endpoint"
+    if limit is None or limit == request.app.ctx.settings.max_body_bytes:
+        limit, advice = int(request.app.ctx.settings.max_body_bytes), "KL_MAX_BODY"
     coding = request.headers.get("content-encoding", "identity")
     if coding.lower() != "identity":
         await drain(request)
@@ -33,7 +39,7 @@ async def read_body(request: Request, limit: int) -> bytes:
             await drain(request)
             raise KilolockError(
                 "payload_too_large",
-                f"the body is larger than {limit} bytes (KL_MAX_BODY); nothing was stored",
+                f"the body is larger than {limit} bytes ({advice}); nothing was stored",
                 {"limit": limit},
             )
     expected = request.headers.get("content-md5")
