@@ -4,7 +4,14 @@ import json
 import re
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
+
+_CONNECTION: Final = {
+    "server_ca": "client_ca_certificate_pem",
+    "client_certificate": "client_certificate_pem",
+    "client_key": "client_private_key_pem",
+    "retry_max": "retry_max",
+}
 
 
 def backend_settings(found: Mapping[str, Any] | None, env: Mapping[str, str]) -> dict[str, Any]:
@@ -17,11 +24,22 @@ def backend_settings(found: Mapping[str, Any] | None, env: Mapping[str, str]) ->
     values = {
         "state_url": address,
         "token": found.get("password") or env.get("TF_HTTP_PASSWORD"),
-        "server_ca": found.get("client_ca_certificate_pem")
-        or env.get("TF_HTTP_CLIENT_CA_CERTIFICATE_PEM"),
+        "username": found.get("username") or env.get("TF_HTTP_USERNAME"),
         "headers": found.get("headers"),
     }
-    return {key: value for key, value in values.items() if value}
+    return {key: value for key, value in values.items() if value} | connection_settings(found, env)
+
+
+def connection_settings(found: Mapping[str, Any], env: Mapping[str, str]) -> dict[str, Any]:
+    """Return the TLS and retry settings of a backend. Its arguments win over TF_HTTP_*."""
+    values: dict[str, Any] = {}
+    for key, argument in _CONNECTION.items():
+        for value in (env.get(f"TF_HTTP_{argument.upper()}"), found.get(argument)):
+            if value not in (None, ""):
+                values[key] = value
+    if found.get("skip_cert_verification") in (True, "true"):
+        values["skip_cert_verification"] = True
+    return values
 
 
 def initialized_backend(cwd: Path, env: Mapping[str, str]) -> dict[str, Any] | None:
@@ -31,7 +49,7 @@ def initialized_backend(cwd: Path, env: Mapping[str, str]) -> dict[str, Any] | N
         backend = json.loads(path.read_bytes(), parse_float=str)["backend"]
         if backend["type"] != "http":
             return None
-        return {k: v for k, v in backend["config"].items() if isinstance(v, str | dict)}
+        return {k: v for k, v in backend["config"].items() if isinstance(v, str | int | dict)}
     except (OSError, ValueError, KeyError, TypeError, AttributeError):
         return None
 

@@ -7,14 +7,44 @@ backend block of the Terraform folder, a default.
 import getpass
 import os
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, Literal, get_args
-from urllib.parse import unquote, urlsplit
 
-from pyengine.backend_block import backend_settings, initialized_backend, written_backend
-from pyengine.errors import KilolockError
+from pyengine.backend_block import (
+    backend_settings,
+    connection_settings,
+    initialized_backend,
+    written_backend,
+)
+from pyengine.settings.project_file import read_project_file
+from pyengine.settings.trust import approved_servers, is_vouched_for, same_server
+from pyengine.settings.values import (
+    check_url,
+    invalid,
+    is_loopback,
+    parse_listen,
+    parse_size,
+    parse_token,
+    split_state_url,
+)
+
+__all__ = [
+    "DEFAULT_QUERY_SECONDS",
+    "Auth",
+    "LogFormat",
+    "Settings",
+    "Source",
+    "approved_servers",
+    "check_url",
+    "default_data_dir",
+    "is_loopback",
+    "load",
+    "parse_listen",
+    "parse_size",
+    "split_state_url",
+]
 
 DEFAULT_QUERY_SECONDS: Final = 10
 
@@ -27,6 +57,7 @@ _VARIABLES: Final = {
     "listen_addr": "KL_LISTEN_ADDR",
     "state_url": "KL_STATE_URL",
     "token": "KL_TOKEN",
+    "protocol": "KL_PROTOCOL",
     "max_body_bytes": "KL_MAX_BODY",
     "actor": "KL_ACTOR",
     "auth": "KL_AUTH",
@@ -37,9 +68,6 @@ _VARIABLES: Final = {
     "sql_port": "KL_SQL_PORT",
     "sql_password": "KL_SQL_PASSWORD",
 }
-# Not a URL, or one in which no / or @ of a password ends the login too early.
-_ONE_LOGIN: Final = re.compile(r"(?!\w+://)|\w+://([^/?@]*@)?[^?@]*(\?|$)")
-_UNITS: Final = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
 
 Auth = Literal["open", "static", "database"]
 LogFormat = Literal["text", "json"]
@@ -72,6 +100,14 @@ class Settings:
     server_ca: str | None = field(default=None, repr=False)
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)  # for the server
     sources: Mapping[str, Source] = field(default_factory=dict, repr=False)
+    protocol: str = "state-engine"
+    always_plan: tuple[str, ...] = ()  # resource types
+    token_is_trusted: bool = False  # with `of_folder`: Terraform may be given the user's token
+    username: str | None = None
+    client_certificate: str | None = field(default=None, repr=False)
+    client_key: str | None = field(default=None, repr=False)
+    skip_cert_verification: bool = False
+    retry_max: int = 4
 
     @property
     def transport(self) -> Literal["sql", "http"]:
@@ -138,16 +174,21 @@ def load(
     places: dict[Source, dict[str, Any]] = {
         "flag": {key: value for key, value in (flags or {}).items() if value is not None},
         "env": {key: env[name] for key, name in _VARIABLES.items() if env.get(name)},
-        "file": _read_file(cwd),
+        "file": read_project_file(cwd),
     }
-    recorded: Mapping[str, Any] | None = None
+    named = next((place["state_url"] for place in places.values() if "state_url" in place), None)
+    recorded = initialized_backend(cwd, env)
+    if recorded is None and not of_folder and (named is None or named.startswith("https:")):
+        recorded = written_backend(cwd)
+    backend = backend_settings(recorded, env)
     if of_folder:
-        _forget_states(places.values())
-        recorded = initialized_backend(cwd, env)
-    elif not any("state_url" in values for values in places.values()):
-        recorded = initialized_backend(cwd, env)
-        recorded = written_backend(cwd) if recorded is None else recorded
-    places["backend"] = backend_settings(recorded, env)
+        backend["token_is_trusted"] = _use_only_backend(places, recorded or {}, env)
+    elif named is not None:
+        # The backend still says how to connect to its own server, but lends no credentials.
+        is_its_server = same_server(named, backend.get("state_url"))
+        backend = connection_settings(recorded if recorded and is_its_server else {}, env)
+        recorded = None
+    places["backend"] = backend
     values: dict[str, Any] = {"actor": f"{_user(env)}@cli"}
     sources: dict[str, Source] = {}
     for source, found in reversed(places.items()):
@@ -155,75 +196,18 @@ def load(
         sources |= dict.fromkeys(found, source)
     if sources.get("state_url") in ("file", "backend") and not of_folder:
         # With of_folder, Terraform runs there anyway.
-        values |= _withheld_token(values, (recorded or {}).get("password", ""), env)
+        own = (recorded or {}).get("password", "")
+        if values.get("token", "") != own and not is_vouched_for(values["state_url"], env):
+            values |= {"token": own, "token_withheld": True}
     if "data_dir" not in values:
         values["data_dir"] = default_data_dir()
-    if values.get("auth") == "static" and not values.get("static_token"):
-        raise _invalid("--auth static needs a token in KL_STATIC_TOKEN")
+    if values.get("auth") == "static" and not parse_token(values.get("static_token", "")):
+        raise invalid("--auth static needs a token in KL_STATIC_TOKEN")
     if bool(values.get("tls_cert")) != bool(values.get("tls_key")):
-        raise _invalid("TLS needs a certificate and its key; one of them is missing")
+        raise invalid("TLS needs a certificate and its key; one of them is missing")
     return Settings(
         **{key: _PARSERS.get(key, str)(value) for key, value in values.items()}, sources=sources
     )
-
-
-def check_url(url: str, name: str) -> str:
-    """Return the URL of a database if libpq reads it as its author meant it.
-
-    Raises `invalid_configuration`, which does not show it: it may have a password.
-    """
-    import psycopg  # `kl` does not need it with a server
-
-    try:
-        ports = str(psycopg.conninfo.conninfo_to_dict(url).get("port") or "").split(",")
-        if _ONE_LOGIN.match(url) and all(not port or 0 < int(port) < 65536 for port in ports):
-            return url
-    except (psycopg.Error, ValueError):
-        pass  # raised below, because this error repeats the URL
-    raise _invalid(
-        f"invalid {name}: use postgresql://USER@HOST:5432/DATABASE; check the port and the names of"
-        " parameters. In a password, write / as %2F, @ as %40 and % as %25"
-    )
-
-
-def parse_listen(text: str) -> tuple[str, int]:
-    """Split HOST:PORT, [IPV6]:PORT or :PORT (loopback). Raises `invalid_configuration`."""
-    host, colon, port = text.rpartition(":")
-    host = host.removeprefix("[").removesuffix("]") or "127.0.0.1"
-    if not colon or not port.isdecimal() or int(port) > 65535 or (":" in host and "[" not in text):
-        raise _invalid(f"invalid listen address {text!r}: use HOST:PORT")
-    return host, int(port)
-
-
-def is_loopback(host: str) -> bool:
-    """Tell whether only this machine reaches `host`."""
-    return host in ("localhost", "::1") or re.fullmatch(r"127(\.\d+){3}", host) is not None
-
-
-def parse_size(value: int | str) -> int:
-    """Return bytes from a number, or from a number with K, M or G (powers of 1024)."""
-    match = re.fullmatch(r"\s*(\d+)\s*([kmg]?)(?:i?b)?\s*", str(value).lower())
-    if match is None:
-        raise _invalid(f"invalid size {value!r}: use a number of bytes, such as 1073741824 or 1G")
-    return int(match[1]) * _UNITS[match[2]]
-
-
-def split_state_url(url: str) -> tuple[str, str]:
-    """Split a state URL into the URL of the server and the name of the state.
-
-    The URL of a server without a path is allowed, too. The name is then empty.
-    """
-    try:
-        parts = urlsplit(url)
-        _ = parts.port  # raises if it is invalid
-    except ValueError:
-        raise _wrong_state_url(url) from None  # its message repeats the URL
-    if parts.scheme in ("http", "https") and parts.netloc and parts.path in ("", "/"):
-        return f"{parts.scheme}://{parts.netloc}", ""
-    base, found, name = parts.path.partition("/v1/states/")
-    if parts.scheme not in ("http", "https") or not parts.netloc or not found or not name:
-        raise _wrong_state_url(url)
-    return f"{parts.scheme}://{parts.netloc}{base}", unquote(name)
 
 
 def default_data_dir() -> Path:
@@ -235,61 +219,26 @@ def default_data_dir() -> Path:
     return Path(platformdirs.user_data_dir("kilolock", appauthor=False))
 
 
-def approved_servers() -> Path:
-    """Return the file with the servers that may have the user's token, one URL per line."""
-    import platformdirs
-
-    return platformdirs.user_config_path("kilolock", appauthor=False) / "servers"
-
-
-def _forget_states(places: Iterable[dict[str, Any]]) -> None:
-    """Remove what says where states are."""
-    for place in places:
-        if place.pop("state_url", None):
+def _use_only_backend(
+    places: Mapping[Source, dict[str, Any]], backend: Mapping[str, Any], env: Mapping[str, str]
+) -> bool:
+    """Remove every other location of states. Tell whether the backend may get the user's token."""
+    address = backend_settings(backend, env).get("state_url")
+    typed = (places["flag"], places["env"])
+    is_named = any(same_server(address, place.get("state_url")) for place in typed)
+    for place in places.values():
+        if place.pop("state_url", None) and not is_named:
             place.pop("token", None)  # it is for that server
         for key in ("database_url", "data_dir"):
             place.pop(key, None)
-
-
-def _withheld_token(values: Mapping[str, Any], own: str, env: Mapping[str, str]) -> dict[str, Any]:
-    """Replace the user's token by that of the folder, if only the folder names the server.
-
-    Somebody else may have written the folder.
-    """
-    url = values["state_url"]
-    if values.get("token", "") == own or url == env.get("TF_HTTP_ADDRESS"):
-        return {}
-    file = approved_servers()
-    if file.exists() and split_state_url(url)[0] in file.read_text("utf-8").splitlines():
-        return {}
-    return {"token": own, "token_withheld": True}
-
-
-def _read_file(cwd: Path) -> dict[str, Any]:
-    """Read the nearest .kl.toml, from here up to the root of the repository.
-
-    It comes with the repository. So it can name a state, but no secret and no other setting.
-    """
-    path = next((f / ".kl.toml" for f in (cwd, *cwd.parents) if _ends_search(f)), None)
-    if path is None or not path.is_file():
-        return {}
-    import tomllib
-
-    try:
-        values = tomllib.loads(path.read_text(encoding="utf-8"))
-    except (OSError, tomllib.TOMLDecodeError, UnicodeDecodeError) as exc:
-        raise _invalid(f"{path}: {exc}") from exc
-    # Other clients may speak several protocols, and want to know where the token is.
-    unknown = min(values.keys() - {"state_url", "protocol", "auth"}, default=None)
-    if unknown:
-        raise _invalid(f"{path}: {unknown!r} is not a setting for this file; it has state_url only")
-    if values.get("auth") not in (None, {}, {"token_env": "KL_TOKEN"}):
-        raise _invalid(f'{path}: [auth] can only have token_env = "KL_TOKEN"')
-    return {key: value for key, value in values.items() if key == "state_url"}
-
-
-def _ends_search(folder: Path) -> bool:
-    return (folder / ".kl.toml").is_file() or (folder / ".git").exists()
+    # Terraform sends its password to these addresses, too.
+    locks = (backend.get(key) or address for key in ("lock_address", "unlock_address"))
+    return (
+        address is not None
+        and any("token" in place for place in typed)
+        and (is_named or is_vouched_for(address, env))
+        and all(same_server(address, lock) for lock in locks)
+    )
 
 
 def _user(env: Mapping[str, str]) -> str:
@@ -314,14 +263,20 @@ def _port(value: int | str) -> int:
 
 def _query_seconds(value: int | str) -> int:
     if not re.fullmatch(r"[1-9]\d{0,3}", str(value)):
-        raise _invalid(f"invalid KL_QUERY_SECONDS {value!r}: use a number from 1 to 9999")
+        raise invalid(f"invalid KL_QUERY_SECONDS {value!r}: use a number from 1 to 9999")
+    return int(value)
+
+
+def _retry_max(value: int | str) -> int:
+    if not str(value).strip().isdecimal():
+        raise invalid(f"invalid retry_max or TF_HTTP_RETRY_MAX {value!r}: use 0 or more")
     return int(value)
 
 
 def _one_of(name: str, choices: Any) -> Callable[[str], str]:  # noqa: ANN401 - a Literal
     def check(value: str) -> str:
         if value not in get_args(choices):
-            raise _invalid(f"invalid {name} {value!r}: use {', '.join(get_args(choices))}")
+            raise invalid(f"invalid {name} {value!r}: use {', '.join(get_args(choices))}")
         return value
 
     return check
@@ -329,7 +284,13 @@ def _one_of(name: str, choices: Any) -> Callable[[str], str]:  # noqa: ANN401 - 
 
 _PARSERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "sql_port": _port,
+    "token": parse_token,
+    "static_token": parse_token,
     "token_withheld": bool,
+    "token_is_trusted": bool,
+    "skip_cert_verification": bool,
+    "always_plan": tuple,
+    "retry_max": _retry_max,
     "data_dir": _data_dir,
     "listen_addr": _listen_addr,
     "query_seconds": _query_seconds,
@@ -338,12 +299,3 @@ _PARSERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "log_format": _one_of("log format", LogFormat),
     "headers": dict,
 }
-
-
-def _wrong_state_url(url: str) -> KilolockError:
-    shown = url.rpartition("@")[2].partition("?")[0]  # the rest may have a password
-    return _invalid(f"invalid state URL {shown!r}: use http(s)://HOST/v1/states/NAME")
-
-
-def _invalid(message: str) -> KilolockError:
-    return KilolockError("invalid_configuration", message)

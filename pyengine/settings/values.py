@@ -1,0 +1,88 @@
+"""Parse the values of settings. No error message repeats a secret."""
+
+import re
+from typing import Final
+from urllib.parse import unquote, urlsplit
+
+from pyengine.errors import KilolockError
+
+# Not a URL, or one in which no / or @ of a password ends the login too early.
+_ONE_LOGIN: Final = re.compile(r"(?!\w+://)|\w+://([^/?@]*@)?[^?@]*(\?|$)")
+_UNITS: Final = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
+
+
+def check_url(url: str, name: str) -> str:
+    """Return the URL of a database if libpq reads it as its author meant it.
+
+    Raises `invalid_configuration`, which does not show it: it may have a password.
+    """
+    import psycopg  # `kl` does not need it with a server
+
+    try:
+        ports = str(psycopg.conninfo.conninfo_to_dict(url).get("port") or "").split(",")
+        if _ONE_LOGIN.match(url) and all(not port or 0 < int(port) < 65536 for port in ports):
+            return url
+    except (psycopg.Error, ValueError):
+        pass  # raised below, because this error repeats the URL
+    raise invalid(
+        f"invalid {name}: use postgresql://USER@HOST:5432/DATABASE; check the port and the names of"
+        " parameters. In a password, write / as %2F, @ as %40 and % as %25"
+    )
+
+
+def parse_listen(text: str) -> tuple[str, int]:
+    """Split HOST:PORT, [IPV6]:PORT or :PORT (loopback). Raises `invalid_configuration`."""
+    host, colon, port = text.rpartition(":")
+    host = host.removeprefix("[").removesuffix("]") or "127.0.0.1"
+    if not colon or not port.isdecimal() or int(port) > 65535 or (":" in host and "[" not in text):
+        raise invalid(f"invalid listen address {text!r}: use HOST:PORT")
+    return host, int(port)
+
+
+def is_loopback(host: str) -> bool:
+    """Tell whether only this machine reaches `host`."""
+    return host in ("localhost", "::1") or re.fullmatch(r"127(\.\d+){3}", host) is not None
+
+
+def parse_size(value: int | str) -> int:
+    """Return bytes from a number, or from a number with K, M or G (powers of 1024)."""
+    match = re.fullmatch(r"\s*(\d+)\s*([kmg]?)(?:i?b)?\s*", str(value).lower())
+    if match is None:
+        raise invalid(f"invalid size {value!r}: use a number of bytes, such as 1073741824 or 1G")
+    return int(match[1]) * _UNITS[match[2]]
+
+
+def split_state_url(url: str) -> tuple[str, str]:
+    """Split a state URL into the URL of the server and the name of the state.
+
+    The URL of a server without a path is allowed, too. The name is then empty.
+    """
+    try:
+        parts = urlsplit(url)
+        _ = parts.port  # raises if it is invalid
+    except ValueError:
+        raise _wrong_state_url(url) from None  # its message repeats the URL
+    if parts.scheme in ("http", "https") and parts.netloc and parts.path in ("", "/"):
+        return f"{parts.scheme}://{parts.netloc}", ""
+    base, found, name = parts.path.partition("/v1/states/")
+    if parts.scheme not in ("http", "https") or not parts.netloc or not found or not name:
+        raise _wrong_state_url(url)
+    return f"{parts.scheme}://{parts.netloc}{base}", unquote(name)
+
+
+def _wrong_state_url(url: str) -> KilolockError:
+    shown = url.rpartition("@")[2].partition("?")[0]  # the rest may have a password
+    return invalid(f"invalid state URL {shown!r}: use http(s)://HOST/v1/states/NAME")
+
+
+def parse_token(value: str) -> str:
+    """Return a token without surrounding white space, such as the newline that `echo` adds."""
+    token = value.strip().removeprefix("\ufeff")
+    if not token.isprintable():
+        raise invalid("the token contains a line break or another control character")
+    return token
+
+
+def invalid(message: str) -> KilolockError:
+    """Return the error for an invalid setting."""
+    return KilolockError("invalid_configuration", message)

@@ -1,0 +1,52 @@
+"""The settings that `kl plan` and `kl apply` use."""
+
+import json
+
+import pytest
+
+from pyengine import settings
+from pyengine.errors import KilolockError
+
+SERVER = "https://kl.example"
+URL = f"{SERVER}/v1/states/prod"
+
+
+def test_protocol_and_always_plan(tmp_path):
+    loaded = settings.load(env={}, cwd=tmp_path)
+    assert (loaded.protocol, loaded.always_plan) == ("state-engine", ())
+    (tmp_path / ".kl.toml").write_text('protocol = "http"\nalways_plan = ["a_b", "c_d"]\n')
+    loaded = settings.load(env={}, cwd=tmp_path, of_folder=True)
+    assert (loaded.protocol, loaded.always_plan) == ("http", ("a_b", "c_d"))
+    assert settings.load(env={"KL_PROTOCOL": "other"}, cwd=tmp_path).protocol == "other"
+
+
+@pytest.mark.parametrize("value", ['"a_b"', "[1]", '[""]'])
+def test_always_plan_is_a_list_of_types(tmp_path, value):
+    (tmp_path / ".kl.toml").write_text(f"always_plan = {value}\n")
+    with pytest.raises(KilolockError, match="always_plan must be a list"):
+        settings.load(env={}, cwd=tmp_path)
+
+
+def test_terraform_gets_the_token_only_for_a_server_that_the_user_named(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
+    (tmp_path / ".terraform").mkdir()
+    (tmp_path / ".kl.toml").write_text(f'state_url = "{URL}"\n')  # vouches for nothing
+
+    def token(flags=None, unlock=f"{SERVER}/v1/state-unlock/prod", **env):
+        backend = {"type": "http", "config": {"address": URL, "unlock_address": unlock}}
+        (tmp_path / ".terraform/terraform.tfstate").write_text(json.dumps({"backend": backend}))
+        loaded = settings.load(flags, env={"KL_TOKEN": "t"} | env, cwd=tmp_path, of_folder=True)
+        assert loaded.state_url == URL
+        return loaded.token, loaded.token_is_trusted
+
+    assert token() == ("t", False)
+    assert token(KL_STATE_URL=f"{SERVER}:443/v1/states/other") == ("t", True)
+    assert token({"state_url": SERVER}) == ("t", True)
+    assert token(TF_HTTP_ADDRESS=URL) == ("t", True)
+    for other in (f"{SERVER}:8443", "http://kl.example", f"{SERVER}/team/v1/states/prod"):
+        assert token(KL_STATE_URL=other) == (None, False)
+    settings.approved_servers().parent.mkdir(parents=True)
+    settings.approved_servers().write_text(f"{SERVER}\n")
+    assert token() == ("t", True)
+    assert token(KL_TOKEN="", TF_HTTP_PASSWORD="p") == ("p", False)
+    assert token(unlock="https://other.example/v1/states/prod") == ("t", False)
