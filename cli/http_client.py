@@ -1,83 +1,155 @@
 """The client for a server. cli/client.py has the one for a database."""
 
+import asyncio
+import base64
+import itertools
+import re
 import ssl
+import time
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import aclosing, asynccontextmanager, contextmanager
+from email.utils import mktime_tz, parsedate_tz
 from typing import Any, Final
 from urllib.parse import quote
 
+import click
 import httpx
 import msgspec
 
+from cli.http_transport import Transport
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, split_state_url
 
 _BLOCK: Final = 1 << 20
 # Storing a very large state takes minutes.
 _TIMEOUT: Final = httpx.Timeout(60.0, connect=10.0, read=600.0)
+_LONGEST_WAIT_SECONDS: Final = 300
+_MOST_REDIRECTS: Final = 10
+_OUR_PARAMETERS: Final = ("ID", "slice", "version", "source", "force", "output")
+# The wording of kl.call in every release that has it.
+_LACKING: Final = re.compile(r'function "\w+" not found|\w+ has no argument "\w+"')
 
 
 class HttpClient:
     """A client that talks to a server."""
 
-    def __init__(self, client: httpx.AsyncClient) -> None:
+    def __init__(self, client: httpx.AsyncClient, settings: Settings) -> None:
         self._client = client
+        self._credentials = _credentials(settings)
+        self._retry_max = settings.retry_max
+        self._was_reached = False
+        # Terraform keeps the other parameters of an address, and a proxy may need them.
+        given = httpx.URL(settings.state_url or "").params
+        self._params = {name: given[name] for name in given if name not in _OUR_PARAMETERS}
 
     async def call(self, function: str, arguments: dict[str, Any]) -> bytes:
-        """Call /v1/call/FUNCTION."""
-        return await self._post(f"/v1/call/{function}", msgspec.json.encode(arguments))
+        """Call /v1/call/FUNCTION. Raises `server_too_old` for an unknown function or argument."""
+        return await self._post(f"/v1/call/{function}", msgspec.json.encode(arguments), {})
 
     async def query(self, sql: str) -> bytes:
         """Call /v1/query."""
-        return await self._post("/v1/query", msgspec.json.encode({"sql": sql}))
+        return await self._post("/v1/query", msgspec.json.encode({"sql": sql}), {})
 
     async def write_state(self, state: str, document: bytes, options: dict[str, str]) -> bytes:
         """Post a document, as Terraform does."""
+        await self._require_options(state, "state:write")
         return await self._post(_path(state), document, options)
 
     async def read_state(self, state: str, options: dict[str, str]) -> AsyncGenerator[bytes, None]:
         """Yield a document as it arrives."""
+        if options.get("slice") or options.get("version", "current") != "current":
+            await self._require_options(state, "state:read")
         with _translated(self._client):
-            async with self._client.stream("GET", _path(state), params=options) as answer:
-                await _check(answer)
-                async for piece in answer.aiter_bytes():
+            async with aclosing(await self._request(_path(state), None, options)) as response:
+                async for piece in response.aiter_bytes():
                     yield piece
 
-    async def _post(self, path: str, body: bytes, params: dict[str, str] | None = None) -> bytes:
-        headers = {"Content-Type": "application/json", "Content-Length": str(len(body))}
+    async def _require_options(self, state: str, permission: str) -> None:
+        """Refuse a server without /v1/call: it would ignore the slice, version and source."""
+        await self.call("require_access", {"state": state, "permission": permission})
+
+    async def _post(self, path: str, body: bytes, options: dict[str, str]) -> bytes:
         with _translated(self._client):
-            answer = await self._client.post(
-                path, params=params, content=_blocks(body), headers=headers
-            )
-        await _check(answer)
-        return answer.content
+            async with aclosing(await self._request(path, body, options)) as response:
+                return await response.aread()
+
+    async def _request(
+        self, path: str, body: bytes | None, options: dict[str, str]
+    ) -> httpx.Response:
+        """Return a successful response, unread. Retry while the server is unavailable."""
+        params = self._params | {name: value for name, value in options.items() if value}
+        url = self._client.build_request("GET", path, params=params).url
+        for attempt in itertools.count():
+            seconds = min(2**attempt, 30)
+            try:
+                response = await self._follow(url, body)
+            except (httpx.ConnectError, httpx.ConnectTimeout):
+                # Nothing was sent. A wrong URL fails at once, but a server may restart.
+                if attempt == self._retry_max or not self._was_reached:
+                    raise
+            else:
+                self._was_reached = True
+                if response.status_code == httpx.codes.OK and _is_json(response):
+                    break
+                async with aclosing(response):
+                    error = await _error(response)
+                seconds = _retry_after(response, seconds)
+                if attempt == self._retry_max or not _may_retry(response, error, seconds):
+                    raise error
+            click.echo(f"kl: the server is unavailable; retrying in {seconds} s", err=True)
+            await asyncio.sleep(seconds)
+        return response
+
+    async def _follow(self, url: httpx.URL, body: bytes | None) -> httpx.Response:
+        """Send a request, and follow 307 and 308. Other redirects turn a write into a read."""
+        credentials = self._credentials
+        for _ in range(_MOST_REDIRECTS):
+            headers = httpx.Headers(credentials)
+            if body is None:
+                request = self._client.build_request("GET", url, headers=headers)
+            else:
+                headers["Content-Type"] = "application/json"
+                headers["Content-Length"] = str(len(body))
+                request = self._client.build_request(
+                    "POST", url, headers=headers, content=_blocks(body)
+                )
+            response = await self._client.send(request, stream=True)
+            if (
+                response.status_code == httpx.codes.UNAUTHORIZED
+                and credentials != self._credentials
+            ):
+                await response.aclose()
+                raise _redirected(url, "which was not sent your token")
+            if response.status_code not in (307, 308) or response.next_request is None:
+                return response
+            await response.aclose()
+            target = response.next_request.url
+            if target.scheme not in ("https", url.scheme):
+                raise _redirected(target, "which does not use https")
+            # With https, the certificate proves that another port belongs to the same host.
+            if target.host != url.host or (target.port != url.port and target.scheme != "https"):
+                credentials = httpx.Headers()
+            url = target
+        raise _redirected(url, "in a loop")
 
 
 @asynccontextmanager
 async def open_http(settings: Settings) -> AsyncIterator[HttpClient]:
     """Open a client for the server of the state URL."""
     assert settings.state_url is not None
-    base, _ = split_state_url(settings.state_url)
-    headers = httpx.Headers({**settings.headers, "Kilolock-Actor": quote(settings.actor)})
-    if settings.token:
-        headers["Authorization"] = f"Bearer {settings.token}"
-    # Loading certificates takes a tenth of a short command.
-    verify: bool | ssl.SSLContext = base.startswith("https:")
     try:
-        if verify and settings.server_ca:
-            verify = ssl.create_default_context(cadata=settings.server_ca)
-        client = httpx.AsyncClient(base_url=base, headers=headers, timeout=_TIMEOUT, verify=verify)
-    except (httpx.InvalidURL, UnicodeEncodeError) as exc:  # its message may repeat a secret
-        raise KilolockError(
-            "invalid_configuration", "the state URL, the token or a proxy variable is invalid"
-        ) from exc
-    except (ValueError, ImportError) as exc:
-        raise KilolockError(
-            "invalid_configuration", f"cannot use the state URL or a proxy variable: {exc}"
-        ) from exc
+        client = httpx.AsyncClient(
+            base_url=split_state_url(settings.state_url)[0],
+            headers={"Kilolock-Actor": quote(settings.actor)},
+            timeout=_TIMEOUT,
+            transport=Transport(settings),
+        )
+        http = HttpClient(client, settings)
+    except (httpx.InvalidURL, ValueError):  # its message may repeat a secret
+        raise _invalid_request() from None
     async with client:
         try:
-            yield HttpClient(client)
+            yield http
         except KilolockError as exc:
             if exc.code != "unauthenticated":
                 raise
@@ -89,6 +161,19 @@ async def open_http(settings: Settings) -> AsyncIterator[HttpClient]:
                     f" trust that server, run: kl login {server}"
                 )
             raise KilolockError(exc.code, f"{exc.message}; {advice}") from exc
+
+
+def _credentials(settings: Settings) -> httpx.Headers:
+    """Return the headers that only the server itself may see."""
+    headers = httpx.Headers({name: str(value).strip() for name, value in settings.headers.items()})
+    is_password = settings.sources.get("token") == "backend" or settings.token_withheld
+    if settings.token and settings.username and is_password:
+        # As Terraform sends it: a proxy may check both.
+        login = base64.b64encode(f"{settings.username}:{settings.token}".encode())
+        headers["Authorization"] = f"Basic {login.decode()}"
+    elif settings.token:
+        headers["Authorization"] = f"Bearer {settings.token}"
+    return headers
 
 
 def _path(state: str) -> str:
@@ -106,22 +191,79 @@ async def _blocks(body: bytes) -> AsyncIterator[bytes]:
         yield body[start : start + _BLOCK]
 
 
-async def _check(answer: httpx.Response) -> None:
-    """Raise the error that an answer describes. The answer may also come from a proxy."""
-    if answer.headers.get("Content-Type", "").startswith("application/json"):
-        if answer.status_code == httpx.codes.OK:
-            return
-        try:
-            body = msgspec.json.decode(await answer.aread())
-            raise KilolockError(body["error"], body["message"], body.get("details"))
-        except (msgspec.DecodeError, KeyError, TypeError):
-            pass
-    codes = {401: "unauthenticated", 403: "forbidden"}
-    url = answer.request.url.copy_with(userinfo=b"", query=None)
-    raise KilolockError(
-        codes.get(answer.status_code, "unexpected_answer"),
-        f"{url} answered {answer.status_code} {answer.reason_phrase}, but not as Kilolock does;"
-        " check the state URL and any proxy",
+def _is_json(response: httpx.Response) -> bool:
+    return str(response.headers.get("Content-Type")).startswith("application/json")
+
+
+class _ErrorBody(msgspec.Struct):
+    error: str
+    message: str
+    details: dict[str, Any] | None = None
+
+
+async def _error(response: httpx.Response) -> KilolockError:
+    """Return the error that a response describes. The response may also come from a proxy."""
+    url = _shown(response.request.url)
+    try:
+        content = await response.aread() if _is_json(response) else b""
+        body = msgspec.json.decode(content, type=_ErrorBody)
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        codes = {401: "unauthenticated", 403: "forbidden"}
+        return KilolockError(
+            codes.get(response.status_code, "unexpected_answer"),
+            f"{url} answered {response.status_code} {response.reason_phrase}, but not as Kilolock"
+            " does; check the state URL and any proxy",
+        )
+    if body.error == "not_found":  # only servers without /v1/call have this code
+        lack = "it has no /v1/call or /v1/query"
+    elif body.error == "invalid_request" and (match := _LACKING.match(body.message)):
+        lack = match[0]
+    else:
+        return KilolockError(body.error, body.message, body.details)
+    return KilolockError(
+        "server_too_old",
+        f"the server at {url.netloc.decode()} is too old for this request ({lack}); upgrade kld, or"
+        " use the kl of the server's release",
+        body.details,
+    )
+
+
+def _retry_after(response: httpx.Response, default: int) -> int:
+    """Return the seconds of Retry-After, which is a number or a date."""
+    text = response.headers.get("Retry-After", "")
+    try:
+        moment = parsedate_tz(text)
+        return max(0, mktime_tz(moment) - int(time.time()) if moment else int(text))
+    except (ValueError, OverflowError):
+        return default
+
+
+def _may_retry(response: httpx.Response, error: KilolockError, seconds: int) -> bool:
+    """Tell whether waiting can help, and cannot apply a change twice."""
+    # The server recognizes a document that it has already stored.
+    is_idempotent = "/v1/call/" not in response.request.url.path
+    return (
+        response.status_code in (429, 503)
+        and seconds <= _LONGEST_WAIT_SECONDS
+        and error.code != "query_door_closed"
+        and (is_idempotent or not error.details.get("may_have_committed"))
+    )
+
+
+def _shown(url: httpx.URL) -> httpx.URL:
+    return url.copy_with(userinfo=b"", query=None)
+
+
+def _redirected(url: httpx.URL, problem: str) -> KilolockError:
+    return KilolockError(
+        "unexpected_answer",
+        f"the server redirects to {_shown(url)}, {problem}; put the final server in the state URL",
+    )
+
+
+def _invalid_request() -> KilolockError:
+    return KilolockError(
+        "invalid_configuration", "the state URL, the token or a header has an invalid character"
     )
 
 
@@ -129,7 +271,9 @@ async def _check(answer: httpx.Response) -> None:
 def _translated(client: httpx.AsyncClient) -> Iterator[None]:
     try:
         yield
-    except httpx.HTTPError as exc:
+    except (httpx.LocalProtocolError, httpx.InvalidURL):  # its message may repeat a secret
+        raise _invalid_request() from None
+    except (httpx.HTTPError, ssl.SSLError) as exc:
         server = client.base_url.copy_with(userinfo=b"")
         reason = str(exc) or type(exc).__name__
         if isinstance(exc, httpx.ConnectError | httpx.ConnectTimeout):
@@ -140,8 +284,7 @@ def _translated(client: httpx.AsyncClient) -> Iterator[None]:
             )
             message = f"cannot reach {server}: {reason}. {hint}"
         else:
-            hint = "Try again" + (
-                "" if server.scheme == "https" else ". Does the server want https?"
-            )
+            wanted = "a client certificate" if server.scheme == "https" else "https"
+            hint = f"Try again. Does the server want {wanted}?"
             message = f"the connection to {server} broke: {reason.rstrip('.')}. {hint}"
         raise KilolockError("server_unavailable", message) from exc

@@ -45,6 +45,7 @@ class Places:
                 raise KilolockError(
                     "environment_moved",
                     "the environment moved during this request; look whether it did its work",
+                    {"may_have_committed": True},
                 )
             return answer
         self._placed.discard(environment)

@@ -1,0 +1,128 @@
+"""Open connections as Terraform does: with the backend's TLS settings and Go's proxy rules."""
+
+import os
+import re
+import ssl
+import tempfile
+from collections.abc import Mapping
+from contextlib import suppress
+from ipaddress import ip_address, ip_network
+
+import httpx
+
+from pyengine.settings import Settings, is_loopback
+from pyengine.settings.values import invalid
+
+
+class Transport(httpx.AsyncBaseTransport):
+    """Chooses the proxy for each request, because a redirect can lead to another host."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self._routes: dict[tuple[str, str | None], httpx.AsyncHTTPTransport] = {}
+
+    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+        """Send a request. Raises `invalid_configuration`."""
+        route = request.url.scheme, proxy_for(request.url, os.environ)
+        if route not in self._routes:
+            self._routes[route] = self._open(*route)
+        return await self._routes[route].handle_async_request(request)
+
+    async def aclose(self) -> None:
+        """Close all connections."""
+        for transport in self._routes.values():
+            await transport.aclose()
+
+    def _open(self, scheme: str, proxy: str | None) -> httpx.AsyncHTTPTransport:
+        # Loading certificates takes a tenth of a short command.
+        verify = _tls(self._settings) if scheme == "https" else False
+        if proxy is None:
+            return httpx.AsyncHTTPTransport(verify=verify)
+        tls = _tls(self._settings) if proxy.startswith("https:") else None
+        try:
+            via = httpx.Proxy(proxy, ssl_context=tls)
+        except (ValueError, httpx.InvalidURL):  # its message may repeat a password
+            raise invalid(
+                f"invalid {scheme.upper()}_PROXY: use an http://, https:// or socks5:// URL"
+            ) from None
+        return httpx.AsyncHTTPTransport(verify=verify, proxy=via)
+
+
+def proxy_for(url: httpx.URL, env: Mapping[str, str]) -> str | None:
+    """Return the proxy that a Go program would use for a URL."""
+    proxy, exceptions = (
+        env.get(name.upper()) or env.get(name, "") for name in (f"{url.scheme}_proxy", "no_proxy")
+    )
+    port = url.port or (443 if url.scheme == "https" else 80)
+    entries = filter(None, map(str.strip, exceptions.lower().split(",")))
+    if not proxy or is_loopback(url.host) or any(_covers(e, url.host, port) for e in entries):
+        return None
+    return proxy if "://" in proxy else f"http://{proxy}"
+
+
+def _covers(entry: str, host: str, port: int) -> bool:
+    """Tell whether an entry of NO_PROXY applies: *, a network, an address or a domain."""
+    if entry == "*":
+        return True
+    if with_port := re.fullmatch(r"(\[.*\]|[^:]+):(\d+)", entry):
+        if int(with_port[2]) != port:
+            return False
+        entry = with_port[1].strip("[]")
+    try:
+        address = ip_address(host)
+    except ValueError:
+        if entry.startswith((".", "*.")):  # subdomains only
+            return host.endswith(entry.removeprefix("*"))
+        return f".{host}".endswith(f".{entry}")
+    with suppress(ValueError):
+        return address in ip_network(entry, strict=False)
+    return False
+
+
+def _tls(settings: Settings) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if settings.skip_cert_verification:
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+    elif not settings.server_ca or settings.sources.get("state_url") != "backend":
+        # A CA replaces the system's only for the backend's own address.
+        context = _system_trust()
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # Go accepts an intermediate CA as a root
+    if settings.server_ca:
+        try:
+            # Bundles have comments with the names of their CAs, and ssl accepts only ASCII.
+            pem = settings.server_ca.encode("ascii", "ignore").decode()
+            context.load_verify_locations(cadata=pem)
+        except (ssl.SSLError, ValueError) as exc:
+            raise invalid("client_ca_certificate_pem must contain a PEM certificate") from exc
+    if settings.client_certificate or settings.client_key:
+        _load_client_certificate(context, settings)
+    return context
+
+
+def _system_trust() -> ssl.SSLContext:
+    import truststore
+
+    context = truststore.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    # On macOS, truststore does not read these variables.
+    file, directory = (os.environ.get(name) or None for name in ("SSL_CERT_FILE", "SSL_CERT_DIR"))
+    if file or directory:
+        try:
+            context.load_verify_locations(file, directory)
+        except OSError as exc:
+            raise invalid(f"cannot use SSL_CERT_FILE {file}: {exc}") from exc
+    return context
+
+
+def _load_client_certificate(context: ssl.SSLContext, settings: Settings) -> None:
+    # ssl reads keys only from files. This one has mode 0600, and is deleted at once.
+    with tempfile.NamedTemporaryFile() as file:
+        file.write(f"{settings.client_certificate or ''}\n{settings.client_key or ''}\n".encode())
+        file.flush()
+        try:
+            context.load_cert_chain(file.name, password="")  # never prompt
+        except ssl.SSLError as exc:
+            raise invalid(
+                "client_certificate_pem and client_private_key_pem must contain a PEM certificate"
+                " and its unencrypted key"
+            ) from exc
