@@ -83,14 +83,18 @@ def order(functions: Mapping[str, str]) -> list[Statement]:
     """
     files = functions.keys() - {ROLES, GRANTS}
     statements = [each for file in sorted(files) for each in _parse(file, functions[file])]
-    creators: dict[str, int] = {}
+    creators: dict[str, dict[str, int]] = {}  # by name and kind: a view may share a function's name
     for number, statement in enumerate(statements):
         if statement.kind != "comment":
-            first = statements[creators.setdefault(statement.name, number)]
+            kinds = creators.setdefault(statement.name, {})
+            first = statements[kinds.setdefault(statement.kind, number)]
             if first is not statement:
                 raise _invalid(f"two files create the same object: {first}, {statement}")
     needs = {
-        number: sorted({creators[name] for name in statement.mentions & creators.keys()} - {number})
+        number: sorted(
+            {other for name in statement.mentions for other in creators.get(name, {}).values()}
+            - {number}
+        )
         for number, statement in enumerate(statements)
     }
     try:
@@ -128,7 +132,12 @@ def _parse(file: str, text: str) -> Iterator[Statement]:
                 )
         name = _name(words)
         code = text[start : start + raw.stmt_len if raw.stmt_len else None]
-        yield Statement(kind, name, code, file, line, frozenset({name, *_mentions(raw.stmt)}))
+        mentions = frozenset(_mentions(raw.stmt))
+        if kind == "comment":
+            mentions |= {name}
+        elif kind == "view":
+            mentions = frozenset(_mentions(raw.stmt.query))
+        yield Statement(kind, name, code, file, line, mentions)
 
 
 def _mentions(node: Any) -> Iterator[str]:  # noqa: ANN401
