@@ -59,7 +59,8 @@ returns table (
     created_by    text,
     expires_at    timestamptz,
     last_used_at  timestamptz,
-    revoked_at    timestamptz
+    revoked_at    timestamptz,
+    scopes        text[]
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -69,7 +70,7 @@ begin
     return query
     select
         t.id, t.name, t.hint, w.public_id || '/' || e.public_id, t.permissions, t.state_prefix,
-        t.created_at, t.created_by, t.expires_at, t.last_used_at, t.revoked_at
+        t.created_at, t.created_by, t.expires_at, t.last_used_at, t.revoked_at, t.permissions
     from kl_internal.tokens as t
     left join kl_internal.environments as e on e.id = t.environment_id
     left join kl_internal.workspaces as w on w.id = e.workspace_id
@@ -80,7 +81,7 @@ $$;
 comment on function kl.list_tokens() is
 'List all tokens without their text, revoked and expired ones included.
 
-hint: the first characters of the token.
+hint: the first characters of the token. scopes: an older name for permissions.
 Raises: KL101, KL102.';
 
 create or replace function kl.revoke_token(p_token text)

@@ -21,14 +21,18 @@ begin
     perform set_config('kl.local', 'on', true);
     v_status := json_build_object(
         'name', p_state, 'state_id', v_state_id,
+        'created_at', (select s.created_at from kl_internal.states as s where s.id = v_state_id),
+        'versions', (select s.version_no from kl_internal.states as s where s.id = v_state_id),
         'current_version', (
             select to_json(v)
             from (
                 select
                     s.version_id, s.version_no, s.serial, s.lineage, s.terraform_version,
                     s.source, s.actor, s.encrypted, s.object_count as objects,
-                    s.output_count as outputs, s.updated_at as created_at
+                    s.output_count as outputs, s.updated_at as created_at, c.operation, s.opaque
                 from kl.states as s
+                join kl_internal.state_versions as c
+                    on c.state_id = s.state_id and c.version_no = s.version_no
                 where s.state_id = v_state_id
             ) as v
         ),

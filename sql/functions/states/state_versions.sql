@@ -4,7 +4,8 @@ as
 select
     v.id as version_id, v.state_id, s.name as state_name, v.version_no, v.serial, v.lineage,
     v.source, v.operation, v.actor, v.principal, v.run_id, v.terraform_version, v.object_count,
-    v.output_count, v.encrypted, v.pruned, v.created_at, v.version_no = s.version_no as is_current
+    v.output_count, v.encrypted, v.pruned, v.created_at, v.version_no = s.version_no as is_current,
+    v.id, v.encrypted as opaque
 from kl_internal.visible_states as s
 join kl_internal.state_versions as v on v.state_id = s.id;
 
@@ -14,6 +15,8 @@ comment on view kl.state_versions is
 "select v.raw_state from state_versions as v" gives the documents, with secrets masked.';
 comment on column kl.state_versions.version_no is
 'Counted by Kilolock: 1, 2, 3 and so on for each state.';
+comment on column kl.state_versions.id is 'The same as version_id.';
+comment on column kl.state_versions.opaque is 'An older name for encrypted.';
 comment on column kl.state_versions.pruned is 'Its contents were removed by kl prune.';
 comment on column kl.state_versions.serial is 'Counted by Terraform. It may repeat or fall.';
 comment on column kl.state_versions.operation is

@@ -6,7 +6,7 @@ select
     w.public_id || '/' || e.public_id || '/' || s.name as state,
     w.public_id as workspace_id, e.public_id as env_public_id, v.id as version_id, v.version_no,
     v.serial, v.lineage, v.terraform_version, v.object_count, v.output_count, v.encrypted, v.source,
-    v.actor, s.created_at, v.created_at as updated_at
+    v.actor, s.created_at, v.created_at as updated_at, s.id, v.encrypted as opaque
 from kl_internal.visible_states as s
 join kl_internal.environments as e on e.id = s.environment_id
 join kl_internal.workspaces as w on w.id = e.workspace_id
@@ -20,6 +20,8 @@ comment on column kl.states.object_count is
 'How many resource objects it has, deposed ones included.';
 comment on column kl.states.encrypted is
 'Its client encrypts the state, so nobody can query its resources.';
+comment on column kl.states.id is 'The same as state_id.';
+comment on column kl.states.opaque is 'An older name for encrypted.';
 
 create or replace function kl.list_states()
 returns table (
@@ -32,7 +34,8 @@ returns table (
     actor       text,
     written_at  timestamptz,
     encrypted   boolean,
-    locked_by   text
+    locked_by   text,
+    opaque      boolean
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -46,7 +49,7 @@ begin
             select string_agg(coalesce(nullif(l.who, ''), l.lock_id), ', ' order by l.acquired_at)
             from kl.state_locks as l
             where l.state_id = s.state_id
-        )
+        ), s.encrypted
     from kl.states as s
     join kl_internal.environments as e on e.public_id = s.env_public_id
     order by not e.is_default, 1;
@@ -57,6 +60,7 @@ comment on function kl.list_states() is
 'List all states that the caller may read, with their current version and who has locked them.
 
 name: what to call the state in commands and functions. locked_by: null if nobody has a lock.
+opaque: an older name for encrypted.
 Raises: KL101, KL102.';
 
 create or replace function kl.state_id(p_state text)
