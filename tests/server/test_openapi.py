@@ -103,7 +103,7 @@ def _others() -> set[tuple[str, str]]:
     return {
         (method, path)
         for method, path in routes()
-        if method in ("LOCK", "UNLOCK") or not path.startswith("/v1/")
+        if method in ("LOCK", "UNLOCK") or not path.startswith("/v1/") or "/admin/" in path
     }
 
 
