@@ -14,7 +14,7 @@ from psycopg.conninfo import make_conninfo
 
 from pyengine.errors import KilolockError
 
-SUPPORTED: Final = range(15, 19)
+SUPPORTED: Final = range(15, 19)  # the tested versions; later ones are accepted, too
 # Debian, PostgreSQL's own packages for Red Hat, SUSE, and Homebrew. Others use PATH.
 _FOLDERS: Final = (
     "usr/lib/postgresql*/bin",
@@ -46,11 +46,11 @@ def installed(program: str = "postgres") -> dict[int, Path]:
 
 def find_server(version: int | None = None) -> tuple[int, Path]:
     """Return version and path of `postgres`: this version, or the newest one that we support."""
-    wanted = SUPPORTED if version is None else (version,)
-    for each, path in installed().items():
-        if each in wanted:
-            return each, path
-    text = f"{SUPPORTED[0]} to {SUPPORTED[-1]}" if version is None else str(version)
+    # The sort is stable: the newest tested version, or else the newest one.
+    for each in sorted(installed(), key=lambda each: each not in SUPPORTED):
+        if each == version or (version is None and each >= SUPPORTED[0]):
+            return each, installed()[each]
+    text = f"{SUPPORTED[0]} or later" if version is None else str(version)
     raise KilolockError(
         "embedded_failed",
         f"PostgreSQL {text} is not installed. Set KL_DATABASE_URL, or {_how_to_install(version)}",
@@ -87,6 +87,8 @@ def client(program: str, conninfo: str, *words: str) -> dict[str, Any]:
                 )
             else:
                 rest[name] = value
+    if program != "psql":  # a dump must hold every character; psql follows the terminal
+        environment["PGCLIENTENCODING"] = "UTF8"
     more = ["-d", make_conninfo("", **rest)] if rest else []
     return {"args": [str(find_client(program)), *more, *words], "env": environment}
 
