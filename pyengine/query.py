@@ -16,13 +16,16 @@ from msgspec import Struct
 from pglast import ast
 
 from pyengine import db
+from pyengine.db import session
 from pyengine.errors import BY_SQLSTATE, KilolockError
 from pyengine.settings import DEFAULT_QUERY_SECONDS
 
-_SESSION: Final = (
-    "-c default_transaction_read_only=on -c lock_timeout=2s -c jit=off -c timezone=UTC"
-    " -c max_parallel_workers_per_gather=0 -c client_min_messages=error"
-)
+_SETTINGS: Final = {
+    "transaction_read_only": "on",
+    "lock_timeout": "2s",
+    "max_parallel_workers_per_gather": "0",
+    "client_min_messages": "error",
+}
 _MAY_DO_MORE: Final = """
     select r.rolsuper or r.rolcreaterole or r.rolcreatedb or r.rolreplication or r.rolbypassrls
         or exists (
@@ -125,11 +128,15 @@ class QueryDoor:
 
     async def _connect(self, conninfo: str) -> db.Connection:
         with db.translated():
-            given = psycopg.conninfo.conninfo_to_dict(conninfo).get("options") or ""
+            # One transaction that never ends: PgBouncer then discards the backend as well, with
+            # its prepared statements and whatever the query has set.
+            arguments = session.connect_arguments(conninfo, "kilolock query")
             conn: db.Connection = await psycopg.AsyncConnection.connect(
-                conninfo,
-                application_name="kilolock query",
-                options=f"{given} {_SESSION} -c statement_timeout={self._limits.seconds}s".strip(),
+                conninfo, **arguments | {"autocommit": False, "prepare_threshold": 0}
+            )
+            await session.configure(conn)
+            await db.apply_settings(
+                conn, _SETTINGS | {"statement_timeout": f"{self._limits.seconds}s"}
             )
             if await db.fetch_value(conn, _MAY_DO_MORE):
                 login = conn.info.user

@@ -2,7 +2,6 @@
 
 import asyncio
 import logging
-from importlib.metadata import version
 from pathlib import Path
 from traceback import FrameSummary, extract_tb
 from typing import Any, Final
@@ -22,7 +21,7 @@ from pyengine.places import Places
 from pyengine.query import Limits, QueryDoor
 from pyengine.settings import Settings
 from server import auth, logs, web
-from server.api import backend, call, engine, metrics, query
+from server.api import backend, call, engine, health, metrics, query
 from server.bodies import DRAIN_BYTES
 from server.connections import refuse_odd_headers
 from server.web.frame import show_error
@@ -31,7 +30,6 @@ App = Sanic[Any, Any]
 
 _DAY: Final = 86400
 _HEADER_SECONDS: Final = 30
-_READY_SECONDS: Final = 1
 _CODES: Final = {405: "method_not_allowed", 408: "request_timeout", 413: "payload_too_large"}
 # Terraform tries twice again, by default within three seconds, or when the answer says.
 _HEADERS: Final = {401: {"WWW-Authenticate": 'Basic realm="kilolock"'}, 503: {"Retry-After": "10"}}
@@ -75,10 +73,8 @@ def create_app(settings: Settings) -> App:
     app.ctx.query_door = QueryDoor(settings.query_conninfo, Limits(seconds=settings.query_seconds))
     app.ctx.requests = metrics.Requests()
     app.add_route(home, "/", methods=["GET"])
-    app.add_route(healthz, "/healthz", methods=["GET"])
-    app.add_route(readyz, "/readyz", methods=["GET"])
-    app.add_route(versionz, "/versionz", methods=["GET"])
-    for module in (backend, call, engine, metrics, query, web):
+    app.ctx.probing = asyncio.Lock()
+    for module in (backend, call, engine, health, metrics, query, web):
         app.blueprint(module.blueprint())
     app.add_signal(refuse_odd_headers, "http.lifecycle.request")
     app.register_middleware(logs.begin, "request")
@@ -97,36 +93,6 @@ async def home(request: Request) -> HTTPResponse:
     if "text/html" not in request.headers.get("accept", ""):
         raise NotFound("there is nothing at /")
     return HTTPResponse(status=303, headers={"Location": "/ui"})
-
-
-async def healthz(request: Request) -> HTTPResponse:
-    """Answer 200 if the database answers, has our schema, and can write to its disk."""
-    async with request.app.ctx.database.connection() as conn:
-        await conn.execute("select kl.check_health()")
-    return json({"status": "ok"})
-
-
-async def readyz(request: Request) -> HTTPResponse:
-    """Answer 503 if another server could do more: one of a newer release, or with a database.
-
-    If the disk is full, or all are busy, no other one could.
-    """
-    check = asyncio.create_task(healthz(request))
-    await asyncio.wait({check}, timeout=_READY_SECONDS)
-    if not check.done():
-        check.cancel()
-        return json({"status": "busy"})
-    try:
-        return check.result()
-    except KilolockError as exc:
-        if exc.code != "disk_full":
-            raise
-        return json({"status": exc.code})
-
-
-async def versionz(_: Request) -> HTTPResponse:
-    """Answer with the release."""
-    return json({"version": version("kilolock")})
 
 
 async def _open(app: App) -> None:

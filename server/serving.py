@@ -54,8 +54,7 @@ async def _serve(settings: Settings, *, insecure_open: bool) -> None:
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, stop.set)
     tls = _tls(settings)
-    if tls:
-        loop.add_signal_handler(signal.SIGHUP, _reload, tls, settings)
+    loop.add_signal_handler(signal.SIGHUP, _reload, tls, settings)
     if settings.query_url and not settings.embedded:
         _ = settings.query_conninfo  # raises now if it is invalid, before a database is made
     if settings.sql_port is not None and not (settings.embedded and settings.sql_password):
@@ -96,7 +95,7 @@ async def _database(settings: Settings, stack: AsyncExitStack) -> Settings:
 
 async def _check_external(conninfo: str) -> None:
     """Upgrade the database, or wait until an administrator has done it."""
-    async with await db.connect(conninfo) as conn:
+    async with await db.connect(conninfo, stateless=True) as conn:
         last_step = None
         while step := await _missing_step(conn):
             if step == last_step:
@@ -259,9 +258,12 @@ def _read_certificate(context: ssl.SSLContext, settings: Settings) -> None:
         ) from exc
 
 
-def _reload(tls: ssl.SSLContext, settings: Settings) -> None:
+def _reload(tls: ssl.SSLContext | None, settings: Settings) -> None:
     """Use a renewed certificate for new connections. A broken one changes nothing."""
     log = logging.getLogger("kilolock")
+    if tls is None:
+        log.info("ignored SIGHUP: there is no certificate to reload")
+        return
     try:
         _read_certificate(ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), settings)
         _read_certificate(tls, settings)

@@ -71,7 +71,7 @@ async def status(conn: db.Connection) -> Status:
 
 
 def with_release(conninfo: str, *settings: str) -> str:
-    """Let every session say which release uses it, and have other settings, such as kl.auth=open.
+    """Let every transaction name its release, and have other settings, such as kl.auth=open.
 
     After an upgrade of the database, an older release can then only read.
     """

@@ -65,7 +65,7 @@ async def _check(settings: Settings) -> list[Check]:
     async with AsyncExitStack() as stack:
         try:
             conninfo = await stack.enter_async_context(administrator(settings))
-            conn = await stack.enter_async_context(await db.connect(conninfo))
+            conn = await stack.enter_async_context(await db.connect(conninfo, stateless=True))
         except KilolockError as exc:
             if exc.code == "invalid_configuration":
                 raise
@@ -87,7 +87,9 @@ async def _check(settings: Settings) -> list[Check]:
 async def _check_contents(conn: db.Connection) -> list[Check]:
     try:
         with db.translated():
-            rows = await conn.execute("select h.* from kl.health_checks() as h")
+            async with conn.transaction():
+                await db.apply_settings(conn)
+                rows = await conn.execute("select h.* from kl.health_checks() as h")
             return [Check(*row) for row in await rows.fetchall()]
     except KilolockError as exc:  # for example, a page on the disk is damaged
         return [Check("database", "critical", exc.message, "kld psql")]
@@ -99,7 +101,8 @@ async def _check_other_databases(conn: db.Connection, main: str) -> list[Check]:
     rows = await conn.execute("select distinct p.database from kl.placed_databases() as p")
     for (place,) in await rows.fetchall():
         try:
-            async with await db.connect(make_conninfo(main, **conninfo_to_dict(place))) as other:
+            url = make_conninfo(main, **conninfo_to_dict(place))
+            async with await db.connect(url, stateless=True) as other:
                 checks = await _check_contents(other)
         except KilolockError as exc:
             checks = [Check("database", "warning", f"cannot be checked from here: {exc.message}")]

@@ -146,7 +146,7 @@ def test_a_transaction_rolls_back_on_any_error(database: Database) -> None:
 
 def test_sessions_carry_a_name_and_no_jit(database: Database) -> None:
     async def work(pool: db.Database) -> None:
-        async with pool.connection() as conn:
+        async with pool.transaction() as conn:
             cursor = await conn.execute(
                 "select current_setting('application_name'), current_setting('jit')"
             )

@@ -1,0 +1,231 @@
+"""Run transactions in PostgreSQL, on a pool that survives restarts and failovers."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
+from typing import Any, Self, TypeVar
+
+import msgspec
+import psycopg
+from msgspec import Struct
+
+from pyengine.db import session
+from pyengine.db.errors import connection_failed, naming_host, translate, translated
+from pyengine.db.session import Connection, apply_settings, connect
+from pyengine.errors import KilolockError
+
+__all__ = [
+    "Caller",
+    "Connection",
+    "Database",
+    "SingleSession",
+    "apply_settings",
+    "connect",
+    "connection_failed",
+    "fetch_one",
+    "fetch_row",
+    "fetch_value",
+    "translate",
+    "translated",
+]
+
+T = TypeVar("T")
+
+_RETRIED = ("40001", "40P01")  # serialization failure, deadlock
+# The pool doubles its pause between attempts until this time is over. Then we start it again.
+_RECONNECT_SECONDS = 1
+
+
+class Caller(Struct, frozen=True):
+    """Who acts in a transaction. `token` gives permissions, `actor` is the name in the history.
+
+    checked: what another database found out about the token (pyengine/places.py).
+    """
+
+    token: str | None = None
+    actor: str | None = None
+    checked: str | None = None
+
+
+async def fetch_one(conn: Connection, query: str, values: Sequence[Any] = ()) -> tuple[Any, ...]:
+    """Return the one row of a query."""
+    row = await (await conn.execute(query.encode(), values)).fetchone()
+    assert row is not None, query
+    return tuple(row)
+
+
+async def fetch_value(conn: Connection, query: str, values: Sequence[Any] = ()) -> Any:  # noqa: ANN401
+    """Return the one value of a query."""
+    return (await fetch_one(conn, query, values))[0]
+
+
+async def fetch_row(conn: Connection, kind: type[T], query: str, values: Sequence[Any] = ()) -> T:
+    """Return the one row of a query as a struct with these columns."""
+    cursor = await conn.execute(query.encode(), values)
+    row = await cursor.fetchone()
+    assert row is not None, query
+    assert cursor.description is not None, query
+    names = [column.name for column in cursor.description]
+    return msgspec.convert(dict(zip(names, row, strict=True)), kind, strict=False)
+
+
+class Database:
+    """A pool of autocommit sessions; open it with `async with`."""
+
+    def __init__(
+        self,
+        conninfo: str,
+        *,
+        max_size: int = 16,
+        timeout: float = 10.0,
+        application_name: str = "kilolock",
+    ) -> None:
+        from psycopg_pool import AsyncConnectionPool  # commands with one session do not need it
+
+        with translated():
+            url, self._settings = session.split_own_options(conninfo)
+        self._timeout = timeout
+        self._is_opening = False
+        self.conninfo = conninfo
+        self._pool: AsyncConnectionPool[Connection] = AsyncConnectionPool(
+            url,
+            min_size=1,
+            max_size=max_size,
+            timeout=timeout,
+            open=False,
+            configure=session.configure,
+            check=self._check,
+            reconnect_timeout=_RECONNECT_SECONDS,
+            reconnect_failed=self._reconnect,
+            kwargs=session.connect_arguments(url, application_name),
+        )
+
+    async def _check(self, conn: Connection) -> None:
+        """Replace all sessions if one is dead. The pool would pause longer after each dead one."""
+        try:
+            await self._pool.check_connection(conn)
+        except psycopg.Error:
+            await self._pool.drain()
+            raise
+
+    async def _reconnect(self, _: object) -> None:
+        """Keep connecting while a request waits. Otherwise the next request starts again."""
+        if self._is_opening or self.statistics()["requests_waiting"]:
+            await self._pool.check()
+
+    async def __aenter__(self) -> Self:
+        await self.open()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def open(self) -> None:
+        """Open the pool and wait for a first session; raise `database_unavailable` without one."""
+        with naming_host(self.conninfo):
+            self._is_opening = True
+            try:
+                await self._pool.open(wait=True, timeout=self._timeout)
+            except psycopg.Error:
+                await self._pool.close(timeout=1)
+                raise
+            finally:
+                self._is_opening = False
+
+    async def open_later(self) -> None:
+        """Open the pool of a database that may be down."""
+        await self._pool.open(wait=False)
+
+    async def close(self) -> None:
+        """Close every session."""
+        await self._pool.close(timeout=1)
+
+    def statistics(self) -> dict[str, int]:
+        """Return how many sessions there are, and how long others have waited for one."""
+        return self._pool.get_stats()
+
+    @asynccontextmanager
+    async def connection(self) -> AsyncIterator[Connection]:
+        """Use an autocommit session of the pool, without our settings and without a caller."""
+        with translated():
+            async with self._pool.connection() as conn:
+                yield conn
+
+    @asynccontextmanager
+    async def transaction(
+        self, caller: Caller | None = None, *, read_only: bool = False
+    ) -> AsyncIterator[Connection]:
+        """Run the block in one transaction: commit at the end, roll back on an error."""
+        settings = self._settings | ({"transaction_read_only": "on"} if read_only else {})
+        if caller is not None:
+            settings |= {"kl.token": caller.token or "", "kl.actor": caller.actor or ""}
+            settings |= {"kl.caller": caller.checked} if caller.checked else {}
+        async with self.connection() as conn:
+            is_committing = False
+            try:
+                async with conn.transaction():
+                    await apply_settings(conn, settings)
+                    yield conn
+                    is_committing = not read_only
+            except psycopg.errors.ReadOnlySqlTransaction as exc:
+                if read_only:
+                    raise
+                await self._forget_sessions()
+                raise KilolockError(
+                    "database_unavailable",
+                    "the database is read-only or a standby; try again, or connect to the primary",
+                    sqlstate=exc.sqlstate,
+                ) from exc
+            except psycopg.Error as exc:
+                if not (is_committing and connection_failed(exc)):
+                    raise
+                raise KilolockError(
+                    "database_unavailable",
+                    "the database ended the connection during the commit; check whether the"
+                    " change was stored before you repeat it",
+                    {"may_have_committed": True},
+                    sqlstate=exc.sqlstate,
+                ) from exc
+
+    async def _forget_sessions(self) -> None:
+        """Connect again: the URL may lead to a new primary by now."""
+        await self._pool.drain()
+
+    async def run(
+        self, work: Callable[[Connection], Awaitable[T]], caller: Caller | None = None
+    ) -> T:
+        """Run `work` in a transaction. Retry once after a serialization failure or deadlock."""
+        try:
+            async with self.transaction(caller) as conn:
+                return await work(conn)
+        except KilolockError as exc:
+            if exc.sqlstate not in _RETRIED:
+                raise
+        async with self.transaction(caller) as conn:
+            return await work(conn)
+
+
+class SingleSession(Database):
+    """One session instead of a pool. It starts faster, and a failed connection is not retried."""
+
+    def __init__(self, conninfo: str, application_name: str) -> None:
+        self.conninfo = conninfo
+        self._application_name = application_name
+
+    async def open(self) -> None:
+        """Connect. Raises `database_unavailable`."""
+        with translated():
+            url, self._settings = session.split_own_options(self.conninfo)
+        self._session = await connect(url, application_name=self._application_name, stateless=True)
+
+    async def _forget_sessions(self) -> None:
+        """Keep the session. The next command opens a new one."""
+
+    async def close(self) -> None:
+        """Close the session."""
+        await self._session.close()
+
+    @asynccontextmanager
+    async def connection(self) -> AsyncIterator[Connection]:
+        """Use the session."""
+        with translated():
+            yield self._session

@@ -1,0 +1,125 @@
+"""Translate database errors. No message has a statement, a value or a password."""
+
+import json
+import logging
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+import psycopg
+
+from pyengine.errors import BY_SQLSTATE, KilolockError
+
+_FORBIDDEN = "42501"
+_INVALID_TEXT = ("22021", "22P05")  # not UTF-8; a NUL in JSON
+_TOO_DEEP = "54001"
+_DAMAGED = "XX001"
+_DISK_FULL = ("53100", "53400")  # the second one: temp_file_limit
+_OTHER_UNAVAILABLE = "08001"  # postgres_fdw cannot connect
+_UNAVAILABLE = ("53300", "57P01", "57P02", "57P03", "57P05")
+_NO_SUCH_OBJECT = ("3F000", "42P01", "42883")
+
+
+def translate(exc: psycopg.Error) -> KilolockError:
+    """Return the KilolockError for a database error, without its CONTEXT, statement or values."""
+    sqlstate = exc.sqlstate
+    row = BY_SQLSTATE.get(sqlstate or "")
+    if row is not None:
+        message = exc.diag.message_primary or row.code
+        return KilolockError(row.code, message, _parse_detail(exc.diag.message_detail))
+    if sqlstate == _FORBIDDEN:
+        return KilolockError(
+            "forbidden", "the database role in use may not do this", sqlstate=sqlstate
+        )
+    if sqlstate == _OTHER_UNAVAILABLE:
+        return KilolockError(
+            "database_unavailable",
+            "the database of another environment cannot be reached; states elsewhere can be used."
+            " To leave it out of all lists until it is back, run: kld migrate",
+            sqlstate=sqlstate,
+        )
+    if connection_failed(exc):
+        return KilolockError(
+            "database_unavailable",
+            "the database cannot be reached or ended the connection; try again",
+            sqlstate=sqlstate,
+        )
+    if sqlstate in _INVALID_TEXT or (sqlstate is None and isinstance(exc, psycopg.DataError)):
+        return KilolockError(
+            "invalid_request", "a text has a character that PostgreSQL cannot store"
+        )
+    if sqlstate == _DAMAGED:
+        return KilolockError(
+            "version_damaged",
+            f"{exc.diag.message_primary}; see `kl verify`",
+            _parse_detail(exc.diag.message_detail),
+            sqlstate=sqlstate,
+        )
+    if sqlstate in _DISK_FULL:
+        return KilolockError(
+            "disk_full",
+            "the disk of the database is full, and nothing was stored; free some space, and try"
+            " again",
+            sqlstate=sqlstate,
+        )
+    if sqlstate == _TOO_DEEP:
+        return KilolockError("invalid_request", "the request is nested too deeply")
+    logging.getLogger("kilolock.db").error("database error, SQLSTATE %s", sqlstate or "unknown")
+    hint = "; is the schema installed? run `kld migrate`" if sqlstate in _NO_SUCH_OBJECT else ""
+    return KilolockError(
+        "internal",
+        f"the database answered with SQLSTATE {sqlstate or 'unknown'}{hint}",
+        sqlstate=sqlstate,
+    )
+
+
+def _parse_detail(text: str | None) -> dict[str, Any]:
+    """Return the JSON object of a DETAIL, or {} for any other text. Decimal numbers stay text."""
+    if not text:
+        return {}
+    try:
+        value = json.loads(text, parse_float=str)
+    except ValueError:
+        return {}
+    return value if isinstance(value, dict) else {}
+
+
+def connection_failed(exc: psycopg.Error) -> bool:
+    """Tell whether the connection is lost, or could not be made."""
+    if exc.sqlstate is None:
+        return isinstance(exc, (psycopg.OperationalError, psycopg.InterfaceError))
+    return exc.sqlstate.startswith("08") or exc.sqlstate in _UNAVAILABLE
+
+
+@contextmanager
+def translated() -> Iterator[None]:
+    """Raise KilolockError in place of any psycopg.Error from the block."""
+    try:
+        yield
+    except psycopg.Error as exc:
+        raise translate(exc) from exc
+
+
+@contextmanager
+def naming_host(conninfo: str) -> Iterator[None]:
+    """Add the host, but no login or password, to a `database_unavailable` from the block."""
+    try:
+        with translated():
+            yield
+    except KilolockError as exc:
+        if exc.code != "database_unavailable":
+            raise
+        given: Mapping[str, Any] = psycopg.conninfo.conninfo_to_dict(conninfo)
+        host, port = given.get("host") or "the local socket", given.get("port") or 5432
+        # For example: role "kld" does not exist.
+        _, fatal, reason = str(exc.__cause__).strip().rpartition("FATAL:")
+        raise KilolockError(
+            exc.code,
+            f"the database at {host}, port {port}, cannot be used: "
+            + (
+                reason.strip()
+                if fatal
+                else "it does not answer; check the URL, and that it is running"
+            ),
+            sqlstate=exc.sqlstate,
+        ) from exc

@@ -1,0 +1,121 @@
+"""Open sessions, and give them the settings that our SQL and psycopg rely on.
+
+Servers, databases, roles and PG* variables can all change the defaults. Behind PgBouncer, each
+transaction may get another backend, so settings last for one transaction and nothing is prepared.
+"""
+
+import json
+import os
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+import psycopg
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
+
+from pyengine.db.errors import naming_host
+from pyengine.errors import KilolockError
+
+Connection = psycopg.AsyncConnection[Any]
+
+_SETTINGS: Final = {
+    "default_transaction_isolation": "read committed",
+    "datestyle": "ISO, MDY",
+    "intervalstyle": "postgres",
+    "timezone": "UTC",
+    "bytea_output": "hex",
+    "extra_float_digits": "1",
+    "standard_conforming_strings": "on",
+    "array_nulls": "on",
+    "transform_null_equals": "off",
+    "quote_all_identifiers": "off",
+    "jit": "off",  # short statements do not gain from it
+}
+_APPLY: Final = """
+    select pg_catalog.count(pg_catalog.set_config(s.key, s.value, %s))
+    from pg_catalog.json_each_text(%s::pg_catalog.json) as s
+"""
+_OWN_OPTION: Final = re.compile(r"(?<!\S)-c\s*(kl\.\w+)=([^\s\\]*)(?!\S)")
+_NEXT_HOST_SECONDS: Final = 3
+# Otherwise, who waits for a host that has lost its power waits for a quarter of an hour.
+_NOTICE_A_DEAD_HOST = {
+    "tcp_user_timeout": 10_000,  # milliseconds
+    "keepalives_idle": 10,
+    "keepalives_interval": 5,
+    "keepalives_count": 3,
+}
+
+
+async def connect(
+    conninfo: str, *, application_name: str = "kilolock", stateless: bool = False
+) -> Connection:
+    """Open one autocommit session for a command that needs no pool.
+
+    stateless: the caller keeps no role, lock or setting between transactions, and calls
+    `apply_settings` in each. Only such a session may pass through a transaction pooler.
+    """
+    with naming_host(conninfo):
+        arguments = connect_arguments(conninfo, application_name)
+        if not stateless:
+            # A pooler refuses or drops startup options.
+            arguments["options"] = f"{arguments['options']} -c kl.direct=on"
+        try:
+            conn: Connection = await psycopg.AsyncConnection.connect(conninfo, **arguments)
+        except psycopg.OperationalError as exc:
+            if not stateless and "unsupported startup parameter" in str(exc):
+                raise _not_direct() from exc
+            raise
+        try:
+            await configure(conn)
+            if not stateless:
+                direct = await conn.execute("select current_setting('kl.direct', true)")
+                if await direct.fetchone() != ("on",):
+                    raise _not_direct()  # noqa: TRY301
+                await apply_settings(conn, local=False)
+        except BaseException:
+            await conn.close()
+            raise
+        return conn
+
+
+def connect_arguments(conninfo: str, application_name: str) -> dict[str, Any]:
+    """Return what psycopg needs beside the URL."""
+    given: Mapping[str, Any] = conninfo_to_dict(conninfo)
+    defaults: dict[str, Any] = {**_NOTICE_A_DEAD_HOST, "options": ""}
+    if "," in given.get("host", "") and "PGCONNECT_TIMEOUT" not in os.environ:
+        defaults["connect_timeout"] = _NEXT_HOST_SECONDS
+    return {name: given.get(name, value) for name, value in defaults.items()} | {
+        "autocommit": True,
+        "prepare_threshold": None,
+        "application_name": application_name,
+        "client_encoding": "UTF8",
+    }
+
+
+async def configure(conn: Connection) -> None:
+    """Name the isolation level in every BEGIN. Lock checks must see what others just committed."""
+    await conn.set_isolation_level(psycopg.IsolationLevel.READ_COMMITTED)
+
+
+async def apply_settings(
+    conn: Connection, more: Mapping[str, str] | None = None, *, local: bool = True
+) -> None:
+    """Set our settings and `more` in one round trip. local: until the transaction ends."""
+    await conn.execute(
+        _APPLY, (local, json.dumps({**_SETTINGS, **(more or {})}, ensure_ascii=False))
+    )
+
+
+def split_own_options(conninfo: str) -> tuple[str, dict[str, str]]:
+    """Return a URL without its `-c kl.NAME=VALUE` options, and those as settings."""
+    options = str(conninfo_to_dict(conninfo).get("options") or "")
+    rest = make_conninfo(conninfo, options=_OWN_OPTION.sub("", options).strip())
+    return rest, dict(_OWN_OPTION.findall(options))
+
+
+def _not_direct() -> KilolockError:
+    return KilolockError(
+        "invalid_configuration",
+        "this command needs a session of its own, but the database URL leads to a pooler such as"
+        " PgBouncer; use the URL of PostgreSQL itself",
+    )
