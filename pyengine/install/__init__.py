@@ -55,13 +55,15 @@ async def status(conn: db.Connection) -> Status:
         if not await db.fetch_value(conn, "select to_regclass('kl.installation') is not null"):
             return "absent"
         cursor = await conn.execute(
-            "select i.name, i.checksum, i.release from kl.installation as i"
+            "select i.name, i.checksum, to_jsonb(i) -> 'release' from kl.installation as i"
         )
         installed = {
             name: (checksum, release) for name, checksum, release in await cursor.fetchall()
         }
     sql = tree.load()
     functions, release = installed.pop("functions", (None, []))
+    if release is None:  # format 1 did not record its release
+        return "older"
     migrations = {PurePath(file).stem for file in sql.migrations}
     if installed.keys() - migrations or release > sql.release:
         return "newer"
