@@ -36,7 +36,7 @@ as $$
     select hashtextextended('kl_internal.environments ' || p_environment_id, 0);
 $$;
 
--- Let nobody move the environment before the end of the transaction. Raises: KL310.
+-- Let nobody move the environment before the end of the transaction. Raises: KL002, KL310.
 create or replace function kl_internal.keep_environment(p_environment_id uuid)
 returns void
 language plpgsql volatile  -- so that it sees what was committed before it had the lock
@@ -45,6 +45,7 @@ as $$
 declare
     v_environment kl_internal.environments%rowtype;
 begin
+    perform kl_internal.require_read_committed();
     if not pg_try_advisory_xact_lock_shared(kl_internal.environment_key(p_environment_id)) then
         perform kl_internal.refuse_here(
             'the environment is moving to another database, and can only be read until it is there;'
@@ -74,6 +75,7 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 begin
+    perform kl_internal.require_read_committed();
     perform kl_internal.require_unlocked(p_environment_id);
     if not pg_try_advisory_lock(kl_internal.environment_key(p_environment_id)) then
         return false;
@@ -133,5 +135,28 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     raise exception using errcode = 'KL310', detail = '{}', message = p_message;
+end;
+$$;
+
+-- Writers take a lock and then look for conflicts. A snapshot from before that lock would hide
+-- them. Serializable is no safer: it detects conflicts only with other serializable transactions.
+create or replace function kl_internal.require_read_committed()
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_level text := current_setting('transaction_isolation');
+begin
+    if v_level in ('repeatable read', 'serializable')
+        and current_setting('transaction_read_only') = 'off'
+    then
+        raise exception using
+            errcode = 'KL002', detail = json_build_object('transaction_isolation', v_level),
+            message = format(
+                'states cannot be locked or changed at isolation level %s; use: begin isolation '
+                    'level read committed', v_level
+            );
+    end if;
 end;
 $$;
