@@ -47,8 +47,13 @@ def state() -> None:
 @shared_options
 @click.pass_context
 def list_(ctx: click.Context, addresses: tuple[str, ...]) -> None:
-    """List the addresses of all resources, or of those at and below each ADDRESS."""
-    found = call(ctx, "list_resources", state=state_of(ctx), addresses=addresses or None)
+    """List the addresses of all resources, or of those at and below each ADDRESS.
+
+    In a slice's directory, only the resources of the slice are listed.
+    """
+    name, slice_name = slice_of(ctx)
+    only = {"slice": slice_name} if slice_name else {}  # older servers lack the argument
+    found = call(ctx, "list_resources", state=name, addresses=addresses or None, **only)
     if format_of(ctx) == "json":
         print_json(found)
         return

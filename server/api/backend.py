@@ -21,6 +21,8 @@ from server.bodies import LOCK_INFO_BYTES, drain, read_body, send_document
 
 _STATES: Final = "/v1/states/<name:path>"
 _PARAMETERS: Final = ("ID", "slice", "version", "source", "force", "output")
+_LOCK_SUFFIX: Final = "/lock"  # GitLab's lock address; no state name ends with it
+_DOCUMENT_FIELDS: Final = {"version", "serial", "resources", "encrypted_data"}
 
 
 def blueprint() -> Blueprint:
@@ -63,14 +65,18 @@ async def read_outputs(request: Request, name: str) -> HTTPResponse:
 
 
 async def write_state(request: Request, name: str) -> HTTPResponse:
-    """Store a document as the next version. A retry of the current one answers 200, too."""
-    name, slice_name = decode(name), _slice(request)
+    """Store a document as the next version. A LockInfo in its place locks the state."""
+    if decode(name).endswith(_LOCK_SUFFIX):
+        return await lock_state(request, name)
     try:
+        name, slice_name = decode(name), _slice(request)
         caller = await require_access(request, name, "state:write")
     except KilolockError:
         await drain(request)
         raise
     body = await read_body(request, request.app.ctx.settings.max_body_bytes)
+    if _is_lock_info(body):
+        return await _lock(request, name, body)
     document = await asyncio.to_thread(statefile.split, body)
     written = await states.write_state(
         request.app.ctx.places,
@@ -86,7 +92,15 @@ async def write_state(request: Request, name: str) -> HTTPResponse:
 
 
 async def delete_state(request: Request, name: str) -> HTTPResponse:
-    """Delete a state. Its history is kept."""
+    """Delete a state. Its history is kept. With unlock_method = "DELETE", release a lock."""
+    body = await read_body(request, LOCK_INFO_BYTES)
+    # `terraform force-unlock` sends an empty body, but with its checksum.
+    if (
+        body.strip() not in (b"", b"{}")
+        or "content-md5" in request.headers
+        or decode(name).endswith(_LOCK_SUFFIX)
+    ):
+        return await _unlock(request, decode(name), body)
     if _slice(request):
         raise KilolockError("invalid_request", "a slice is deleted with: kl slice delete")
     await _call(request, "select kl.delete_state(%s)", decode(name))
@@ -95,12 +109,16 @@ async def delete_state(request: Request, name: str) -> HTTPResponse:
 
 async def lock_state(request: Request, name: str) -> HTTPResponse:
     """Lock a state, or a slice of it, with the LockInfo of the body. 423: somebody else has it."""
-    info = await _read_lock_info(request)
+    return await _lock(request, decode(name), await read_body(request, LOCK_INFO_BYTES))
+
+
+async def _lock(request: Request, name: str, body: bytes) -> HTTPResponse:
+    state, info = name.removesuffix(_LOCK_SUFFIX), _parse_lock_info(body)
     if info is None:
         raise KilolockError("invalid_request", "a lock needs a LockInfo with an ID")
     query, text = "select kl.lock_state(%s, %s::json, %s)", msgspec.json.encode(info).decode()
     try:
-        holder = await _call(request, query, decode(name), text, _slice(request))
+        holder = await _call(request, query, state, text, _slice(request))
     except KilolockError as exc:
         if exc.code != "environment_moved":
             raise
@@ -110,11 +128,13 @@ async def lock_state(request: Request, name: str) -> HTTPResponse:
 
 async def unlock_state(request: Request, name: str) -> HTTPResponse:
     """Free the lock that the LockInfo of the body names. An empty body frees all of this state."""
-    info = await _read_lock_info(request)
+    return await _unlock(request, decode(name), await read_body(request, LOCK_INFO_BYTES))
+
+
+async def _unlock(request: Request, name: str, body: bytes) -> HTTPResponse:
+    state, info = name.removesuffix(_LOCK_SUFFIX), _parse_lock_info(body)
     lock_id = None if info is None else info["ID"]
-    await _call(
-        request, "select kl.unlock_state(%s, %s, %s)", decode(name), lock_id, _slice(request)
-    )
+    await _call(request, "select kl.unlock_state(%s, %s, %s)", state, lock_id, _slice(request))
     return json({"ID": lock_id})
 
 
@@ -130,17 +150,33 @@ def decode(name: str) -> str:
 
 
 def _slice(request: Request) -> str:
-    """Return the slice in the URL. A mistyped parameter must not mean the whole state.
+    """Return the slice in the URL. An empty or mistyped parameter must not mean the whole state.
 
     Other unknown parameters are accepted: proxies need them, and Terraform keeps them.
     """
-    for name in request.args:
-        if name not in _PARAMETERS and get_close_matches(name.lower(), _PARAMETERS):
+    given = request.get_args(keep_blank_values=True)
+    for name in given:
+        if name not in _PARAMETERS and _is_typo(name.lower()):
             raise KilolockError(
                 "invalid_request",
                 f"unknown parameter {name!r} in the address; a slice is ?slice=NAME",
             )
-    return str(request.args.get("slice", ""))
+    slices = set(given.getlist("slice"))
+    # `kl state pull` and `kl state push` send an empty slice for the whole state.
+    if {"GET": "version", "POST": "source"}.get(request.method) in request.args:
+        slices.discard("")
+    if "" in slices or len(slices) > 1:
+        raise KilolockError(
+            "invalid_request",
+            "?slice= in the address must name one slice; remove it to use the whole state",
+        )
+    return str(slices.pop()) if slices else ""
+
+
+def _is_typo(name: str) -> bool:
+    """Tell whether a name mentions a slice, or is about one letter away from a parameter."""
+    candidates = [known for known in _PARAMETERS if abs(len(known) - len(name)) <= 1]
+    return "slice" in name or bool(get_close_matches(name, candidates, cutoff=0.8))
 
 
 async def _call(request: Request, query: str, state: str, *values: Any) -> Any:  # noqa: ANN401
@@ -152,14 +188,23 @@ async def _call(request: Request, query: str, state: str, *values: Any) -> Any: 
     return await places.run(state, caller_of(request), call)
 
 
-async def _read_lock_info(request: Request) -> dict[str, Any] | None:
+def _is_lock_info(body: bytes) -> bool:
+    if len(body) > LOCK_INFO_BYTES:
+        return False
+    try:
+        fields = msgspec.json.decode(body, type=dict[str, msgspec.Raw])
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return False
+    return "ID" in fields and _DOCUMENT_FIELDS.isdisjoint(fields)
+
+
+def _parse_lock_info(body: bytes) -> dict[str, Any] | None:
     """Return the LockInfo; None for the empty body of `terraform force-unlock`."""
-    body = await read_body(request, LOCK_INFO_BYTES)
     if not body:
         return None
     try:
         info: Any = msgspec.json.decode(body)
-    except (msgspec.DecodeError, RecursionError) as exc:
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as exc:
         raise KilolockError("invalid_request", f"the LockInfo is not JSON: {exc}") from exc
     if not isinstance(info, dict) or not isinstance(info.get("ID"), str) or not info["ID"]:
         raise KilolockError("invalid_request", "the LockInfo has no ID")

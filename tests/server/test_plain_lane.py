@@ -46,12 +46,10 @@ def test_a_mistyped_url_never_looks_like_an_empty_state(backend: Backend, path: 
     assert "/v1/states/NAME" in answer.json()["message"]
 
 
-@pytest.mark.parametrize("method", ["GET", "POST", "LOCK", "UNLOCK", "DELETE"])
-def test_a_lock_address_of_its_own_is_refused(backend: Backend, method: str) -> None:
-    """Other servers lock at ADDRESS/lock. Here, that would lock another state."""
-    answer = backend.request(method, f"{backend.path}/lock?a=1", content=b'{"ID":"a"}')
+def test_a_lock_address_is_not_a_state(backend: Backend) -> None:
+    answer = backend.request("GET", f"{backend.path}/lock?a=1")
     assert answer.status_code == 400
-    assert f"use /v1/states/{backend.name} as lock_address" in answer.json()["message"]
+    assert answer.json()["message"].endswith(f"the state is at /v1/states/{backend.name}")
 
 
 def test_environments_and_slices_that_do_not_exist_are_errors(written: Backend) -> None:

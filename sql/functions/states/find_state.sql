@@ -118,8 +118,8 @@ begin
         raise exception using
             errcode = 'KL001', detail = json_build_object('state', p_state),
             message = format(
-                'a state is locked at its own address; use /v1/states/%s as lock_address and '
-                    'unlock_address, too', left(p_state, -length('/lock'))
+                'only lock_address and unlock_address may end with /lock; the state is at '
+                    '/v1/states/%s', left(p_state, -length('/lock'))
             );
     end if;
 
