@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec import Raw, Struct
 
+from pyengine import sensitive_paths
 from pyengine.errors import KilolockError
 
 ABSENT: Final = Raw(b"")
@@ -199,7 +200,7 @@ def split(document: bytes) -> Document:
         objects.add_outputs(_outputs(top.pop("outputs", b"{}")) or {})
         objects.check_unique()
         return Document(_read_head(top), objects)
-    except (msgspec.MsgspecError, UnicodeDecodeError) as exc:
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as exc:
         raise _invalid(f"not a state document: {exc}") from exc
 
 
@@ -283,7 +284,12 @@ def _read_instance(text: Raw) -> tuple[Instance, bytes]:
         others = _members(text)
         known = {name: others.pop(name) for name in Instance.__struct_fields__ if name in others}
         one = Instance(**known)
-    if len(bytes(one.sensitive_attributes)) > 4:
+    if (paths := bytes(one.sensitive_attributes)) and not sensitive_paths.are_readable(paths):
+        raise _invalid(
+            "invalid path in sensitive_attributes; each step must be a get_attr with a name, or an"
+            " index with a typed value"
+        )
+    if len(paths) > 4:
         # A set, which Terraform up to 1.11 writes in random order.
         one.sensitive_attributes = Raw(
             b"[%s]" % b",".join(sorted(map(bytes, _raws(one.sensitive_attributes))))

@@ -83,7 +83,7 @@ ACCEPTED: dict[str, Json | bytes] = {
     "two blocks": state(5, *(resource("r", instance(index_key=key)) for key in range(2))),
     "ephemeral dependency": _object(dependencies=["ephemeral.random_password.p", "a.b"]),
     "odd dependency": _object(dependencies=["", "a b", 'module.m["a.b"].x.y']),
-    "odd sensitive paths": _object(sensitive_attributes=["id", [{"type": "new"}], [[]]]),
+    "odd sensitive paths": _object(sensitive_attributes=[None, [{"type": "index", "value": None}]]),
     "output without a type": _output(value="x"),
     "output of another type": _output(value="x", type=["list", "number"]),
     "output with more": _output(value="x", type="string", deprecated="use y"),
