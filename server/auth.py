@@ -32,6 +32,8 @@ _PUBLIC: Final = (
     "/ui/sign-in",
     "/ui/files/",
 )
+# Here the database may let an expired token finish an apply under its own lock.
+_FINISHING: Final = ("/v1/states/", "/v1/state-unlock/", "/v1/state-engine/")
 _KNOWN_SECONDS: Final = 60
 _FREE_GUESSES: Final = 100
 _LONGEST_DELAY: Final = 5
@@ -41,7 +43,7 @@ class Logins:
     """Checks the credentials of all requests, before anything reads a body."""
 
     def __init__(self) -> None:
-        self._known: dict[bytes, tuple[float, str]] = {}
+        self._known: dict[tuple[bytes, bool], tuple[float, str]] = {}
         self._guesses_until = 0.0
 
     async def check(self, request: Request) -> None:
@@ -75,12 +77,13 @@ class Logins:
             if hmac.compare_digest(token.encode(), (settings.static_token or "").encode()):
                 return "static"
             raise KilolockError("unauthenticated", "the token is not the one of this server")
-        key, now = hashlib.sha256(token.encode()).digest(), time.monotonic()
+        finishing = request.path.startswith(_FINISHING)
+        key, now = (hashlib.sha256(token.encode()).digest(), finishing), time.monotonic()
         asked, principal = self._known.get(key, (-_KNOWN_SECONDS, ""))
         if now - asked >= _KNOWN_SECONDS:
             database: db.Database = request.app.ctx.database
             async with database.transaction(Caller(token=token)) as conn:
-                principal = await db.fetch_value(conn, "select kl.touch_token()")
+                principal = await db.fetch_value(conn, "select kl.touch_token(%s)", (finishing,))
             self._known[key] = now, principal
         return principal
 
@@ -155,7 +158,7 @@ def _token_of(request: Request) -> str | None:
     token = value.strip()
     if scheme.lower() == "basic":
         try:
-            token = base64.b64decode(token, validate=True).decode().partition(":")[2]
+            token = base64.b64decode(token, validate=True).decode().partition(":")[2].strip()
         except (binascii.Error, ValueError):
             return None
     elif scheme.lower() != "bearer":

@@ -70,7 +70,7 @@ async def write_state(request: Request, name: str) -> HTTPResponse:
         return await lock_state(request, name)
     try:
         name, slice_name = decode(name), _slice(request)
-        caller = await require_access(request, name, "state:write")
+        caller = await require_access(request, name, "finish")
     except KilolockError:
         await drain(request)
         raise

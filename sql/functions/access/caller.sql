@@ -1,3 +1,4 @@
+-- A token that expired recently has only the permission "finish" (expired_tokens.sql).
 create or replace function kl_internal.caller()
 returns kl_internal.caller
 language plpgsql stable security definer
@@ -12,16 +13,18 @@ begin
     end if;
     if v_token is not null then
         select
-            'token:' || t.id, t.permissions,
+            'token:' || t.id,
+            case when t.expires_at <= clock_timestamp() then '{finish}' else t.permissions end,
             case when t.environment_id is not null then array[t.environment_id] end, t.state_prefix
         into v_caller
         from kl_internal.tokens as t
         where t.hash = sha256(convert_to(v_token, 'UTF8')) and t.revoked_at is null
-            and (t.expires_at is null or t.expires_at > clock_timestamp());
+            and (t.expires_at is null or t.expires_at > clock_timestamp() - case
+                when t.permissions && '{state:write,admin}' then interval '12 hours'
+                else interval '0'
+            end);
         if not found then
-            raise exception using
-                errcode = 'KL101', message = 'the token is unknown, expired or revoked',
-                detail = '{}';
+            perform kl_internal.refuse_token();
         end if;
         return v_caller;
     end if;
@@ -78,6 +81,13 @@ as $$
 declare
     v_caller kl_internal.caller := kl_internal.caller();
 begin
+    if v_caller.permissions = '{finish}' then
+        if p_permission is distinct from 'finish' then
+            perform kl_internal.refuse_token();
+        end if;
+    elsif p_permission = 'finish' then
+        p_permission := 'state:write';
+    end if;
     if v_caller.permissions = '{}' and current_setting('kl.auth', true) = 'database' then
         raise exception using
             errcode = 'KL101', detail = '{}',

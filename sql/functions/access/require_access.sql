@@ -11,7 +11,8 @@ $$;
 comment on function kl.require_access(text, text) is
 'Check that the caller has a permission for a state, which may not exist yet.
 
-The server calls this before it reads a body.
+The server calls this before it reads a body. p_permission: that of a token, or "finish", which is
+state:write but also admits a recently expired token that holds a lock in the state.
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.require_admin()
@@ -29,7 +30,7 @@ comment on function kl.require_admin() is
 
 Raises: KL101, KL102.';
 
-create or replace function kl.touch_token()
+create or replace function kl.touch_token(p_finishing boolean default false)
 returns text
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
@@ -37,6 +38,9 @@ as $$
 declare
     v_principal text := (kl_internal.caller()).principal;
 begin
+    if not p_finishing then
+        perform kl_internal.unexpired_caller();
+    end if;
     if current_setting('transaction_read_only') = 'off' then  -- it is on in a replica
         update kl_internal.tokens as t
         set last_used_at = clock_timestamp()
@@ -46,10 +50,11 @@ begin
 end;
 $$;
 
-comment on function kl.touch_token() is
+comment on function kl.touch_token(boolean) is
 'Check the token of the caller, and record that it was used now. Returns how the audit trail calls
 it.
 
+p_finishing: also accept a token that has expired, but may still save under its own lock.
 Raises: KL101.';
 
 create or replace function kl.checked_caller()
@@ -57,7 +62,7 @@ returns text
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
-    select kl_internal.caller()::text;
+    select kl_internal.unexpired_caller()::text;
 $$;
 
 comment on function kl.checked_caller() is

@@ -12,6 +12,7 @@ declare
     v_run  kl_internal.apply_runs%rowtype := kl_internal.lock_run(p_apply_id, p_state);
     v_held kl_internal.reservations%rowtype;
 begin
+    perform kl_internal.require_permission('state:write');
     perform kl_internal.require_running(v_run);
     v_held := kl_internal.require_held(v_run);
     update kl_internal.reservations as r

@@ -16,6 +16,7 @@ declare
     v_want      record := kl_internal.read_scopes(p_want);
     v_conflicts kl_internal.conflict[];
 begin
+    perform kl_internal.require_permission('state:write');
     perform kl_internal.require_running(v_run);
     v_conflicts := array(
         select c

@@ -12,12 +12,13 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_caller   kl_internal.caller := kl_internal.require_permission('state:write');
+    v_caller   kl_internal.caller := kl_internal.require_permission('finish');
     v_run      kl_internal.apply_runs%rowtype := kl_internal.find_run(p_apply_id);
-    v_state_id uuid := (
-        kl_internal.lock_state_row(coalesce(p_state, kl_internal.full_name(v_run.state_id)))
-    ).id;
+    v_state_id uuid := (kl_internal.lock_state_row(
+        coalesce(p_state, kl_internal.full_name(v_run.state_id)), false, 'finish'
+    )).id;
 begin
+    perform kl_internal.require_own_lock(v_state_id, p_apply_id::text);
     if v_state_id <> v_run.state_id then
         raise exception using
             errcode = 'KL001', message = format('apply run %s is one of another state', p_apply_id),

@@ -63,9 +63,10 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, p_create => true);
+    v_state kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, true, 'finish');
     v_freed json;
 begin
+    perform kl_internal.require_own_lock(v_state.id, p_lock_id);
     with freed as (
         delete from kl_internal.reservations as r
         where r.state_id = v_state.id and r.slice = p_slice

@@ -99,7 +99,11 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_caller   kl_internal.caller := kl_internal.require_permission(p_permission);
+    v_caller   kl_internal.caller := kl_internal.require_permission(case
+        when p_permission = 'outputs:read' and (kl_internal.caller()).permissions = '{finish}'
+            then 'finish'
+        else p_permission
+    end);
     v_parts    text[] := regexp_match(p_state, '^(ws_[^/]+)/(env_[^/]+)/(.+)$');
     v_database text;
 begin
@@ -147,6 +151,9 @@ begin
             detail = json_build_object('principal', v_caller.principal);
     end if;
     perform kl_internal.require_here(v_database);
+    if v_caller.permissions = '{finish}' then
+        perform kl_internal.require_locked_state(v_caller, environment_id, name, p_permission);
+    end if;
     if p_permission not in ('state:read', 'outputs:read') then
         perform kl_internal.keep_environment(environment_id);
     end if;
@@ -170,6 +177,6 @@ language sql stable rows 1 security definer
 set search_path = pg_catalog, pg_temp
 as $$
     select c.environment_ids, c.state_prefix
-    from kl_internal.caller() as c
+    from kl_internal.unexpired_caller() as c
     where c.permissions && '{state:read,admin}';
 $$;

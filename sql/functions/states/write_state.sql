@@ -15,13 +15,14 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state   kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, p_create => true);
+    v_state   kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, true, 'finish');
     v_head    kl_internal.document_head := (p_serial, p_lineage, p_terraform_version, p_rest);
     v_lock    kl_internal.reservations%rowtype;
     v_slice   kl_internal.slice_paths;
     v_changes kl_internal.document_changes;
     v_version kl_internal.state_versions%rowtype;
 begin
+    perform kl_internal.require_own_lock(v_state.id, p_lock_id);
     if p_digests is null and p_slice <> '' then
         raise exception using
             errcode = 'KL002', message = 'a slice cannot be encrypted by its client', detail = '{}';
@@ -104,7 +105,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_place   record := kl_internal.find_place(p_state, 'state:write');
+    v_place   record := kl_internal.find_place(p_state, 'finish');
     v_state_id uuid := (
         select s.id
         from kl_internal.states as s

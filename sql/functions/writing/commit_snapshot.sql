@@ -49,8 +49,7 @@ begin
     ));
 
     if kl_internal.check_document(
-        kl_internal.find_state(p_state, 'state:write'), '', v_slice, v_held, v_head, v_changes,
-        false
+        kl_internal.find_state(p_state, 'finish'), '', v_slice, v_held, v_head, v_changes, false
     ) then
         perform set_config('kl.actor', v_run.actor, true);
         v_current := kl_internal.write_version(

@@ -1,0 +1,85 @@
+-- By the time an apply saves, the infrastructure has changed. So a token that expires during an
+-- apply keeps the internal permission "finish" for a while; state:write includes it. A function
+-- that asks for this permission must also call kl_internal.require_own_lock.
+
+-- Raises: KL101 if the token has expired and does not hold this lock or run.
+create or replace function kl_internal.require_own_lock(p_state_id uuid, p_holder text)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_caller kl_internal.caller := kl_internal.caller();
+begin
+    if v_caller.permissions = '{finish}' and not exists (
+        select
+        from kl_internal.held_by(v_caller, p_state_id) as h (holder)
+        where h.holder = p_holder
+    ) then
+        perform kl_internal.refuse_token();
+    end if;
+end;
+$$;
+
+-- An expired token reaches only a state in which it holds a lock. It can read only an unwritten
+-- one: before the first save, Terraform checks again that there is no state. Raises: KL101.
+create or replace function kl_internal.require_locked_state(
+    p_caller         kl_internal.caller,
+    p_environment_id uuid,
+    p_name           text,
+    p_permission     text
+)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if not exists (
+        select
+        from kl_internal.states as s
+        cross join lateral kl_internal.held_by(p_caller, s.id)
+        where s.environment_id = p_environment_id and s.name = p_name and s.deleted_at is null
+            and (p_permission = 'finish' or s.version_no = 0)
+    ) then
+        perform kl_internal.refuse_token();
+    end if;
+end;
+$$;
+
+create or replace function kl_internal.held_by(p_caller kl_internal.caller, p_state_id uuid)
+returns setof text
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select r.holder
+    from kl_internal.reservations as r
+    where r.state_id = p_state_id and r.principal = p_caller.principal and not r.waits
+        and (r.expires_at is null or r.expires_at > clock_timestamp());
+$$;
+
+-- For functions that need no particular permission. Raises: KL101.
+create or replace function kl_internal.unexpired_caller()
+returns kl_internal.caller
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_caller kl_internal.caller := kl_internal.caller();
+begin
+    if v_caller.permissions = '{finish}' then
+        perform kl_internal.refuse_token();
+    end if;
+    return v_caller;
+end;
+$$;
+
+create or replace function kl_internal.refuse_token()
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    raise exception using
+        errcode = 'KL101', message = 'the token is unknown, expired or revoked', detail = '{}';
+end;
+$$;
