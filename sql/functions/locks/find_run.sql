@@ -100,12 +100,11 @@ as $$
     where r.id = p_apply_id;
 $$;
 
--- Runs with the version and the serial of their last commit. Without a commit, the serial is the
--- one that the client reported.
+-- Runs with the version and the serial of their last commit.
 create or replace view kl_internal.run_results as
 select
     a.*, f.id as from_version_id, t.id as to_version_id,
-    coalesce(t.serial, a.committed_serial) as last_serial
+    t.serial as last_serial
 from kl_internal.apply_runs as a
 join kl_internal.state_versions as f on f.state_id = a.state_id and f.version_no = a.from_no
 left join lateral (

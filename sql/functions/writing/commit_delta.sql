@@ -27,7 +27,10 @@ declare
         )
     )::text);
     v_run     kl_internal.apply_runs%rowtype := kl_internal.lock_run(p_apply_id, p_state);
-    v_answer  json := kl_internal.earlier_commit(v_run, v_request, 'delta');
+    v_answer  json := kl_internal.earlier_commit(
+        v_run, v_request, 'delta',
+        p_delete_set || array(select 'output.' || unnest(p_output_delete_set)), p_rest
+    );
     v_current kl_internal.state_versions%rowtype;
     v_base    kl_internal.state_versions%rowtype;
     v_held    kl_internal.reservations%rowtype;
@@ -67,7 +70,8 @@ comment on function kl.commit_delta(
 p_write_set, p_delete_set: their addresses. The run must have reserved all of them. Instances and
 outputs to write are staged before, in the same transaction. The base is p_version_id, or the first
 version with p_base_serial. It may be an older one if nobody else has changed what the run has
-reserved, or what the new objects depend on. The same request again gets the same answer.
+reserved, or what the new objects depend on. The same request again gets the same response,
+unless the run has written those addresses since.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL204, KL206, KL301,
 KL302, KL305, KL306.';
 
