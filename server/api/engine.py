@@ -60,8 +60,8 @@ _ROUTES: Final = (
     Route("/reservations/acquire", "acquire_reservations", "Reserve addresses", types.Acquire),
     Route("/reservations/renew", "renew_reservations", "Renew a lease", types.Renew),
     Route("/reservations/release", "release_reservations", "Free reservations", types.Release),
-    Route("/terraform-lock/acquire", "acquire_native_lock", "Set the lock message", types.Lock),
-    Route("/terraform-lock/release", "release_native_lock", "Clear the lock message", types.Unlock),
+    Route("/terraform-lock/acquire", "acquire_native_lock", "Lock Terraform out", types.Lock),
+    Route("/terraform-lock/release", "release_native_lock", "Let Terraform in", types.Unlock),
     *(
         Route(
             f"/resource-{name}/{step}",

@@ -121,6 +121,7 @@ class Slice(StateBody, kw_only=True):
 class Begin(StateBody, kw_only=True):
     """Begin an apply run. The state can also be named by state_id."""
 
+    apply_id: UUID | None = None
     state_id: UUID | None = None
     source_serial: Serial | None = None
     info: dict[str, Any] | None = None
@@ -174,13 +175,13 @@ class Renew(Body, kw_only=True):
 
 
 class Release(Body, kw_only=True):
-    """Free all reservations of a run. The run does not end."""
+    """Free all reservations of a run."""
 
     apply_id: UUID
 
 
 class Lock(StateBody, kw_only=True):
-    """Set the message for Terraform users who have to wait for a run."""
+    """Show the state as locked to Terraform, with a message."""
 
     apply_id: UUID
     holder: Text | None = None
@@ -188,7 +189,7 @@ class Lock(StateBody, kw_only=True):
 
 
 class Unlock(Body, kw_only=True):
-    """Remove the message of a run. Give either apply_id or lock_id."""
+    """Release the lock that Terraform sees. Give either apply_id or lock_id."""
 
     apply_id: UUID | None = None
     lock_id: Text | None = None

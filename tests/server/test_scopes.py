@@ -211,6 +211,7 @@ def test_a_slice_tells_everything_of_an_instance(each_service: Server) -> None:
         "resource_version": 1,
         "version_id": answer["version_id"],
         "status": "tainted",
+        "create_before_destroy": False,
         "private": "cA==",
         "dependencies": ["aws_x.c"],
         "sensitive_attributes": marks,

@@ -9,26 +9,42 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_run  kl_internal.apply_runs%rowtype := kl_internal.lock_run(p_apply_id, p_state);
-    v_held kl_internal.reservations%rowtype;
+    v_run       kl_internal.apply_runs%rowtype :=
+        kl_internal.open_run(p_apply_id, p_state, p_holder);
+    v_held      kl_internal.reservations%rowtype;
+    v_conflicts kl_internal.conflict[];
 begin
-    perform kl_internal.require_permission('state:write');
-    perform kl_internal.require_running(v_run);
-    v_held := kl_internal.require_held(v_run);
+    select r.* into v_held
+    from kl_internal.reservations as r
+    where r.state_id = v_run.state_id and r.holder = v_run.id::text and not r.waits;
+    if not found or v_held.writes = '{}' then
+        v_conflicts := array(
+            select c
+            from kl_internal.reserve(
+                v_run.state_id, v_run.id::text, kl_internal.native_lock_path(v_run.id), '{}',
+                kl_internal.run_info(v_run, p_holder), null,
+                case when v_held.holder is null then interval '900 s' else interval '0 s' end
+            ) as c
+        );
+        if cardinality(v_conflicts) > 0 then
+            perform kl_internal.raise_conflict(v_conflicts);
+        end if;
+    end if;
     update kl_internal.reservations as r
     set info = kl_internal.run_info(
-        v_run, coalesce(p_holder, r.info ->> 'Who'), array_to_string(p_scope_summary, ', ')
+        v_run, coalesce(p_holder, r.info ->> 'Who'),
+        coalesce(array_to_string(p_scope_summary, ', '), '')
     )
-    where r.state_id = v_held.state_id and r.holder = v_held.holder;
+    where r.state_id = v_run.state_id and r.holder = v_run.id::text;
     return json_build_object('ok', true, 'lock_id', 'state-engine-' || v_run.id);
 end;
 $$;
 
 comment on function kl.acquire_native_lock(text, uuid, text, text[]) is
-'Set the message for Terraform users who are refused because of an apply run.
+'Show a state as locked to Terraform during an apply run, with a message for its users.
 
-This locks nothing: the write reservations of the run do.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL204, KL206, KL305, KL306.';
+Write reservations lock Terraform out already. A run without any reserves a placeholder address.
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL301, KL303, KL306.';
 
 create or replace function kl.release_native_lock(
     p_apply_id uuid default null,
@@ -52,18 +68,37 @@ begin
     end if;
     v_run := kl_internal.lock_run(v_apply_id);
     update kl_internal.reservations as r
-    set info = kl_internal.run_info(v_run, r.info ->> 'Who')
+    set info = kl_internal.run_info(v_run, r.info ->> 'Who'),
+        writes = case
+            when r.writes = '{(,)}' then r.writes
+            else r.writes - kl_internal.native_lock_path(v_run.id)
+        end
     where r.state_id = v_run.state_id and r.holder = v_run.id::text and r.info ->> 'ID' = v_lock_id;
-    return json_build_object('ok', true, 'lock_id', case when found then v_lock_id end);
+    if not found then
+        return json_build_object('ok', true, 'lock_id', null);
+    end if;
+    delete from kl_internal.reservations as r
+    where r.state_id = v_run.state_id and r.holder = v_run.id::text and r.writes + r.reads = '{}';
+    perform kl_internal.end_implicit_run(v_run);
+    return json_build_object('ok', true, 'lock_id', v_lock_id);
 end;
 $$;
 
 comment on function kl.release_native_lock(uuid, text) is
-'Remove the text that kl.acquire_native_lock has set.
+'Release the lock of kl.acquire_native_lock.
 
 The state stays locked as long as the run has write reservations. lock_id is null if there was no
-text.
+such lock.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL204.';
+
+-- No resource has this address, so it conflicts only with locks that cover unknown addresses.
+create or replace function kl_internal.native_lock_path(p_apply_id uuid)
+returns kl_internal.paths
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select kl_internal.paths_below(array['terraform_lock.' || p_apply_id]);
+$$;
 
 -- The LockInfo that others see. Without a summary it has the ID of the run.
 create or replace function kl_internal.run_info(

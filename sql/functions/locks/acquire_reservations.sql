@@ -11,13 +11,12 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_run       kl_internal.apply_runs%rowtype := kl_internal.lock_run(p_apply_id, p_state);
     v_lease     interval := kl_internal.read_lease(p_lease_seconds);
     v_want      record := kl_internal.read_scopes(p_want);
+    v_run       kl_internal.apply_runs%rowtype :=
+        kl_internal.open_run(p_apply_id, p_state, p_holder);
     v_conflicts kl_internal.conflict[];
 begin
-    perform kl_internal.require_permission('state:write');
-    perform kl_internal.require_running(v_run);
     v_conflicts := array(
         select c
         from kl_internal.reserve(
@@ -30,6 +29,8 @@ begin
         ) as c
     );
     if cardinality(v_conflicts) > 0 then
+        delete from kl_internal.apply_runs as a  -- the client may never ask again
+        where a.state_id = v_run.state_id and a.id = v_run.id and kl_internal.is_idle_implicit(a);
         -- Not an exception: that would also take back the place in the queue.
         return json_build_object(
             'error', 'reservation_conflict',
@@ -38,9 +39,7 @@ begin
         );
     end if;
     return (
-        select json_build_object(
-            'ok', true, 'expires_at', kl_internal.wire_time(r.expires_at), 'reservations', p_want
-        )
+        select kl_internal.describe_lease(r.expires_at, p_want)
         from kl_internal.reservations as r
         where r.state_id = v_run.state_id and r.holder = v_run.id::text
     );
@@ -53,8 +52,24 @@ comment on function kl.acquire_reservations(text, uuid, json, text, numeric, boo
 p_want: [{"address_glob": "module.db", "mode": "write"}]; "*" is the whole state. A part may have
 one writer or several readers. Returns {"ok": true, "expires_at"}, or {"error":
 "reservation_conflict", "conflicts"}. p_queue: keep a place before later requests for two seconds;
-ask again within that time.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL204, KL206, KL306.';
+ask again within that time. p_apply_id: that of a run, or a new UUID.
+Locks: state row. Raises: KL001, KL004, KL101, KL102, KL201, KL206, KL306.';
+
+-- widened and note are for older clients: a reservation is never wider than its address.
+create or replace function kl_internal.describe_lease(p_expires_at timestamptz, p_scopes json)
+returns json
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select json_build_object('ok', true, 'expires_at', e.expires_at, 'reservations', array(
+        select json_build_object(
+            'address_glob', s.address_glob, 'mode', s.mode, 'expires_at', e.expires_at,
+            'widened', false, 'note', null
+        )
+        from json_to_recordset(p_scopes) as s (address_glob text, mode text)
+    ))
+    from kl_internal.wire_time(p_expires_at) as e (expires_at);
+$$;
 
 create or replace function kl_internal.read_lease(p_seconds numeric)
 returns interval
@@ -81,6 +96,7 @@ declare
     v_addresses text[];
     v_wrong     bigint;
 begin
+    perform kl_internal.limit_addresses(json_array_length(p_want), '/want');
     select
         array_agg(a.address), coalesce(array_agg(a.address) filter (where w.mode = 'write'), '{}'),
         coalesce(array_agg(a.address) filter (where w.mode = 'read'), '{}'),

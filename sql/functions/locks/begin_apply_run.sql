@@ -2,7 +2,8 @@ create or replace function kl.begin_apply_run(
     p_state         text default null,
     p_state_id      uuid default null,
     p_source_serial numeric default null,
-    p_info          json default '{}'
+    p_info          json default '{}',
+    p_apply_id      uuid default null
 )
 returns json
 language plpgsql volatile security definer
@@ -19,23 +20,23 @@ begin
             errcode = 'KL001', message = 'state_id is the id of another state than the one named',
             detail = json_build_object('pointer', '/state_id');
     end if;
-    insert into kl_internal.apply_runs (state_id, from_no, actor, principal, source_serial, info)
-    select
-        v_state.id, v_state.version_no, kl_internal.actor(), (kl_internal.caller()).principal,
-        coalesce(p_source_serial, v.serial), p_info
-    from kl_internal.state_versions as v
-    where v.state_id = v_state.id and v.version_no = v_state.version_no
-    returning * into v_run;
+    v_run := kl_internal.open_run(
+        coalesce(p_apply_id, gen_random_uuid()), kl_internal.full_name(v_state.id), null
+    );
+    update kl_internal.apply_runs as a
+    set implicit = false, info = p_info, source_serial = coalesce(p_source_serial, a.source_serial),
+        actor = coalesce(nullif(current_setting('kl.actor', true), ''), a.actor)
+    where a.state_id = v_run.state_id and a.id = v_run.id and a.implicit;
     return kl_internal.describe_run(v_run.id);
 end;
 $$;
 
-comment on function kl.begin_apply_run(text, uuid, numeric, json) is
+comment on function kl.begin_apply_run(text, uuid, numeric, json, uuid) is
 'Begin an apply run: the record of one apply by a client of the state engine protocol.
 
 Name the state, or give its id. p_source_serial: the serial that was planned with. p_info: anything
-that people should know.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+that people should know. p_apply_id: an ID that the client chose, and may have reserved with.
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL306.';
 
 create or replace function kl.apply_run_status(p_apply_id uuid)
 returns json

@@ -100,7 +100,8 @@ as $$
     where r.id = p_apply_id;
 $$;
 
--- Runs with the version and the serial of their last commit.
+-- Runs with the version and the serial of their last commit. The serial that a client reported
+-- counts only if the same credential committed it during the run, under an implicit run.
 create or replace view kl_internal.run_results as
 select
     a.*, f.id as from_version_id, t.id as to_version_id,
@@ -108,9 +109,21 @@ select
 from kl_internal.apply_runs as a
 join kl_internal.state_versions as f on f.state_id = a.state_id and f.version_no = a.from_no
 left join lateral (
-    select v.id, v.serial
+    select v.id, v.serial, v.version_no, true as is_own
     from kl_internal.state_versions as v
     where v.state_id = a.state_id and v.run_id = a.id::text
-    order by v.version_no desc
+    union all
+    select v.id, v.serial, v.version_no, false
+    from kl_internal.state_versions as v
+    where v.state_id = a.state_id and v.serial = a.committed_serial and v.principal = a.principal
+        and v.version_no > a.from_no and v.created_at <= a.finished_at
+        and (
+            select i.implicit
+            from kl_internal.apply_runs as i
+            -- Only commits of the protocol have a request, and their run_id is a UUID.
+            where i.state_id = v.state_id
+                and i.id = case when v.request is not null then v.run_id::uuid end
+        )
+    order by is_own desc, version_no desc
     limit 1
 ) as t on true;

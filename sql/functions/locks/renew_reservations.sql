@@ -14,7 +14,10 @@ begin
     set expires_at = clock_timestamp() + kl_internal.read_lease(p_lease_seconds)
     where r.state_id = v_held.state_id and r.holder = v_held.holder
     returning r.* into v_held;
-    return json_build_object('ok', true, 'expires_at', kl_internal.wire_time(v_held.expires_at));
+    return kl_internal.describe_lease(v_held.expires_at, (
+        select json_agg(h)
+        from kl_internal.held_scopes(v_held.writes, v_held.reads) as h (address_glob, mode)
+    ));
 end;
 $$;
 
@@ -41,12 +44,13 @@ begin
     select count(*) into v_released
     from released as r
     cross join lateral kl_internal.held_scopes(r.writes, r.reads);
+    perform kl_internal.end_implicit_run(v_run);
     return json_build_object('ok', true, 'released', v_released);
 end;
 $$;
 
 comment on function kl.release_reservations(uuid) is
-'Free all that an apply run has reserved. The run goes on.
+'Release all reservations of an apply run. A run that kl.begin_apply_run began continues.
 
 released: how many reservations there were.
 Locks: state row. Raises: KL101, KL102, KL201, KL204.';

@@ -23,6 +23,17 @@ declare
 begin
     perform kl_internal.require_release();
     perform kl_internal.expire_reservations(p_state_id);
+    -- A holder never conflicts with itself, so one ID must not stand for two locks.
+    if exists (
+        select
+        from kl_internal.reservations as r
+        where r.state_id = p_state_id and r.holder = p_holder and not r.waits
+            and r.slice is distinct from p_slice
+    ) then
+        raise exception using
+            errcode = 'KL001', detail = json_build_object('lock_id', p_holder),
+            message = format('ID %s belongs to another lock of this state; use a new ID', p_holder);
+    end if;
     return query
     select c.*
     from kl_internal.find_conflicts(
@@ -40,7 +51,7 @@ begin
     on conflict (state_id, holder) do update
     set writes = case when r.waits then excluded.writes else r.writes + excluded.writes end,
         reads = case when r.waits then excluded.reads else r.reads + excluded.reads end,
-        waits = excluded.waits,
+        waits = excluded.waits, slice = excluded.slice, principal = excluded.principal,
         expires_at = greatest(excluded.expires_at, case when not r.waits then r.expires_at end)
     where r.waits or not excluded.waits;  -- a refused request does not touch what is held
 end;

@@ -5,7 +5,7 @@ select
     r.state_id, s.name as state_name,
     case when r.slice is null then r.holder::uuid end as apply_id,
     c.address as address_glob, c.mode, r.info ->> 'Who' as holder, r.principal,
-    r.created_at as acquired_at, r.expires_at
+    r.created_at as acquired_at, r.expires_at, false as widened
 from kl_internal.reservations as r
 join kl_internal.visible_states as s on s.id = r.state_id
 cross join lateral kl_internal.held_scopes(r.writes, r.reads) as c
@@ -14,7 +14,7 @@ where not r.waits and (r.expires_at is null or r.expires_at > clock_timestamp())
 comment on view kl.resource_reservations is
 'Every part of a state that somebody has reserved, for reading or for writing.
 
-A lock of Terraform has no apply_id and no expires_at.';
+A lock of Terraform has no apply_id and no expires_at. widened is always false.';
 
 create or replace view kl.state_locks
 with (security_barrier)

@@ -11,11 +11,15 @@ set enable_seqscan = off  -- a plan that was made while a table was small outliv
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 declare
+    v_started  timestamptz := clock_timestamp();
     v_state    kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read');
     v_current  kl_internal.state_versions%rowtype := kl_internal.current_version(v_state.id);
     v_contract json;
 begin
     perform kl_internal.refuse_encrypted(v_current);
+    perform kl_internal.limit_addresses(json_array_length(c.value), '/client_context/' || c.key)
+    from json_each(p_client_context) as c
+    where json_typeof(c.value) = 'array';
     v_contract := kl_internal.scope_contract(
         v_state.id, coalesce(p_selectors, '[]'), coalesce(p_client_context, '{}')
     );
@@ -44,7 +48,15 @@ begin
         'undeployed_candidates', v_contract -> 'undeployed_candidates',
         'unknown_missing_from_state', v_contract -> 'unknown_missing_from_state',
         'reservation_candidates', v_contract -> 'reservation_candidates',
-        'confidence', v_contract -> 'confidence', 'notes', v_contract -> 'notes'
+        'confidence', v_contract -> 'confidence', 'notes', v_contract -> 'notes',
+        'diagnostics', json_build_object(
+            'writes', json_array_length(v_contract -> 'write_addresses'),
+            'reads', json_array_length(v_contract -> 'read_addresses'),
+            'to_create', json_array_length(v_contract -> 'undeployed_candidates'),
+            'unknown', json_array_length(v_contract -> 'unknown_missing_from_state'),
+            'culprits', json_array_length(v_contract -> 'culprits'),
+            'milliseconds', round(1000 * extract(epoch from clock_timestamp() - v_started), 3)
+        )
     );
 end;
 $$;
@@ -56,7 +68,7 @@ p_selectors: [{"kind": "resource_address" or "module_prefix", "value": ADDRESS}]
 what the client knows of its configuration; docs/protocol.md has its members and those of the
 answer. confidence: safe, widened (perhaps more than needed), or unsafe (culprits says why).
 p_require_safe: an error unless it is safe.
-Raises: KL001, KL002, KL101, KL102, KL201, KL206, KL401.';
+Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL206, KL401.';
 
 create or replace function kl_internal.scope_contract(
     p_state_id  uuid,

@@ -17,6 +17,7 @@ declare
 begin
     perform kl_internal.refuse_encrypted(v_current);
     perform kl_internal.require_addresses(p_addresses, '/addresses/%s', false);
+    perform kl_internal.limit_addresses(cardinality(p_outputs), '/outputs');
     if p_format not in ('native', 'terraform-state') then
         raise exception using
             errcode = 'KL001', message = 'invalid format: use "native" or "terraform-state"',
@@ -60,7 +61,7 @@ p_addresses: exact; without a key, it is the instance without a key. p_outputs: 
 all. p_base_serial, p_version_id: the version that the client knows already. It is an error if
 something asked for has changed since. p_format: "native", or "terraform-state" for a state
 document.
-Raises: KL001, KL002, KL101, KL102, KL201, KL202, KL206, KL302, KL402.';
+Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL202, KL206, KL302, KL402.';
 
 -- The paths of the objects at exact addresses. Raises: KL402.
 create or replace function kl_internal.require_instances(p_state_id uuid, p_addresses text[])
@@ -166,6 +167,12 @@ as $$
         '","resource_version":', p_object.opened_no, ',"version_id":"', v.id,
         '","dependencies":', coalesce(d.dependencies::text, '[]'),
         ',"depends_on":' || d.depends_on::text, ',',
+        case when not starts_with(b.text, '"status":') then '"status":null,' end,
+        case
+            when strpos(b.text, '"create_before_destroy":') = 0
+                or not kl_internal.projected(p_object.body) ? 'create_before_destroy'
+                then '"create_before_destroy":false,'
+        end,
         case when b.text ~ b.pattern then '' else '"attributes_json":{},' end,
         regexp_replace(b.text, b.pattern, '\1"attributes_json":')
     )

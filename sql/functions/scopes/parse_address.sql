@@ -55,7 +55,7 @@ as $$
     );
 $$;
 
--- Raises: KL001, with the JSON pointer of the first text that is no address.
+-- Raises: KL001, with the JSON pointer of the first text that is no address; KL004.
 create or replace function kl_internal.require_addresses(
     p_addresses text[],
     p_pointer   text,
@@ -66,8 +66,26 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
+    -- Each module key doubles the work of kl_internal.shared_paths.
+    v_keys    constant integer := 12;
     v_invalid record;
 begin
+    perform kl_internal.limit_addresses(cardinality(p_addresses), split_part(p_pointer, '/%s', 1));
+    select a.no - 1 as no into v_invalid
+    from unnest(p_addresses) with ordinality as a (address, no)
+    where split_part(a.address, '[', v_keys + 2) <> ''  -- spares most addresses the pattern
+        and regexp_count(a.address, 'module\.[^.\[]+\[') > v_keys
+    limit 1;
+    if found then
+        raise exception using
+            errcode = 'KL004',
+            message = format(
+                'an address has more than %s modules with instance keys; name an outer module',
+                v_keys
+            ),
+            detail = json_build_object('limit', v_keys, 'pointer', format(p_pointer, v_invalid.no));
+    end if;
+
     select a.address, a.no - 1 as no into v_invalid
     from unnest(p_addresses) with ordinality as a (address, no)
     where (
@@ -85,6 +103,26 @@ begin
             ),
             detail = json_build_object(
                 'address', v_invalid.address, 'pointer', format(p_pointer, v_invalid.no)
+            );
+    end if;
+end;
+$$;
+
+-- Raises: KL004 if a list in a request is too long.
+create or replace function kl_internal.limit_addresses(p_count integer, p_pointer text)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_limit constant integer := 100000;
+begin
+    if p_count > v_limit then
+        raise exception using
+            errcode = 'KL004', detail = json_build_object('limit', v_limit, 'pointer', p_pointer),
+            message = format(
+                '%s has %s addresses, and the limit is %s; name modules or resources instead of '
+                    'their instances, or split the request', p_pointer, p_count, v_limit
             );
     end if;
 end;

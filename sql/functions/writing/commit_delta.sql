@@ -40,6 +40,9 @@ begin
     if v_answer is not null then
         return v_answer;
     end if;
+    perform kl_internal.limit_addresses(
+        cardinality(p_output_delete_set), '/delta/output_delete_set'
+    );
     v_current := kl_internal.native_version(v_run.state_id);
     v_delta := kl_internal.read_delta(v_run.state_id, p_write_set, p_delete_set);
     v_held := kl_internal.require_reserved(v_run, v_delta.addresses);
@@ -72,8 +75,8 @@ outputs to write are staged before, in the same transaction. The base is p_versi
 version with p_base_serial. It may be an older one if nobody else has changed what the run has
 reserved, or what the new objects depend on. The same request again gets the same response,
 unless the run has written those addresses since.
-Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL204, KL206, KL301,
-KL302, KL305, KL306.';
+Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL204, KL206,
+KL301, KL302, KL305, KL306.';
 
 -- The instances that a delta writes or deletes, and the objects that are there now. What is missing
 -- is not deleted: every address needs a payload, or to be in delete_set. Raises: KL001.

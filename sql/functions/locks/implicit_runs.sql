@@ -1,0 +1,72 @@
+-- A client may reserve under an apply_id of its own before it begins a run, or without ever
+-- beginning one. The first request with that ID creates an implicit run.
+
+-- The running run with this ID, and the row lock of its state. Raises: KL001, KL102, KL306.
+create or replace function kl_internal.open_run(p_apply_id uuid, p_state text, p_holder text)
+returns kl_internal.apply_runs
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state kl_internal.states%rowtype := kl_internal.lock_state_row(p_state);
+    v_run   kl_internal.apply_runs%rowtype;
+begin
+    -- No index keeps the ID unique across states.
+    perform pg_advisory_xact_lock(hashtextextended('kl_internal.apply_runs ' || p_apply_id, 0));
+    if not exists (select from kl_internal.apply_runs as a where a.id = p_apply_id) then
+        if p_apply_id is null or exists (
+            select
+            from kl_internal.state_versions as v
+            where v.state_id = v_state.id and v.run_id = p_apply_id::text
+            union all
+            select
+            from kl_internal.reservations as r
+            where r.state_id = v_state.id and r.holder = p_apply_id::text and r.slice is not null
+        ) then
+            raise exception using
+                errcode = 'KL001', message = 'apply_id is missing or in use; send a new UUID',
+                detail = json_build_object('pointer', '/apply_id');
+        end if;
+        insert into kl_internal.apply_runs (
+            state_id, id, from_no, actor, principal, source_serial, implicit
+        )
+        select
+            v_state.id, p_apply_id, v.version_no, coalesce(p_holder, kl_internal.actor()),
+            (kl_internal.caller()).principal, v.serial, true
+        from kl_internal.state_versions as v
+        where v.state_id = v_state.id and v.version_no = v_state.version_no;
+    end if;
+    v_run := kl_internal.lock_run(p_apply_id, p_state);
+    perform kl_internal.require_running(v_run);
+    return v_run;
+end;
+$$;
+
+create or replace function kl_internal.is_idle_implicit(p_run kl_internal.apply_runs)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select p_run.implicit and p_run.status = 'running' and not exists (
+        select
+        from kl_internal.reservations as r
+        where r.state_id = p_run.state_id and r.holder = p_run.id::text and not r.waits
+    );
+$$;
+
+-- No client finishes an implicit run, so it ends with its last reservation.
+create or replace function kl_internal.end_implicit_run(p_run kl_internal.apply_runs)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if kl_internal.is_idle_implicit(p_run) then
+        perform kl_internal.end_run(
+            p_run, case when r.to_version_id is null then 'aborted' else 'committed' end
+        )
+        from kl_internal.run_results as r
+        where r.state_id = p_run.state_id and r.id = p_run.id;
+    end if;
+end;
+$$;
