@@ -103,6 +103,9 @@ def diff(ctx: click.Context, name: str | None, from_: str, to: str) -> None:
 
     REF: current, previous (before the last change), @N (N versions ago), a serial, vN, a version
     ID, a tag or a time. Sensitive values are masked.
+
+    A change includes all saves of one run, and none of other runs in between. -from @run shows the
+    run that saved the new version.
     """
     state = state_of(ctx, name)
     changes = call(ctx, "diff_versions", **{"state": state, "from": from_, "to": to})

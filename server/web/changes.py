@@ -39,13 +39,18 @@ async def show_changes(reader: Reader, arguments: Arguments) -> Page:
     )
     to = version.version_no
     place = next((i for i, change in enumerate(history) if change.version_no <= to), None)
-    before = to - 1
+    before, interleaved, pruned = to - 1, False, False
     if place is not None:
         change = history[place]
-        before = change.version_no - (change.versions if change.version_no == to else 0)
-    given = {"name": state.name, "from": arguments.get("from", f"v{before}"), "to": f"v{to}"}
-    pruned = (
-        await reader.rows(_IS_PRUNED, before=before, **given) if "from" not in arguments else []
+        before = change.version_no
+        if change.version_no == to:
+            before = change.from_version_no
+            interleaved = to - before > change.versions
+            pruned = interleaved and change.added is None and not change.encrypted
+    own = "@run" if interleaved else f"v{before}"
+    given = {"name": state.name, "from": arguments.get("from", own), "to": f"v{to}"}
+    pruned = "from" not in arguments and (
+        pruned or bool(await reader.rows(_IS_PRUNED, before=before, **given))
     )
     modules = []
     if not pruned:
@@ -63,13 +68,14 @@ async def show_changes(reader: Reader, arguments: Arguments) -> Page:
         "state": state,
         "version": version,
         "from": given["from"],
+        "base": f"v{before}" if given["from"] == "@run" else given["from"],
         "history": history,
         "older": history[place + 1] if place is not None and place + 1 < len(history) else None,
         "newer": history[place - 1] if place else None,
         "modules": modules,
         "objects": objects,
         "most_objects": _MOST_OBJECTS,
-        "pruned": bool(pruned),
+        "pruned": pruned,
         "encrypted": any(row.change == "encrypted" for row in rows),
         "repeated": repeated,
         "groups": groups,

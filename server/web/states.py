@@ -47,7 +47,12 @@ _HISTORY: Final = """
     select h.*, array(
         select m.module
         from kl.changed_modules(
-            %(name)s, 'v' || h.version_no - h.versions, 'v' || h.version_no
+            %(name)s,
+            case
+                when h.version_no - h.versions > h.from_version_no then '@run'
+                else 'v' || h.from_version_no
+            end,
+            'v' || h.version_no
         ) as m
         where h.place <= %(detailed)s and h.version_no > h.versions and h.added is not null
     ) as modules

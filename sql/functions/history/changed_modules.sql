@@ -20,7 +20,7 @@ begin
             count(*) filter (where c.old_id + c.new_id is not null) as changed,
             count(*) filter (where c.new_id is null) as removed
         from kl_internal.find_two_versions(v_state, p_from, p_to) as v
-        cross join lateral kl_internal.changed_objects(v_state.id, v.from_no, v.to_no) as c
+        cross join lateral kl_internal.own_changes(v_state.id, v.from_no, v.to_no, v.others) as c
         group by c.block
     ) as c
     cross join lateral kl_internal.block_of(v_state.id, c.block) as b

@@ -22,14 +22,15 @@ begin
     return query
     select d.*
     from kl_internal.find_two_versions(v_state, p_from, p_to) as v
-    cross join lateral kl_internal.compare_versions(v_state.id, v.from_no, v.to_no) as d;
+    cross join lateral kl_internal.compare_versions(v_state.id, v.from_no, v.to_no, v.others) as d;
 end;
 $$;
 
 comment on function kl.diff_versions(text, text, text) is
 'Show what differs between two versions: one row for each object that was added, removed or changed.
 
-p_from: "previous" is the version before the last change, however often Terraform saved during it;
+p_from: "previous" shows the last change up to p_to: all saves of its run, and none of other runs.
+"@run" shows the same for the run that saved p_to, even if it changed nothing.
 "v0" is the empty state before the first version. It may be the later version. p_from, p_to:
 otherwise as for kl.version_no. Outputs are objects, too (output.NAME). changes: the attributes that
 differ, [{"path", "old", "new"}], with secrets masked. other_changes: the same for other members,
@@ -37,22 +38,32 @@ such as status and provider; old and new are missing if they may hold a secret. 
 members that differ. One row "encrypted": the client encrypted one of the versions.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
 
--- The numbers of two versions to compare. Raises: KL202.
+-- The numbers of two versions to compare, and of the saves in between to leave out. Raises: KL202.
 create or replace function kl_internal.find_two_versions(
     p_state     kl_internal.states,
     p_from      text,
     p_to        text,
     out from_no bigint,
-    out to_no   bigint
+    out to_no   bigint,
+    out others  int8multirange
 )
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
+declare
+    v_saves int8multirange;
 begin
     to_no := kl_internal.find_version(p_state, p_to);
-    if p_from = 'previous' then
-        from_no := kl_internal.version_before_change(p_state.id, to_no);
-        perform kl_internal.require_contents(p_state, from_no);
+    others := '{}';
+    if p_from in ('previous', '@run') then
+        v_saves := kl_internal.saves_of_run(p_state.id, case p_from
+            when '@run' then to_no
+            else kl_internal.last_change(p_state.id, to_no)
+        end);
+        from_no := lower(v_saves) - 1;
+        others := int8multirange(range_merge(v_saves)) - v_saves;
+        perform kl_internal.require_contents(p_state, unnest(array[s.from_no, s.to_no]))
+        from kl_internal.own_spans(from_no, to_no, others) as s;
     elsif p_from <> 'v0' then
         from_no := kl_internal.find_version(p_state, p_from);
     end if;
@@ -63,7 +74,8 @@ $$;
 create or replace function kl_internal.compare_versions(
     p_state_id uuid,
     p_from_no  bigint,
-    p_to_no    bigint
+    p_to_no    bigint,
+    p_others   int8multirange default '{}'
 )
 returns table (
     change         text,
@@ -80,12 +92,7 @@ security definer  -- analysts call it through kl.resource_changes
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    if exists (
-        select
-        from kl_internal.state_versions as v
-        where v.state_id = p_state_id and v.version_no in (p_from_no, p_to_no)
-            and (v.encrypted or v.pruned)
-    ) then
+    if not kl_internal.can_compare(p_state_id, p_from_no, p_to_no, p_others) then
         change := 'encrypted';
         return next;
         return;
@@ -115,7 +122,7 @@ begin
             where m.part <> 'attributes'
         ),
         c.path
-    from kl_internal.changed_objects(p_state_id, p_from_no, p_to_no) as c
+    from kl_internal.own_changes(p_state_id, p_from_no, p_to_no, p_others) as c
     cross join lateral kl_internal.block_of(p_state_id, c.block) as b
     left join lateral kl_internal.content_of(
         p_state_id, case when c.new_id is not null then c.old_id end

@@ -19,7 +19,10 @@ returns table (
     changed            bigint,
     removed            bigint,
     versions           bigint,
-    tags               text[]
+    tags               text[],
+    opened             bigint,
+    closed             bigint,
+    from_version_no    bigint
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -28,25 +31,14 @@ declare
     v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read');
 begin
     return query
-    select
-        v.version_no, v.id, v.serial, v.source, v.operation, v.actor, v.run_id, v.terraform_version,
-        v.created_at, v.encrypted, v.object_count, d.added, d.changed, d.removed,
-        v.version_no - v.from_no,
-        array(
-            select t.tag
-            from kl_internal.version_tags as t
-            where t.state_id = v.state_id
-                and t.version_no > v.from_no and t.version_no <= v.version_no
-            order by t.tag
-        )
-    from (
+    with saves as (
+        -- A refresh that is left out counts for the save after it.
         select
-            v.*, coalesce(lag(v.version_no) over w, 0) as from_no,
-            v.encrypted or v.pruned or coalesce(lag(v.encrypted or v.pruned) over w, false)
-                as is_hidden
+            v.version_no, case when not p_every_save then v.run_id end as run_id,
+            coalesce(lag(v.version_no) over (order by v.version_no), 0) as from_no
         from (
             select
-                v.*, lead(v.run_id) over w as next_run_id,
+                v.version_no, v.run_id,
                 v.source = 'refresh' and v.version_no < v_state.version_no
                     and (v.digest, v.rest_no, v.pruned) is not distinct from (
                         lag(v.digest) over w, lag(v.rest_no) over w, lag(v.pruned) over w
@@ -56,27 +48,44 @@ begin
             where v.state_id = v_state.id
             window w as (order by v.version_no)
         ) as v
-        where p_every_save or (
-            (v.run_id is null or v.run_id is distinct from v.next_run_id) and not (
-                v.found_nothing and not exists (
-                    select
-                    from kl_internal.version_tags as t
-                    where t.state_id = v.state_id and t.version_no = v.version_no
-                )
-            )
+        where p_every_save or not v.found_nothing or exists (
+            select
+            from kl_internal.version_tags as t
+            where t.state_id = v_state.id and t.version_no = v.version_no
         )
-        window w as (order by v.version_no)
-        order by v.version_no desc
+    ),
+    runs as (
+        select
+            min(s.from_no) as from_no, max(s.version_no) as to_no,
+            sum(s.version_no - s.from_no)::bigint as versions,
+            range_agg(int8range(s.from_no, s.version_no, '(]')) as saves
+        from saves as s
+        group by s.run_id, case when s.run_id is null then s.version_no end
+        order by to_no desc
         limit p_limit
-    ) as v
+    )
+    select
+        v.version_no, v.id, v.serial, v.source, v.operation, v.actor, v.run_id, v.terraform_version,
+        v.created_at, v.encrypted, v.object_count, d.added, d.changed, d.removed, r.versions,
+        array(
+            select t.tag
+            from kl_internal.version_tags as t
+            where t.state_id = v.state_id and r.saves @> t.version_no
+            order by t.tag
+        ),
+        d.added + d.changed, d.changed + d.removed, r.from_no
+    from runs as r
+    join kl_internal.state_versions as v on v.state_id = v_state.id and v.version_no = r.to_no
+    cross join lateral (select int8multirange(range_merge(r.saves)) - r.saves) as o (others)
     left join lateral (
         select
             count(*) filter (where c.old_id is null),
             count(*) filter (where c.old_id + c.new_id is not null),
             count(*) filter (where c.new_id is null)
-        from kl_internal.changed_objects(v_state.id, v.from_no, v.version_no) as c
+        from kl_internal.own_changes(v_state.id, r.from_no, r.to_no, o.others) as c
         where not starts_with(c.path, E'output\x02')
-    ) as d (added, changed, removed) on not v.is_hidden
+    ) as d (added, changed, removed)
+        on kl_internal.can_compare(v_state.id, r.from_no, r.to_no, o.others)
     order by v.version_no desc;
 end;
 $$;
@@ -85,9 +94,10 @@ comment on function kl.state_history(text, bigint, boolean) is
 'List the changes of a state, newest first: who made them, when, and how much they changed.
 
 Terraform may save several versions during one apply. They share a run_id and are one row here, that
-of the last one. Refreshes that found nothing are left out, except the last one and those with a
-tag. versions: how many versions there are since the next row. added, changed and removed count
-resource objects. They are null if this version or the one before was encrypted by the client, or
-pruned.
+of the last one, even if other runs saved in between. Refreshes that found nothing are left out,
+except the last one and those with a tag. versions: how many versions the row stands for.
+from_version_no: the version before the first of them. added, changed and removed count the resource
+objects of this run alone; opened is added + changed, and closed is changed + removed. They are null
+if a version to compare was encrypted by the client, or pruned.
 p_every_save: a row for each version. p_limit: only so many rows.
 Raises: KL001, KL101, KL102, KL201, KL206.';

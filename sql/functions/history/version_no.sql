@@ -12,6 +12,7 @@ comment on function kl.version_no(text, text) is
 p_version: current; previous: the version before the last change, however often Terraform saved
 during it; @N: N versions before the current one; a serial; vN: number N; a version id, or its first
 eight digits or more; a tag; a timestamp: the version that was current then.
+previous never reaches back past a save of another run, so that a rollback keeps that run''s work.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
 
 -- Raises: KL001 (several versions fit), KL202 (also if it was pruned).

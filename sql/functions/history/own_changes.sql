@@ -1,0 +1,121 @@
+-- Parallel runs save in turns. The change of one run is the difference between two versions without
+-- the saves of other runs in between. p_others has the numbers of those saves.
+
+-- Each object as it was before the run first changed it, and after the run last changed it.
+create or replace function kl_internal.own_changes(
+    p_state_id uuid,
+    p_from_no  bigint,
+    p_to_no    bigint,
+    p_others   int8multirange
+)
+returns table (path text, address text, deposed text, block uuid, old_id bigint, new_id bigint)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if p_others = '{}' then
+        return query
+        select c.* from kl_internal.changed_objects(p_state_id, p_from_no, p_to_no) as c;
+        return;
+    end if;
+    return query
+    select c.*
+    from (
+        select distinct on (c.path)
+            c.path, c.address, c.deposed, c.block,
+            first_value(c.old_id) over (partition by c.path order by s.to_no) as old_id, c.new_id
+        from kl_internal.own_spans(p_from_no, p_to_no, p_others) as s
+        cross join lateral kl_internal.changed_objects(p_state_id, s.from_no, s.to_no) as c
+        order by c.path, s.to_no desc
+    ) as c
+    where (
+        select o.digest from kl_internal.objects as o
+        where o.state_id = p_state_id and o.id = c.old_id
+    ) is distinct from (
+        select o.digest from kl_internal.objects as o
+        where o.state_id = p_state_id and o.id = c.new_id
+    );
+end;
+$$;
+
+-- For each series of consecutive saves, the version before it and its last version. Inlined.
+create or replace function kl_internal.own_spans(
+    p_from_no bigint,
+    p_to_no   bigint,
+    p_others  int8multirange
+)
+returns table (from_no bigint, to_no bigint)
+language sql immutable
+as $$
+    select p_from_no, p_to_no
+    where p_others = '{}'
+    union all
+    select lower(s.span) - 1, upper(s.span) - 1
+    from unnest(
+        int8multirange(int8range(least(p_from_no, p_to_no), p_to_no, '(]')) - p_others
+    ) as s (span)
+    where p_others <> '{}';
+$$;
+
+-- False if one of the versions to compare is encrypted or pruned.
+create or replace function kl_internal.can_compare(
+    p_state_id uuid,
+    p_from_no  bigint,
+    p_to_no    bigint,
+    p_others   int8multirange
+)
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return not exists (
+        select
+        from kl_internal.own_spans(p_from_no, p_to_no, p_others) as s
+        cross join lateral (
+            select
+            from kl_internal.state_versions as v
+            where v.state_id = p_state_id and v.version_no = any (array[s.from_no, s.to_no])
+                and (v.encrypted or v.pruned)
+            offset 0  -- by index for each span
+        ) as v
+    );
+end;
+$$;
+
+-- The number of a version, and those of the earlier saves of its run.
+create or replace function kl_internal.saves_of_run(p_state_id uuid, p_version_no bigint)
+returns int8multirange
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select int8multirange(int8range(p_version_no, p_version_no, '[]'))
+        + coalesce(range_agg(int8range(s.version_no, s.version_no, '[]')), '{}')
+    from kl_internal.state_versions as v
+    join kl_internal.state_versions as s on s.state_id = v.state_id and s.run_id = v.run_id
+    where v.state_id = p_state_id and v.version_no = p_version_no and s.version_no < p_version_no;
+$$;
+
+-- The last save up to a version whose run changed anything. A refresh may have found nothing.
+create or replace function kl_internal.last_change(p_state_id uuid, p_version_no bigint)
+returns bigint
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select v.version_no
+    from kl_internal.state_versions as v
+    where v.state_id = p_state_id and v.version_no <= p_version_no and (
+        select bool_or((c.digest, c.rest_no) is distinct from (b.digest, b.rest_no))
+        from (
+            select v.version_no, v.digest, v.rest_no
+            union all
+            select s.version_no, s.digest, s.rest_no
+            from kl_internal.state_versions as s
+            where s.state_id = v.state_id and s.run_id = v.run_id and s.version_no < v.version_no
+        ) as c
+        left join kl_internal.state_versions as b
+            on b.state_id = v.state_id and b.version_no = c.version_no - 1
+    )
+    order by v.version_no desc
+    limit 1;
+$$;
