@@ -18,6 +18,7 @@ from pyengine import sensitive_paths
 from pyengine.errors import KilolockError
 
 ABSENT: Final = Raw(b"")
+_TOO_DEEP: Final = "the document is nested too deeply; 900 levels are supported"
 
 _encode = msgspec.json.Encoder().encode
 _members = msgspec.json.Decoder(dict[str, Raw]).decode
@@ -186,21 +187,23 @@ def split(document: bytes) -> Document:
     try:
         text = compact(document)
         top = _members(text)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as exc:
+    except RecursionError as exc:
+        raise _invalid(_TOO_DEEP) from exc
+    except (msgspec.DecodeError, UnicodeDecodeError) as exc:
         raise _invalid(_describe_bytes(document) or f"not a state document: {exc}") from exc
     try:
         if "encrypted_data" in top or "encryption_version" in top:
             return Document(_read_envelope(top, document), encrypted=document)
         if (version := bytes(top.pop("version", b"absent"))) != b"4":
-            raise _invalid(
-                f"unsupported state format version {version.decode()[:20]}; Kilolock needs 4"
-            )
+            raise _invalid(_describe_version(version, top))
         objects = Objects(has_placeholders=_PLACEHOLDER in text)
         objects.add_resources(_resources(top.pop("resources", b"[]")) or ())
         objects.add_outputs(_outputs(top.pop("outputs", b"{}")) or {})
         objects.check_unique()
         return Document(_read_head(top), objects)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as exc:
+    except RecursionError as exc:
+        raise _invalid(_TOO_DEEP) from exc
+    except (msgspec.MsgspecError, UnicodeDecodeError) as exc:
         raise _invalid(f"not a state document: {exc}") from exc
 
 
@@ -368,6 +371,15 @@ def compact(text: bytes) -> bytes:
 def _restore(text: bytes) -> bytes:
     """Put back the half surrogate pairs that `compact` replaced."""
     return text.replace(_PLACEHOLDER, rb"\u")
+
+
+def _describe_version(version: bytes, top: dict[str, Raw]) -> str:
+    advice = "not a state; use `terraform state pull`"
+    if version == b"absent" and "format_version" in top:
+        return f"this is the output of `terraform show -json`, {advice}"
+    if version == b"3" and "backend" in top and "resources" not in top:
+        return f"this is the backend record in .terraform, {advice}"
+    return f"unsupported state format version {version.decode()[:20]}; Kilolock needs 4"
 
 
 def _describe_bytes(document: bytes) -> str | None:

@@ -172,7 +172,7 @@ def unset(ctx: click.Context, tag_name: str) -> None:
     state = state_of(ctx)
     version_no = call(ctx, "unset_tag", state=state, tag=tag_name)
     if format_of(ctx) == "json":
-        print_json({"previous_version_no": version_no})
+        print_json({"version_no": None, "previous_version_no": version_no})
     else:
         click.echo(f"{cell(state)}: {cell(tag_name)} removed; it was v{version_no}")
 

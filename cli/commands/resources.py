@@ -76,7 +76,7 @@ def show(ctx: click.Context, address: str, version: str) -> None:
     """
     objects = call(ctx, "resource_at", state=state_of(ctx), address=address, version=version)
     if format_of(ctx) == "json":
-        print_json(objects)
+        print_json([item | {"actor": item["create_actor"]} for item in objects])
         return
     for position, item in enumerate(objects):
         if position:

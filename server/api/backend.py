@@ -74,7 +74,7 @@ async def write_state(request: Request, name: str) -> HTTPResponse:
     except KilolockError:
         await drain(request)
         raise
-    body = await read_body(request, request.app.ctx.settings.max_body_bytes)
+    body = await read_body(request)
     if _is_lock_info(body):
         return await _lock(request, name, body)
     document = await asyncio.to_thread(statefile.split, body)

@@ -129,7 +129,7 @@ async def acquire(request: Request) -> HTTPResponse:
 async def commit(request: Request) -> HTTPResponse:
     """Commit what an apply run changed: a delta, or a whole document."""
     caller = caller_of(request)
-    body = await read_body(request, request.app.ctx.settings.max_body_bytes)
+    body = await read_body(request)
     asked, head, objects = await asyncio.to_thread(_read_commit, body)
     caller, delta = _with_actor(caller, asked), asked.delta or types.Delta()
     state, places = asked.name(), request.app.ctx.places

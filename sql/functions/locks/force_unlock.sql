@@ -51,7 +51,8 @@ begin
                         'lock ' || p_lock_id || ' is not held',
                         'another part of the state is locked'
                     ),
-                    kl_internal.describe_conflict(v_conflict), p_state, v_conflict.holder
+                    kl_internal.describe_conflict(v_conflict), kl_internal.shell_word(p_state),
+                    kl_internal.shell_word(v_conflict.holder)
                 );
         end if;
     end if;
