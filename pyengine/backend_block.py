@@ -6,6 +6,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from pyengine.errors import KilolockError
+from pyengine.textfile import read_text
+
 _CONNECTION: Final = {
     "server_ca": "client_ca_certificate_pem",
     "client_certificate": "client_certificate_pem",
@@ -19,13 +22,13 @@ def backend_settings(found: Mapping[str, Any] | None, env: Mapping[str, str]) ->
     if found is None:
         return {}
     address = found.get("address") or env.get("TF_HTTP_ADDRESS")
-    if not address or "/v1/states/" not in address:
+    if not isinstance(address, str) or "/v1/states/" not in address:
         return {}
     values = {
         "state_url": address,
         "token": found.get("password") or env.get("TF_HTTP_PASSWORD"),
         "username": found.get("username") or env.get("TF_HTTP_USERNAME"),
-        "headers": found.get("headers"),
+        "headers": isinstance(found.get("headers"), dict) and found["headers"],
     }
     return {key: value for key, value in values.items() if value} | connection_settings(found, env)
 
@@ -55,26 +58,26 @@ def initialized_backend(cwd: Path, env: Mapping[str, str]) -> dict[str, Any] | N
 
 
 def written_backend(cwd: Path) -> dict[str, Any] | None:
-    """Return the plain texts in the backend block of the configuration."""
-    for path in sorted((*cwd.glob("*.tf"), *cwd.glob("*.tofu"))):
-        if path.suffix == ".tf" and path.with_suffix(".tofu").exists():
-            continue  # OpenTofu does not read it
+    """Return the literal arguments of the configuration's backend, if it is an HTTP backend."""
+    for path in _configuration_files(cwd):
         try:
-            text = path.read_text(encoding="utf-8")
-        except (OSError, UnicodeDecodeError):
-            continue
-        text = re.sub(r"(?ms)/\*.*?\*/|^\s*(?:#|//).*?$", "", text)
-        if block := re.search(r'\bbackend\s+"http"\s*\{((?:[^{}]|\{[^{}]*\})*)\}', text):
-            headers = re.search(r"\bheaders\s*=\s*\{([^{}]*)\}", block[1])
-            found: dict[str, Any] = _texts(re.sub(r"\{[^{}]*\}", "", block[1]))
-            return found | ({"headers": _texts(headers[1])} if headers else {})
+            text = read_text(path)
+            if "terraform" not in text or not re.search(r"\bbackend\b", text):
+                continue  # parsing every file would slow down each command
+            from pyengine import hcl
+
+            backends = hcl.parse(text, path.name, recover=True).blocks("terraform", "backend")
+        except (OSError, KilolockError):
+            continue  # Terraform reports it
+        for backend in backends:
+            return next((block.literals() for block in backend.blocks("http")), None)
     return None
 
 
-def _texts(body: str) -> dict[str, str]:
-    """Return the arguments of a block or a map that are plain texts."""
-    literals = re.findall(
-        r'(?:^|[\n,{])\s*"?([\w-]+)"?\s*[=:]\s*"((?:[^"\\$%]|\\.|[$%](?!{))*)"(?=\s*(?:[\n,]|$))',
-        body,
-    )
-    return {key: re.sub(r"\\(.)", r"\1", value) for key, value in literals}
+def _configuration_files(cwd: Path) -> list[Path]:
+    """Return the files that may have a backend. The last override file wins, so it comes first."""
+    files: dict[tuple[bool, str, str], Path] = {}
+    for path in sorted(cwd.glob("*.t*")):  # NAME.tofu replaces NAME.tf
+        if match := re.fullmatch(r"([^.].*)\.(?:tf|tofu)(\.json|)", path.name):
+            files[f"_{match[1]}".endswith("_override"), match[1], match[2]] = path
+    return [files[key] for key in sorted(files, reverse=True)]

@@ -7,15 +7,12 @@ from typing import Final
 
 from msgspec import Struct
 
+from pyengine import hcl
+from pyengine.errors import KilolockError
 from pyengine.provider.address import parse_source
 from pyengine.provider.errors import ProviderError
+from pyengine.textfile import read_text
 
-_COMMENT: Final = re.compile(r"(?ms)/\*.*?\*/|^\s*(?:#|//).*?$")
-_TEXT: Final = r'"((?:[^"\\]|\\.)*)"'
-_CACHE: Final = re.compile(rf"\bplugin_cache_dir\s*=\s*{_TEXT}")
-_MIRROR: Final = re.compile(rf"\bfilesystem_mirror\s*\{{[^}}]*?\bpath\s*=\s*{_TEXT}")
-_OVERRIDES: Final = re.compile(r"\bdev_overrides\s*\{([^}]*)\}")
-_OVERRIDE: Final = re.compile(rf"{_TEXT}\s*=\s*{_TEXT}")
 _VARIABLE: Final = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
 
 
@@ -34,22 +31,30 @@ def read_cli_config(environ: Mapping[str, str], home: str) -> CliConfig:
     named = environ.get("TF_CLI_CONFIG_FILE") or environ.get("TERRAFORM_CONFIG")
     xdg = environ.get("XDG_CONFIG_HOME") or f"{home}/.config"
     usual = (f"{home}/.tofurc", f"{home}/.terraformrc", f"{xdg}/opentofu/tofurc")
-    text = "\n".join(_read(Path(path)) for path in ((named,) if named else usual))
+    paths = (named,) if named else usual
+    config = hcl.Body([entry for path in paths for entry in _read(Path(path)).entries])
     caches = [
         _VARIABLE.sub(lambda name: environ.get(name[1] or name[2], ""), path)
-        for path in _CACHE.findall(text)
+        for path in config.strings("plugin_cache_dir")
     ]
-    overrides = _OVERRIDE.findall("\n".join(_OVERRIDES.findall(text)))
+    mirrors = config.blocks("provider_installation", "filesystem_mirror")
     return CliConfig(
-        (*caches, *_MIRROR.findall(text)),
-        {str(parse_source(source)): folder for source, folder in overrides},
+        (*caches, *(path for mirror in mirrors for path in mirror.strings("path"))),
+        {
+            str(parse_source(source)): folder
+            for block in config.blocks("provider_installation", "dev_overrides")
+            for source, folder in block.entries
+            if isinstance(folder, str)
+        },
     )
 
 
-def _read(path: Path) -> str:
+def _read(path: Path) -> hcl.Body:
     try:
-        return _COMMENT.sub("", path.read_text(encoding="utf-8"))
+        return hcl.parse_hcl1(read_text(path), str(path))
     except FileNotFoundError:
-        return ""
-    except (OSError, UnicodeDecodeError) as exc:
+        return hcl.Body([])
+    except OSError as exc:
         raise ProviderError("invalid_configuration", f"cannot read {path}: {exc}") from exc
+    except KilolockError as exc:
+        raise ProviderError(exc.code, exc.message) from exc

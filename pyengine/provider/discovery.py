@@ -129,6 +129,13 @@ class SearchPath(Struct, frozen=True):
         packages = [package for package in installed if package.version == locked.version]
         if not packages:
             raise self._not_installed(address, locked.version)
+        if not locked.hashes:
+            raise ProviderError(
+                "provider_checksum",
+                f"{LOCK_FILE} has no hashes for {address} {locked.version}, so the plugin cannot be"
+                f" verified; to record them, run: terraform providers lock -platform={os_arch()}"
+                " (with a local mirror, add -fs-mirror=DIR)",
+            )
         for package in packages:
             found, hashes = self._open(package)
             if locked.hashes & hashes:

@@ -3,19 +3,18 @@
 import base64
 import hashlib
 import os
-import re
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from msgspec import Struct
 
+from pyengine import hcl
+from pyengine.errors import KilolockError
 from pyengine.provider.errors import ProviderError
+from pyengine.textfile import read_text
 
 LOCK_FILE: Final = ".terraform.lock.hcl"
-_PROVIDER: Final = re.compile(r'^\s*provider\s+"([^"]+)"\s*\{([^}]*)\}', re.MULTILINE)
-_VERSION: Final = re.compile(r'^\s*version\s*=\s*"([^"]+)"', re.MULTILINE)
-_HASH: Final = re.compile(r'"((?:h1|zh):[^"]+)"')
 
 
 class LockedProvider(Struct, frozen=True):
@@ -28,19 +27,21 @@ class LockedProvider(Struct, frozen=True):
 def read_lock_file(folder: Path) -> dict[str, LockedProvider] | None:
     """Return the locked providers of a Terraform folder by source; None without a lock file."""
     try:
-        text = (folder / LOCK_FILE).read_text(encoding="utf-8")
+        file = hcl.parse(read_text(folder / LOCK_FILE), LOCK_FILE)
     except FileNotFoundError:
         return None
-    except (OSError, UnicodeDecodeError) as exc:
+    except KilolockError as exc:
+        raise ProviderError(exc.code, exc.message) from exc
+    except OSError as exc:
         raise ProviderError("invalid_configuration", f"cannot read {LOCK_FILE}: {exc}") from exc
     locked = {}
-    for source, body in _PROVIDER.findall(text):
-        versions = _VERSION.findall(body)
+    for source, body in (entry for block in file.blocks("provider") for entry in block.entries):
+        versions = body.strings("version") if isinstance(body, hcl.Body) else []
         if len(versions) != 1:
             raise ProviderError(
                 "invalid_configuration", f"{LOCK_FILE} must have one version for {source}"
             )
-        locked[source] = LockedProvider(versions[0], frozenset(_HASH.findall(body)))
+        locked[source] = LockedProvider(versions[0], frozenset(body.strings("hashes")))
     return locked
 
 

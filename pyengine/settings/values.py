@@ -77,7 +77,7 @@ def _wrong_state_url(url: str) -> KilolockError:
 
 def parse_token(value: str) -> str:
     """Return a token without surrounding white space, such as the newline that `echo` adds."""
-    token = value.strip().removeprefix("\ufeff")
+    token = str(value).strip().removeprefix("\ufeff")
     if not token.isprintable():
         raise invalid("the token contains a line break or another control character")
     return token

@@ -1,0 +1,172 @@
+"""Read the literal values of an HCL file: a backend block, a lock file, a CLI configuration.
+
+Blocks, their labels and objects all become nested bodies, as in HCL's JSON syntax.
+"""
+
+import json
+import re
+import textwrap
+from dataclasses import dataclass
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final
+
+from pyengine.errors import KilolockError
+
+if TYPE_CHECKING:
+    from tree_sitter import Node, Parser
+
+_WRAPPERS: Final = ("expression", "literal_value", "collection_value", "template_expr")
+_ESCAPE: Final = re.compile(r'\\(?:[nrt"\\]|u[0-9a-fA-F]{4}|U00(?:0[0-9a-fA-F]|10)[0-9a-fA-F]{4})')
+_HCL1_TOKEN: Final = re.compile(
+    r"(?P<comment>(?:#|//)[^\n]*|/\*.*?\*/)"
+    r"|<<-?(\w+)\n.*?^[ \t]*\2$"  # a heredoc
+    r'|"(?:[^"\\\n]|\\.)*"|[\w.-]+|\S',
+    re.DOTALL | re.MULTILINE,
+)
+
+
+@dataclass(frozen=True)
+class Body:
+    """Names with their values, in order. Names may repeat. A computed value is None."""
+
+    entries: list[tuple[str, Any]]
+
+    def values(self, name: str) -> list[Any]:
+        """Return every value of a name. A list counts as its elements."""
+        found = (value for key, value in self.entries if key == name)
+        return [one for value in found for one in (value if isinstance(value, list) else [value])]
+
+    def strings(self, name: str) -> list[str]:
+        """Return the values of a name that are strings."""
+        return [value for value in self.values(name) if isinstance(value, str)]
+
+    def blocks(self, name: str, *deeper: str) -> list["Body"]:
+        """Return the bodies at a path of block types and labels."""
+        found = [value for value in self.values(name) if isinstance(value, Body)]
+        return [inner for body in found for inner in body.blocks(*deeper)] if deeper else found
+
+    def literals(self) -> dict[str, Any]:
+        """Return the literal values. The last one of a name wins."""
+        return {
+            name: value.literals() if isinstance(value, Body) else value
+            for name, value in self.entries
+            if value is not None
+        }
+
+
+def parse(text: str, name: str, *, recover: bool = False) -> Body:
+    """Parse the file `name`, in native or JSON syntax. Raises `invalid_configuration`.
+
+    recover: leave out the top-level blocks that have syntax errors.
+    """
+    try:
+        if text.lstrip().startswith("{"):
+            body: Body = json.loads(text, object_pairs_hook=Body, parse_float=str)
+            return body
+        root = parser().parse(text.replace("\r\n", "\n").encode() + b"\n").root_node
+        if root.has_error and not recover:
+            raise _invalid(name, f"syntax error near line {_error_line(root)}")
+        return _body(root)
+    except json.JSONDecodeError as exc:
+        raise _invalid(name, f"syntax error near line {exc.lineno}") from None
+    except RecursionError:
+        raise _invalid(name, "it is nested too deeply") from None
+
+
+def parse_hcl1(text: str, name: str) -> Body:
+    """Parse a file in HCL 1, without the labels of its blocks. Raises `invalid_configuration`.
+
+    HCL 1 allows quoted names and commas in blocks, which HCL 2 allows only in objects. So the
+    parser gets the file as one object, with `name = {` in place of `name "label" {`.
+    """
+    if text.lstrip().startswith("{"):
+        return parse(text, name)
+    previous, has_name = "", False
+
+    def respell(match: re.Match[str]) -> str:
+        nonlocal previous, has_name
+        token = match[0]
+        is_word = bool(re.match(r'["\w]', token))
+        if match["comment"] or (is_word and has_name):
+            return "\n" * token.count("\n")
+        spelled = "= {" if token == "{" and has_name else token  # noqa: S105 - no password
+        previous, has_name = token, is_word and previous != "="
+        return re.sub(r"([$%])\{", r"\1\1{", spelled)  # HCL 1 evaluates no templates
+
+    respelled = _HCL1_TOKEN.sub(respell, text.replace("\r\n", "\n"))
+    for body in parse(f"file = {{ {respelled}\n}}", name).blocks("file"):
+        return body
+    raise _invalid(name, "its braces do not match")
+
+
+@cache
+def parser() -> "Parser":
+    """Return the parser. Most commands never load it."""
+    import tree_sitter
+    import tree_sitter_hcl
+
+    return tree_sitter.Parser(tree_sitter.Language(tree_sitter_hcl.language()))
+
+
+def _body(parent: "Node") -> Body:
+    entries: list[tuple[str, Any]] = []
+    for node in parent.named_children:
+        if node.type in ("body", "ERROR"):
+            entries += _body(node).entries
+        elif node.type in ("attribute", "object_elem") and not node.has_error:
+            key, value = _children(node, "identifier", "expression")
+            entries.append((_name(key), _value(value)))
+        elif node.type == "block" and not node.has_error:
+            body = _body(node)
+            for label in reversed(_children(node, "identifier", "string_lit")):
+                body = Body([(_name(label), body)])
+            entries += body.entries
+    return Body(entries)
+
+
+def _value(node: "Node") -> Any:  # noqa: ANN401 - any literal
+    if node.type in _WRAPPERS:
+        inner = [child for child in node.named_children if child.type != "comment"]
+        return _value(inner[0]) if len(inner) == 1 else None
+    if node.type == "object":
+        return _body(node)
+    if node.type == "tuple":
+        return [_value(child) for child in _children(node, "expression")]
+    if node.type in ("string_lit", "quoted_template", "heredoc_template"):
+        return _string(node)
+    if node.type == "bool_lit":
+        return _text(node) == "true"
+    return _text(node) if node.type == "numeric_lit" else None
+
+
+def _string(node: "Node") -> str | None:
+    if _children(node, "template_interpolation", "template_directive"):
+        return None
+    text = re.sub(r"([$%])\1\{", r"\1{", _text(node))
+    if node.type != "heredoc_template":
+        return _ESCAPE.sub(lambda escape: escape[0].encode().decode("unicode_escape"), text[1:-1])
+    lines = text[text.index("\n") + 1 : text.rindex("\n") + 1]
+    return textwrap.dedent(lines) if text.startswith("<<-") else lines
+
+
+def _name(node: "Node") -> str:
+    value = _value(node)
+    return value if isinstance(value, str) else _text(node)
+
+
+def _children(node: "Node", *types: str) -> list["Node"]:
+    return [child for child in node.named_children if child.type in types]
+
+
+def _text(node: "Node") -> str:
+    return (node.text or b"").decode().strip()
+
+
+def _error_line(node: "Node") -> int:
+    while inner := next((child for child in node.children if child.has_error), None):
+        node = inner
+    return node.start_point[0] + 1
+
+
+def _invalid(name: str, reason: str) -> KilolockError:
+    return KilolockError("invalid_configuration", f"cannot read {name}: {reason}")
