@@ -41,10 +41,11 @@ async def call(places: Places, caller: db.Caller, function: str, arguments: byte
     async def run(database: db.Database, caller: db.Caller) -> str | None:
         return await database.run(work, caller)
 
-    if function in _EVERYWHERE:
+    state = _state(text)
+    if function in _EVERYWHERE and state is None:
         result, *_ = await places.run_everywhere(caller, run)
     else:
-        result = await places.run(_state(text), caller, run)
+        result = await places.run(state, caller, run)
     return (result or "null").encode()
 
 

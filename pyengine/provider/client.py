@@ -79,6 +79,16 @@ class Provider:
             dict(response.resource_schemas),
         )
 
+    async def needs_schema_call(self) -> bool:
+        """Tell whether `get_schema` must precede other calls, even if the schema is cached."""
+        try:
+            response, _ = await self._call("GetMetadata")
+        except ProviderError as exc:
+            if exc.code not in ("provider_unsupported", "provider_failed", "provider_call_failed"):
+                raise
+            return True
+        return not response.server_capabilities.get_provider_schema_optional
+
     async def identity_schemas(self) -> dict[str, bytes]:
         """Return the schemas of identities by resource type. Older providers have none."""
         try:
@@ -277,7 +287,9 @@ def _require_success(call: str, diagnostics: Iterable[Any]) -> tuple[Diagnostic,
     )
     errors = [str(item) for item in found if item.severity == "error"]
     if errors:
-        raise ProviderError("provider_failed", "; ".join(errors), {"call": call})
+        error = ProviderError("provider_failed", "; ".join(errors), {"call": call})
+        error.diagnostics = found
+        raise error
     return found
 
 

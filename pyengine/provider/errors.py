@@ -37,3 +37,5 @@ class ProviderError(KilolockError):
     | `provider_unsupported` | the provider does not have the call or the type |
     | `provider_call_failed` | any other failure of a call |
     """
+
+    diagnostics: tuple[Diagnostic, ...] = ()  # with provider_failed

@@ -5,6 +5,7 @@ import re
 from collections import defaultdict
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
 import msgspec
@@ -92,9 +93,19 @@ class StoredConfig(Struct, frozen=True):
 
 
 class Providers:
-    """Starts the providers of one command."""
+    """Starts the providers of one command.
 
-    def __init__(self, session: Session, search: SearchPath, environ: Mapping[str, str]) -> None:
+    state: where schemas are cached if the caller may not write to the shared cache.
+    """
+
+    def __init__(
+        self,
+        session: Session,
+        search: SearchPath,
+        environ: Mapping[str, str],
+        state: str | None = None,
+    ) -> None:
+        self._state = state
         self._session = session
         self._search = search
         self._environ = environ
@@ -185,38 +196,52 @@ class Providers:
             raise ProviderError(exc.code, f"{exc.message} ({missing})", exc.details) from exc
 
     async def _schemas(self, found: FoundProvider, types: list[str], client: Provider) -> Schemas:
-        """Return schemas from the database. Ask the provider if its program is new there."""
-        source = str(found.address)
+        """Return schemas from the cache, or from the provider if its plugin is new there."""
         async with self._locks[found.hash]:
-            kept = await self._session.call(
-                list[Schemas], "provider_schema", source=source, hash=found.hash, types=types
+            cached = await self._session.call(
+                list[Schemas],
+                "provider_schema",
+                source=str(found.address),
+                hash=found.hash,
+                types=types,
+                state=self._state,
             )
-            if kept:
-                return kept[0]
-            answer = await client.get_schema()
-            identities = await client.identity_schemas()
-            resources: dict[str, Raw] = {}
-            for name in answer.resource_types:
-                schema = msgspec.json.decode(answer.resource(name), type=dict[str, Raw])
-                if name in identities:
-                    schema["identity"] = Raw(identities[name])
-                resources[name] = Raw(_encode(schema))
-            schemas = Schemas(Raw(answer.provider), resources)
-            try:
-                await self._session.call(
-                    object,
-                    "cache_provider_schema",
-                    source=source,
-                    hash=found.hash,
-                    provider=schemas.provider,
-                    resources=resources,
-                )
-            except KilolockError as exc:
-                if exc.code != "forbidden":  # all environments share the schemas
-                    raise
-        return Schemas(
-            schemas.provider, {name: resources[name] for name in types if name in resources}
+            if not cached:
+                return await self._fetch_schemas(found, types, client)
+        # Older providers register their resource types during this call.
+        if types and await client.needs_schema_call():
+            await client.get_schema()
+        return cached[0]
+
+    async def _fetch_schemas(
+        self, found: FoundProvider, types: list[str], client: Provider
+    ) -> Schemas:
+        answer = await client.get_schema()
+        identities = await client.identity_schemas()
+        resources: dict[str, Raw] = {}
+        for name in answer.resource_types:
+            schema = msgspec.json.decode(answer.resource(name), type=dict[str, Raw])
+            if name in identities:
+                schema["identity"] = Raw(identities[name])
+            resources[name] = Raw(_encode(schema))
+        needed = {name: resources[name] for name in types if name in resources}
+        cache = partial(
+            self._session.call,
+            object,
+            "cache_provider_schema",
+            source=str(found.address),
+            hash=found.hash,
+            version=found.version,
+            provider=Raw(answer.provider),
         )
+        try:
+            await cache(resources=resources)
+        except KilolockError as exc:
+            if exc.code != "forbidden":
+                raise
+            if self._state is not None:
+                await cache(resources=needed, state=self._state)
+        return Schemas(Raw(answer.provider), needed)
 
 
 def _texts(value: Any, path: str) -> list[str]:  # noqa: ANN401

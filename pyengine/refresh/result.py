@@ -6,6 +6,8 @@ from uuid import UUID
 
 from msgspec import Struct, field
 
+from pyengine.provider.errors import Diagnostic
+
 Progress = Callable[[int, int], None]
 Status = Literal["succeeded", "failed", "cancelled"]
 
@@ -37,6 +39,11 @@ class Change(Struct, frozen=True):
     kind: str
     is_kept: bool
 
+    @property
+    def is_drift(self) -> bool:
+        """Tell whether `kl drift` lists it by default."""
+        return self.kind in ("changed", "deleted")
+
     def __str__(self) -> str:
         return f"{self.address} (deposed {self.deposed})" if self.deposed else self.address
 
@@ -48,6 +55,16 @@ class Message(Struct, frozen=True):
     address: str | None
     code: str
     message: str
+    diagnostics: tuple[Diagnostic, ...] = ()
+
+
+class Crash(Struct, frozen=True):
+    """A provider that ended by itself. `address` is the first object that failed as a result."""
+
+    provider: str
+    address: str
+    exit_code: int | None
+    output: str
 
 
 class Result(Struct):
@@ -74,3 +91,4 @@ class Result(Struct):
     # The last output of each provider that crashed.
     outputs: dict[str, str] = field(default_factory=dict)
     error_summary: str | None = None
+    crashes: list[Crash] = field(default_factory=list)

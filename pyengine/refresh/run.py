@@ -14,10 +14,10 @@ from msgspec import Raw, Struct
 from pyengine.codec import CodecError
 from pyengine.errors import KilolockError
 from pyengine.provider.discovery import SearchPath
-from pyengine.provider.errors import ProviderError
+from pyengine.provider.errors import Diagnostic, ProviderError
 from pyengine.refresh.providers import Providers, ReadyProvider, RequiredProvider, Session
 from pyengine.refresh.reading import StoredObject, read_object
-from pyengine.refresh.result import Change, Message, Options, Progress, Result, Status
+from pyengine.refresh.result import Change, Crash, Message, Options, Progress, Result, Status
 
 T = TypeVar("T")
 
@@ -60,7 +60,7 @@ async def refresh(
     result = Result(state, begun.run_id, begun.version_no, begun.serial, options.dry_run)
     renewal = asyncio.create_task(_renew(session, result))
     try:
-        providers = Providers(session, search, environ)
+        providers = Providers(session, search, environ, state)
         await _Refresh(session, providers, options, result, progress).run()
     finally:
         renewal.cancel()
@@ -142,7 +142,7 @@ class _Refresh:
             async with self._providers.ready(required) as provider:
                 self._result.providers[str(provider.found.address)] = provider.found.version
                 for warning in provider.warnings:
-                    self._warn(required, None, str(warning))
+                    self._warn(required, None, warning)
                 await self._read_objects(required, provider)
         except (ProviderError, CodecError) as exc:  # it is not ready, so all its objects fail
             async for stored in self._stored(required):
@@ -182,7 +182,7 @@ class _Refresh:
             provider.client, provider.types[name], stored, may_upgrade=self._options.upgrade
         )
         for warning in current.warnings:
-            self._warn(required, stored, str(warning))
+            self._warn(required, stored, warning)
         if current.is_gone:
             self._gone.append(stored.id)
         if current.is_upgraded:
@@ -201,18 +201,24 @@ class _Refresh:
                 yield stored
 
     def _fail(self, required: RequiredProvider, stored: StoredObject, error: KilolockError) -> None:
-        self._result.failures.append(
-            Message(required.provider, str(stored), error.code, error.message)
-        )
-        if output := error.details.get("output"):
-            self._result.outputs.setdefault(required.provider, output)
+        result, name, output = self._result, required.provider, error.details.get("output", "")
+        diagnostics = error.diagnostics if isinstance(error, ProviderError) else ()
+        result.failures.append(Message(name, str(stored), error.code, error.message, diagnostics))
+        if output:
+            result.outputs.setdefault(name, output)
+        if error.code == "provider_crashed" and all(c.provider != name for c in result.crashes):
+            result.crashes.append(Crash(name, str(stored), error.details.get("exit_code"), output))
         self._count()
         if self._options.fail_fast:
             raise _FailedError
 
-    def _warn(self, required: RequiredProvider, stored: StoredObject | None, text: str) -> None:
+    def _warn(
+        self, required: RequiredProvider, stored: StoredObject | None, warning: Diagnostic
+    ) -> None:
         address = None if stored is None else str(stored)
-        self._result.warnings.append(Message(required.provider, address, "warning", text))
+        self._result.warnings.append(
+            Message(required.provider, address, "warning", str(warning), (warning,))
+        )
 
     def _count(self) -> None:
         self._result.resources_checked += 1
@@ -271,6 +277,8 @@ class _Refresh:
                 state=result.state,
                 run_id=result.refresh_run_id,
                 status=status,
+                checked=result.resources_checked,
+                failed=len(result.failures),
                 error=result.error_summary,
             )
 

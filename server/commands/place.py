@@ -47,7 +47,7 @@ _SCHEMAS: Final = """
         select json_object_agg(r.type, r.schema)::text
         from kl_internal.resource_schemas as r
         where r.source = p.source and r.hash = p.hash
-    )
+    ), p.version
     from kl_internal.provider_schemas as p
 """
 
@@ -246,7 +246,7 @@ async def _copy(source: db.Connection, target: db.Connection, environment_id: UU
                 async for block in rows:
                     await copied.write(block)
         for schema in await (await source.execute(_SCHEMAS)).fetchall():
-            await target.execute("select kl.cache_provider_schema(%s, %s, %s, %s)", schema)
+            await target.execute("select kl.cache_provider_schema(%s, %s, %s, %s, %s)", schema)
     damage = await target.execute(
         "select c.state, c.problem from kl_internal.finish_copy(%s) as c", (environment_id,)
     )

@@ -10,6 +10,7 @@ A scenario is a JSON object. All members are optional:
 | `schema`, `resource_type` | the schema of one type, by default `widget_thing` |
 | `schemas` | schemas by type |
 | `provider_schema` | the schema of the configuration |
+| `schema_optional` | whether GetProviderSchema may be skipped; the default is true |
 | `schema_description_bytes` | makes the schema larger |
 | `identity_schemas` | `{type: {"version", "attributes": [{"name", "type"}]}}` |
 | `reads` | answers to ReadResource in order; the last one repeats |
@@ -109,6 +110,9 @@ class Scenario(grpc.GenericRpcHandler):
         if name in scenario.get("hang_on", ()) or (crash_on_read and number > crash_on_read):
             threading.Event().wait()
         match name:
+            case "GetMetadata":
+                optional = scenario.get("schema_optional", True)
+                response.server_capabilities.get_provider_schema_optional = optional
             case "GetProviderSchema":
                 self.fill_schemas(response)
                 fill(response, scenario.get("schema_answer", {}))

@@ -207,6 +207,26 @@ class ResourceIdentitySchema(_message.Message):
     identity_attributes: _containers.RepeatedCompositeFieldContainer[ResourceIdentitySchema.IdentityAttribute]
     def __init__(self, version: _Optional[int] = ..., identity_attributes: _Optional[_Iterable[_Union[ResourceIdentitySchema.IdentityAttribute, _Mapping]]] = ...) -> None: ...
 
+class GetMetadata(_message.Message):
+    __slots__ = ()
+    class Request(_message.Message):
+        __slots__ = ()
+        def __init__(self) -> None: ...
+    class Response(_message.Message):
+        __slots__ = ("server_capabilities", "diagnostics")
+        SERVER_CAPABILITIES_FIELD_NUMBER: _ClassVar[int]
+        DIAGNOSTICS_FIELD_NUMBER: _ClassVar[int]
+        server_capabilities: ServerCapabilities
+        diagnostics: _containers.RepeatedCompositeFieldContainer[Diagnostic]
+        def __init__(self, server_capabilities: _Optional[_Union[ServerCapabilities, _Mapping]] = ..., diagnostics: _Optional[_Iterable[_Union[Diagnostic, _Mapping]]] = ...) -> None: ...
+    def __init__(self) -> None: ...
+
+class ServerCapabilities(_message.Message):
+    __slots__ = ("get_provider_schema_optional",)
+    GET_PROVIDER_SCHEMA_OPTIONAL_FIELD_NUMBER: _ClassVar[int]
+    get_provider_schema_optional: bool
+    def __init__(self, get_provider_schema_optional: _Optional[bool] = ...) -> None: ...
+
 class GetProviderSchema(_message.Message):
     __slots__ = ()
     class Request(_message.Message):

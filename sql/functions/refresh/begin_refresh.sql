@@ -53,10 +53,12 @@ comment on function kl.renew_refresh(text, uuid) is
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.finish_refresh(
-    p_state  text,
-    p_run_id uuid,
-    p_status text,
-    p_error  text
+    p_state   text,
+    p_run_id  uuid,
+    p_status  text,
+    p_error   text,
+    p_checked integer default null,
+    p_failed  integer default null
 )
 returns void
 language plpgsql volatile security definer
@@ -66,15 +68,18 @@ declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:write')).id;
 begin
     update kl_internal.refresh_runs as r
-    set status = p_status, finished_at = clock_timestamp(), error_summary = p_error
+    set status = p_status, finished_at = clock_timestamp(), error_summary = p_error,
+        resources_checked = p_checked, resources_failed = p_failed, resources_changed = 0,
+        resources_superseded = 0
     where r.state_id = v_state_id and r.id = p_run_id and r.status = 'running';
 end;
 $$;
 
-comment on function kl.finish_refresh(text, uuid, text, text) is
+comment on function kl.finish_refresh(text, uuid, text, text, integer, integer) is
 'End a refresh that wrote nothing.
 
-p_status: "failed" or "cancelled". Nothing happens if it has ended already.
+p_status: "failed" or "cancelled". p_checked, p_failed: how many objects had been read or had
+failed. Nothing happens if it has ended already.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl_internal.refuse_encrypted(p_version kl_internal.state_versions)

@@ -130,3 +130,34 @@ comment on function kl.provider_configs(text, text) is
 p_provider: only the one that counts for this address. They may hold secrets, so this needs the
 permission to write the state.
 Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- Providers do not mark all of their credentials as sensitive, so the schema cannot decide here.
+create or replace view kl.provider_configs
+with (security_barrier)
+as
+select
+    s.name as state_name, c.provider,
+    substring(c.provider from 'provider\["([^"]+)"\]') as source,
+    substring(c.provider from 'provider\["[^"]+"\]\.(.+)$') as alias,
+    (
+        select coalesce(jsonb_object_agg(a.key, case
+            when jsonb_typeof(a.value) in ('null', 'boolean')
+                or (
+                    jsonb_typeof(a.value -> 'env') = 'string'
+                    and a.value = jsonb_build_object('env', a.value -> 'env')
+                )
+                or (a.key in ('region', 'zone') and jsonb_typeof(a.value) = 'string')
+                then a.value
+            else '"(sensitive value)"'
+        end), '{}')
+        from jsonb_each(c.config) as a
+    ) as config,
+    c.actor, c.updated_at, s.id as state_id
+from kl_internal.visible_states as s
+join kl_internal.provider_configs as c on c.state_id = s.id;
+
+comment on view kl.provider_configs is
+'One row for each stored provider configuration, with secrets masked.
+
+config shows region, zone, booleans and references to environment variables. All other values are
+masked. The function kl.provider_configs returns them to callers who may write the state.';

@@ -4,7 +4,8 @@ as
 select
     d.state_name, d.address, d.type, d.current_attributes, d.previous_attributes, d.drift_kind,
     d.detected_at_serial, d.detected_at_version_id, d.detected_at, d.refresh_run_id, d.state_id,
-    d.path, d.changes, d.deposed_key
+    d.path, d.changes, d.deposed_key, null::text as acknowledged_reason,
+    null::text as acknowledged_by, null::timestamptz as acknowledged_at
 from kl.drift as d
 where d.drift_kind in ('changed', 'deleted') and not d.is_older;
 
@@ -13,7 +14,8 @@ comment on view kl.current_resource_drift is
 masked.
 
 Only what refreshes found since the last apply of the state. kl.drift also has older rows, and those
-that need nobody''s attention.';
+that need nobody''s attention. Accepted drift is in kl.drift_history, so the acknowledged_ columns
+are always null.';
 
 create or replace view kl.drift
 with (security_barrier)
@@ -92,6 +94,7 @@ as $$
     select d.*
     from kl.drift as d
     where (p_state is null or d.state_id = (select kl.state_id(p_state)))
+        and (p_state is null or (select kl.state_id(p_state)) is not null)  -- raises without rows
         and (p_all or d.drift_kind in ('changed', 'deleted'))
     order by d.state_name, d.is_older, d.path;
 $$;

@@ -1,6 +1,7 @@
 -- What changed between two contents of an object. "changed": an argument that a configuration can
 -- set. "computed": only attributes that the provider decides. "normalized": neither of them.
 create or replace function kl_internal.drift_kind(
+    p_state_id uuid,
     p_old      json,
     p_new      json,
     p_type     text,
@@ -14,16 +15,7 @@ as $$
         kl_internal.value_change(
             kl_internal.projected(p_old) -> 'attributes',
             kl_internal.projected(p_new) -> 'attributes',
-            (
-                select r.schema -> 'block'
-                from kl_internal.provider_schemas as p
-                join kl_internal.resource_schemas as r
-                    on r.source = p.source and r.hash = p.hash and r.type = p_type
-                where kl_internal.common_name(p.source)
-                    = kl_internal.common_name(substring(p_provider from 'provider\["([^"]+)"\]'))
-                order by p.fetched_at desc
-                limit 1
-            )
+            kl_internal.type_block(p_state_id, p_type, p_provider)
         ),
         'normalized'
     );

@@ -1,10 +1,20 @@
-create or replace function kl.provider_schema(p_source text, p_hash text, p_types text[])
+create or replace function kl.provider_schema(
+    p_source text,
+    p_hash   text,
+    p_types  text[],
+    p_state  text default null
+)
 returns table (provider jsonb, resources jsonb)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
+declare
+    v_state_id uuid;
 begin
     perform kl_internal.require_permission('state:read');
+    if p_state is not null then
+        v_state_id := (kl_internal.find_state(p_state, 'state:read')).id;
+    end if;
     return query
     select p.provider, (
         select coalesce(jsonb_object_agg(r.type, r.schema), '{}')
@@ -13,30 +23,56 @@ begin
     )
     from kl_internal.provider_schemas as p
     where p.source = p_source and p.hash = p_hash;
+    if not found then
+        return query
+        select c.schemas -> '', c.schemas - ''
+        from (
+            select jsonb_object_agg(s.type, s.schema) as schemas
+            from kl_internal.state_schemas as s
+            where s.state_id = v_state_id and s.source = p_source and s.hash = p_hash
+                and s.type = any (p_types || ''::text)
+        ) as c
+        where c.schemas ?& p_types;
+    end if;
 end;
 $$;
 
-comment on function kl.provider_schema(text, text, text[]) is
+comment on function kl.provider_schema(text, text, text[], text) is
 'Show the cached schema of a provider and of some of its resource types.
 
-p_source: HOST/NAMESPACE/TYPE. p_hash: the hash of the program, as lock files have it. No row: it is
-not cached.
-Raises: KL101, KL102.';
+p_source: HOST/NAMESPACE/TYPE. p_hash: the hash of the plugin, as in lock files. p_state: fall back
+to the schemas cached for this state, if they cover all of p_types. No row: it is not cached.
+Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.cache_provider_schema(
     p_source    text,
     p_hash      text,
     p_provider  jsonb,
-    p_resources jsonb
+    p_resources jsonb,
+    p_version   text default null,
+    p_state     text default null
 )
 returns void
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
+declare
+    v_state_id uuid;
 begin
+    if p_state is not null then
+        v_state_id := (kl_internal.find_state(p_state, 'state:write')).id;
+        insert into kl_internal.state_schemas (state_id, type, source, hash, version, schema, marks)
+        select
+            v_state_id, r.key, p_source, p_hash, p_version, r.value,
+            -- Outputs also have the type '', and must get no marks from it.
+            case r.key when '' then '[]' else kl_internal.schema_marks(r.value -> 'block') end
+        from jsonb_each(p_resources || jsonb_build_object('', p_provider)) as r
+        on conflict (state_id, type, source, hash) do nothing;
+        return;
+    end if;
     perform kl_internal.require_permission('state:write', p_everywhere => true);
-    insert into kl_internal.provider_schemas (source, hash, provider)
-    values (p_source, p_hash, p_provider)
+    insert into kl_internal.provider_schemas (source, hash, provider, version)
+    values (p_source, p_hash, p_provider, p_version)
     on conflict (source, hash) do nothing;
     insert into kl_internal.resource_schemas (source, hash, type, schema, marks)
     select p_source, p_hash, r.key, r.value, kl_internal.schema_marks(r.value -> 'block')
@@ -45,9 +81,64 @@ begin
 end;
 $$;
 
-comment on function kl.cache_provider_schema(text, text, jsonb, jsonb) is
-'Keep the schema of a provider program for later refreshes.
+comment on function kl.cache_provider_schema(text, text, jsonb, jsonb, text, text) is
+'Cache the schema of a provider plugin for later refreshes.
 
-p_resources: each resource type with its schema. All environments use the same schemas, so this
-needs a permission for the whole installation.
-Raises: KL101, KL102.';
+p_resources: each resource type with its schema. With p_state, the schemas apply only to that state.
+Without it they apply to all environments, which needs state:write for the whole installation.
+Raises: KL001, KL101, KL102, KL201, KL206.';
+
+create or replace view kl.provider_schemas
+with (security_barrier)
+as
+select
+    p.source, p.version, p.hash, p.provider as provider_schema,
+    array(
+        select r.type
+        from kl_internal.resource_schemas as r
+        where r.source = p.source and r.hash = p.hash
+        order by r.type
+    ) as resource_types,
+    p.fetched_at, null::uuid as state_id, null::text as state_name
+from kl_internal.provider_schemas as p
+where exists (select from kl_internal.readable_places() as r)
+union all
+select
+    p.source, p.version, p.hash, p.schema,
+    array(
+        select r.type
+        from kl_internal.state_schemas as r
+        where r.state_id = s.id and r.source = p.source and r.hash = p.hash and r.type <> ''
+        order by r.type
+    ),
+    p.fetched_at, s.id, s.name
+from kl_internal.visible_states as s
+join kl_internal.state_schemas as p on p.state_id = s.id and p.type = '';
+
+comment on view kl.provider_schemas is
+'One row for each provider plugin whose schema a refresh has cached.
+
+state_name is null if all states share the schema. version is null if the client did not send it.';
+
+-- The block of the most recently cached schema of a resource type, or null.
+create or replace function kl_internal.type_block(p_state_id uuid, p_type text, p_provider text)
+returns jsonb
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select c.schema -> 'block'
+    from (
+        select p.source, p.fetched_at, r.schema
+        from kl_internal.provider_schemas as p
+        join kl_internal.resource_schemas as r
+            on r.source = p.source and r.hash = p.hash and r.type = p_type
+        union all
+        select s.source, s.fetched_at, s.schema
+        from kl_internal.state_schemas as s
+        where s.state_id = p_state_id and s.type = p_type
+    ) as c
+    where kl_internal.common_name(c.source)
+        = kl_internal.common_name(substring(p_provider from 'provider\["([^"]+)"\]'))
+    order by c.fetched_at desc
+    limit 1;
+$$;

@@ -75,7 +75,7 @@ as $$
             case
                 when n.id is null then 'deleted'
                 else kl_internal.drift_kind(
-                    b.body, n.body, t.type, coalesce(n.provider, t.provider)
+                    p_state_id, b.body, n.body, t.type, coalesce(n.provider, t.provider)
                 )
             end as kind,
             d.kind <> 'normalized' as was_different

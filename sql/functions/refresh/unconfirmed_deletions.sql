@@ -51,7 +51,7 @@ begin
             case
                 when m.before_id = m.after_id then m.kind
                 else kl_internal.drift_kind(
-                    b.body, n.body, t.type, coalesce(n.provider, t.provider)
+                    p_state_id, b.body, n.body, t.type, coalesce(n.provider, t.provider)
                 )
             end as kind
         from kept as m
