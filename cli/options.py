@@ -1,24 +1,21 @@
 """The options that kl commands share, the settings from them, and the state that is meant."""
 
 import os
-import re
 import shlex
 from collections.abc import Callable
 from copy import copy
-from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import parse_qs, urlsplit
 
 import click
 
+from pyengine import times
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, split_state_url
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
-_TIME: Final = re.compile(r"\d+ ?(h|d|w|y|minutes?|hours?|days?|weeks?|months?|years?)")
-_MOMENT: Final = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d(:\d\d)?")
 # What else the context has. of_folder: use only the state that `terraform init` has recorded.
 _NO_SETTINGS: Final = ("format", "state", "started_in", "of_folder")
 
@@ -69,6 +66,13 @@ class Command(click.Command):
             close = get_close_matches(f"-{word.lstrip('-')}", known, 1)
             hint = f"; did you mean {close[0]}?" if close else ""
             raise click.UsageError(f"unknown option {word}{hint}", ctx) from exc
+
+    def invoke(self, ctx: click.Context) -> Any:  # noqa: ANN401 - any result
+        """Resolve version references, which needs the state and the connection options."""
+        for param in self.params:
+            if param.type is VERSION and (text := ctx.params.get(param.name)):
+                ctx.params[param.name] = _resolve_version(ctx, param, text)
+        return super().invoke(ctx)
 
 
 class Group(Command, click.Group):
@@ -146,36 +150,36 @@ class Text(click.ParamType[str]):
         return text
 
 
-class _Version(Text):
-    """A name of a version. A time is that of this machine, as `kl history` prints it."""
+def _resolve_version(ctx: click.Context, param: click.Parameter, text: str) -> str:
+    """Add the local time zone to a time, as `kl history` prints it. A tag of that name wins."""
+    from cli.client import call
 
-    def convert(
-        self, value: object, param: click.Parameter | None, ctx: click.Context | None
-    ) -> str:
-        """Return the text, and a time with its zone."""
-        text = super().convert(value, param, ctx)
-        if not _MOMENT.fullmatch(text):
+    def is_tag() -> bool:
+        tags = call(ctx, "list_tags", state=state_of(ctx, ctx.params.get("name")))
+        return any(item["tag"] == text for item in tags)
+
+    try:
+        moment = times.parse_local_time(text)
+    except ValueError as exc:
+        if len(text) <= len("YYYY-MM-DD") and is_tag():
             return text
-        try:
-            moment = datetime.fromisoformat(text).astimezone()
-        except ValueError as exc:
-            self.fail(f"{text}: {exc}", param, ctx)
-        # `kl history` prints no fractions of a second.
-        return moment.replace(microsecond=999_999).isoformat()
+        raise click.BadParameter(f"{text}: {exc}", ctx, param) from exc
+    return text if moment is None or is_tag() else moment.isoformat()
 
 
 class Time(click.ParamType[str]):
-    """How long something is. PostgreSQL would take 90 for seconds, and 6m for minutes."""
+    """A period, such as 90d."""
 
     name = "time"
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
     ) -> str:
-        """Return a time that PostgreSQL reads as people do."""
-        if not _TIME.fullmatch(str(value)):
-            self.fail(f"{value!r} is not a time; use 24h, 90d, 12w or '6 months'", param, ctx)
-        return str(value)
+        """Return a PostgreSQL interval."""
+        try:
+            return times.parse_interval(str(value))
+        except ValueError as exc:
+            self.fail(str(exc), param, ctx)
 
 
 class _Listed(Text):
@@ -205,9 +209,13 @@ class _Listed(Text):
 
 
 TEXT: Final = Text()
-VERSION: Final = _Version()
+VERSION: Final = Text()  # resolved by Command.invoke
 STATE: Final = _Listed("list_states", "name")
 ADDRESS: Final = _Listed("list_resources", "address")
+
+exact_option = click.option(
+    "-exact", is_flag=True, help="In CSV, do not escape cells that look like spreadsheet formulas."
+)
 
 # For commands that take something else by position, such as addresses.
 state_option = click.option(
@@ -256,5 +264,11 @@ def slice_of(
             " Kilolock",
             ctx,
         )
-    named = parse_qs(urlsplit(url).query).get("slice", [""])[0]
-    return state, named if slice_name is None else slice_name
+    if slice_name is not None:
+        return state, slice_name
+    named = set(parse_qs(urlsplit(url).query, keep_blank_values=True).get("slice", ()))
+    if "" in named or len(named) > 1:
+        raise click.UsageError(
+            "?slice= in the state URL must name one slice; remove it to use the whole state", ctx
+        )
+    return state, named.pop() if named else ""

@@ -1,6 +1,7 @@
 """Print answers: tables for people, JSON for programs."""
 
 import re
+import shlex
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
@@ -10,6 +11,8 @@ import click
 import msgspec
 
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
+# Spreadsheets evaluate these, except for plain signed numbers.
+_FORMULA: Final = re.compile(r"\s*(?![+-]\d+(\.\d+)?([eE][+-]?\d+)?\Z)[=+@-].", re.DOTALL)
 _MOST_LISTED: Final = 25
 _MOST_SHOWN: Final = 10  # in a sentence
 _UNITS: Final = ((86400, "d"), (3600, "h"), (60, "m"), (1, "s"))
@@ -54,10 +57,31 @@ def print_table(
     click.echo("\n".join(_join(line, widths) for line in lines))
 
 
-def print_csv(headings: Sequence[str], rows: Iterable[Sequence[str | None]]) -> None:
-    """Print CSV. None is empty, and an empty text is quoted."""
-    lines = (",".join("" if cell is None else _quoted(cell) for cell in row) for row in rows)
-    click.echo("\n".join([",".join(map(_quoted, headings)), *lines]))
+def print_csv(
+    headings: Sequence[str], rows: Iterable[Sequence[str | None]], *, exact: bool = False
+) -> None:
+    """Print CSV. None is empty, and an empty string is quoted.
+
+    Unless `exact`, formulas get a leading apostrophe, and a terminal gets no control characters.
+    """
+    on_terminal = sys.stdout.isatty()
+
+    def field(text: str | None) -> str:
+        if text is None:
+            return ""
+        if not exact and _FORMULA.match(text):
+            text = f"'{text}"
+        return _quoted(escaped(text) if on_terminal and not exact else text)
+
+    # As bytes: click removes colour codes from strings that do not go to a terminal.
+    click.echo("\n".join(",".join(map(field, row)) for row in (headings, *rows)).encode())
+
+
+def kl_command(*words: str) -> str:
+    """Return a kl command that can be pasted into the shell that started this one."""
+    ctx = click.get_current_context(silent=True)
+    directory = ctx.find_root().params.get("chdir") if ctx else None
+    return escaped(shlex.join(["kl", *([f"-chdir={directory}"] if directory else []), *words]))
 
 
 def print_pairs(pairs: Sequence[tuple[str, object]]) -> None:

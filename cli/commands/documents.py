@@ -24,7 +24,8 @@ from cli.options import (
     state_argument,
     state_option,
 )
-from cli.output import cell, encode_json, escaped, print_json
+from cli.output import cell, encode_json, escaped, kl_command, print_json
+from pyengine import textfile
 from pyengine.errors import KilolockError
 
 _slice = click.option("-slice", "slice_name", metavar="NAME", help="Only this slice of the state.")
@@ -96,7 +97,8 @@ def _replaced(path: Path) -> Iterator[BinaryIO]:
     type=click.Choice(["import", "apply", "refresh"]),
     default="import",
     show_default=True,
-    help="Where the document comes from. apply settles drift and needs the permission admin.",
+    help="Where the document comes from. refresh records its changes as drift. apply settles"
+    " drift and needs the permission admin.",
 )
 @shared_options
 @click.pass_context
@@ -109,7 +111,7 @@ def push(
     """
     state, slice_name = slice_of(ctx, None, slice_name)
     options = {"source": source, "slice": slice_name, "force": str(force).lower()}
-    document = file.read()
+    document = textfile.decode(file.read(), file.name, code="invalid_request").encode()
 
     async def work(client: Client) -> Any:  # noqa: ANN401 - any JSON
         return decode(await client.write_state(state, document, options))
@@ -161,15 +163,16 @@ def output(ctx: click.Context, name: str | None, slice_name: str | None, *, raw:
     if one is None:
         raise KilolockError(
             "address_not_found",
-            f"state {state} has no output {name}; to see all outputs, run: kl output",
+            f"state {state} has no output {name}; to see all outputs, run:"
+            f" {kl_command('output', '-state', state)}",
         )
     if as_json:
         click.echo(encode_json(one.value))
     elif not raw:
         click.echo(_expression(one.value, one.type))
     elif isinstance(one.value, str | bool | int | Decimal):
-        is_text = isinstance(one.value, str)
-        click.echo(one.value if is_text else _expression(one.value, one.type), nl=False)
+        text = one.value if isinstance(one.value, str) else _expression(one.value, one.type)
+        click.echo(text.encode(), nl=False)  # click would remove colour codes from a string
     else:
         raise click.UsageError(f"output {name} is not a text, number or boolean; use -json", ctx)
 

@@ -1,5 +1,6 @@
 """kl drift: what was changed outside of Terraform."""
 
+from itertools import groupby, islice
 from typing import Any, Final
 
 import click
@@ -8,6 +9,7 @@ from cli.client import call
 from cli.options import (
     ADDRESS,
     Group,
+    exact_option,
     format_of,
     shared_options,
     state_argument,
@@ -44,25 +46,47 @@ def drift() -> None:
     is_flag=True,
     help="Also show changes that no plan would show, such as computed values.",
 )
+@click.option(
+    "-n",
+    "-limit",
+    "limit",
+    type=click.IntRange(min=1),
+    metavar="N",
+    help="List at most N objects per state [all].",
+)
+@exact_option
 @with_formats("table", "json", "csv")
 @click.pass_context
-def list_(ctx: click.Context, name: str | None, *, with_all: bool) -> None:
+def list_(
+    ctx: click.Context, name: str | None, limit: int | None, *, with_all: bool, exact: bool
+) -> None:
     """List the resources of STATE that somebody changed or deleted outside of Terraform.
 
     Without STATE: the state of the Terraform folder, or all states if there is none. Secrets are
     masked.
     """
     found = call(ctx, "list_drift", state=state_or_all(ctx, name), all=with_all)
+    total = len(found)
+    if limit is not None:
+        states = groupby(found, lambda item: item["state_id"])
+        found = [item for _, items in states for item in islice(items, limit)]
     if format_of(ctx) == "json":
-        print_json(found)
+        print_json(
+            [item | {"state": item["state_name"], "acknowledged_reason": None} for item in found]
+        )
         return
+    if total > len(found):
+        click.echo(f"kl: listing {len(found)} of {total} objects (-limit)", err=True)
     groups = [
         [_row(item) for item in found if item["is_older"] == older] for older in (False, True)
     ]
     if format_of(ctx) == "csv":
-        print_csv(
-            _HEADINGS, [[cell and str(cell) for cell in row] for rows in groups for row in rows]
-        )
+        cells = [
+            [None if value is None else str(value) for value in row]
+            for rows in groups
+            for row in rows
+        ]
+        print_csv(_HEADINGS, cells, exact=exact)
         return
     if not found:
         click.echo("no drift")
@@ -104,7 +128,8 @@ def accept(ctx: click.Context, addresses: tuple[str, ...], reason: str, *, older
         ctx, "accept_drift", state=state, addresses=addresses or None, reason=reason, older=older
     )
     if format_of(ctx) == "json":
-        print_json({"state": state, "addresses": addresses, "objects": accepted})
+        only = addresses[0] if len(addresses) == 1 else None
+        print_json({"state": state, "address": only, "addresses": addresses, "objects": accepted})
     else:
         click.echo(f"{cell(state)}: accepted {count(accepted, 'change')}")
 

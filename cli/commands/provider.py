@@ -1,6 +1,7 @@
 """kl provider: how the providers of a state are configured for refreshes."""
 
 import asyncio
+import json
 import os
 from pathlib import Path
 from typing import Any, BinaryIO, Final
@@ -20,8 +21,9 @@ from cli.options import (
     state_of,
     state_option,
 )
-from cli.output import cell, print_json, print_table
+from cli.output import cell, kl_command, print_json, print_table
 from cli.planning.terraform import TerraformCommand, flags_of, variable_flags
+from pyengine import textfile
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.provider.address import config_address
 from pyengine.provider.discovery import SearchPath
@@ -102,11 +104,7 @@ def configure(
         raise click.UsageError("give -from DIR, or SOURCE and -from-json FILE", ctx)
     from pyengine.refresh.providers import Providers, Session, StoredConfig
 
-    state, address, config = state_of(ctx), config_address(source, alias), file.read()
-    try:
-        msgspec.json.decode(config, type=dict[str, msgspec.Raw])
-    except msgspec.MsgspecError as exc:  # its message could repeat a secret
-        raise KilolockError("invalid_request", f"{file.name} is not a JSON object") from exc
+    state, address, config = state_of(ctx), config_address(source, alias), _read_object(file)
 
     async def work(client: Client) -> StoredConfig:
         search = SearchPath.from_environment(search_path)
@@ -120,6 +118,18 @@ def configure(
     if not stored.is_used:
         click.echo("kl: the state has no resource of this provider block", err=True)
     return 0
+
+
+def _read_object(file: BinaryIO) -> bytes:
+    """Return the JSON object in a file. Errors never quote it, since it may hold secrets."""
+    text = textfile.decode(file.read(), file.name, code="invalid_request")
+    try:
+        json.loads(text, parse_float=str)  # unlike msgspec, it reports line and column
+        msgspec.json.decode(text, type=dict[str, msgspec.Raw])
+    except (ValueError, msgspec.MsgspecError, RecursionError) as exc:
+        cause = f": {exc}" if isinstance(exc, json.JSONDecodeError) else ""
+        raise KilolockError("invalid_request", f"{file.name} is not a JSON object{cause}") from exc
+    return text.encode()
 
 
 def _configure_all(ctx: click.Context, search_path: tuple[Path, ...]) -> int:
@@ -211,7 +221,7 @@ def verify(
 
     async def work(client: Client) -> list[_Checked]:
         session = Session(client)
-        providers = Providers(session, SearchPath.from_environment(search_path), os.environ)
+        providers = Providers(session, SearchPath.from_environment(search_path), os.environ, state)
         slots = asyncio.Semaphore(concurrency)
 
         async def check(required: RequiredProvider) -> _Checked:
@@ -261,7 +271,8 @@ def _print_done(ctx: click.Context, state: str, address: str, what: str) -> None
 def _not_stored(state: str, address: str) -> KilolockError:
     return KilolockError(
         "address_not_found",
-        f"state {state} has no configuration of {address}; run: kl provider list {state}",
+        f"state {state} has no configuration of {address}; run:"
+        f" {kl_command('provider', 'list', state)}",
     )
 
 

@@ -1,5 +1,6 @@
 """kl query: run a query in SQL."""
 
+import re
 from contextlib import AsyncExitStack
 from typing import BinaryIO, Final
 
@@ -7,13 +8,27 @@ import click
 import msgspec
 
 from cli.client import embedded_conninfo, run
-from cli.options import TEXT, Command, format_of, settings_of, with_formats
+from cli.options import TEXT, Command, exact_option, format_of, settings_of, with_formats
 from cli.output import escaped, print_csv, print_json, print_table
-from pyengine.errors import KilolockError
+from pyengine import textfile
 from pyengine.settings import Settings
 
+# A statement needs a line break after a leading comment. Options have none.
+_COMMENTED: Final = re.compile(r"--.*[\r\n]\s*\S")
 
-@click.command(cls=Command)
+
+class _Query(Command):
+    """A command whose argument may begin with an SQL comment."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Move such an argument behind `--`, where it is not read as an option."""
+        statements = [word for word in args if _COMMENTED.match(word)]
+        if statements and "--" not in args:
+            args = [*(word for word in args if word not in statements), "--", *statements]
+        return super().parse_args(ctx, args)
+
+
+@click.command(cls=_Query)
 @click.argument("sql", required=False, type=TEXT)
 @click.option("-f", "-file", "file", type=click.File("rb"), help="Read the statement from a file.")
 @click.option(
@@ -21,10 +36,16 @@ from pyengine.settings import Settings
     metavar="URL",
     help="Use this PostgreSQL, with a login that may only read [KL_QUERY_URL].",
 )
+@exact_option
 @with_formats("table", "json", "csv")
 @click.pass_context
 def query(
-    ctx: click.Context, sql: str | None, file: BinaryIO | None, query_url: str | None
+    ctx: click.Context,
+    sql: str | None,
+    file: BinaryIO | None,
+    query_url: str | None,
+    *,
+    exact: bool,
 ) -> None:
     """Run one SELECT, VALUES, TABLE, WITH or EXPLAIN over the views of Kilolock.
 
@@ -35,7 +56,7 @@ def query(
     if query_url is not None:
         ctx.ensure_object(dict)["query_url"] = query_url
     settings = settings_of(ctx)
-    text = _read(file) if file else sql or ""
+    text = textfile.decode(file.read(), file.name, code="query_refused") if file else sql or ""
     answer = msgspec.json.decode(run(lambda: _ask(settings, text)), type=dict[str, msgspec.Raw])
     if format_of(ctx) == "json":
         print_json(answer)
@@ -46,7 +67,7 @@ def query(
         for row in msgspec.json.decode(answer["rows"], type=list[list[msgspec.Raw]])
     ]
     if format_of(ctx) == "csv":
-        print_csv(columns, rows)
+        print_csv(columns, rows, exact=exact)
     else:
         print_table(columns, rows, lambda value: "NULL" if value is None else escaped(value))
     if bytes(answer["truncated"]) == b"true":
@@ -68,13 +89,6 @@ async def _ask(settings: Settings, sql: str) -> bytes:
             url = await embedded_conninfo(settings, stack, "kl_query")
         door = QueryDoor(url, Limits(seconds=settings.query_seconds))
         return msgspec.json.encode(await door.ask(sql))
-
-
-def _read(file: BinaryIO) -> str:
-    try:
-        return file.read().decode("utf-8-sig")
-    except UnicodeDecodeError as exc:
-        raise KilolockError("query_refused", f"{file.name} is not UTF-8") from exc
 
 
 def _plain(value: msgspec.Raw) -> str | None:

@@ -3,12 +3,14 @@
 import asyncio
 import os
 import sys
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
 import click
+import msgspec
 
 from cli.client import Client, use
 from cli.options import (
@@ -20,10 +22,25 @@ from cli.options import (
     state_of,
 )
 from cli.output import cell, count, print_json, print_list, print_pairs
+from pyengine import times
 from pyengine.errors import EXIT_FAILED
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.result import Message, Options, Progress, Result
 from pyengine.settings import load, split_state_url
+
+
+class _Seconds(click.IntRange):
+    """A timeout in seconds, or with units as in Terraform."""
+
+    def convert(
+        self, value: object, param: click.Parameter | None, ctx: click.Context | None
+    ) -> int:
+        """Return seconds."""
+        try:
+            return super().convert(times.parse_seconds(str(value)), param, ctx)
+        except ValueError as exc:
+            self.fail(str(exc), param, ctx)
+
 
 search_path_option = click.option(
     "-provider-search-path",
@@ -68,15 +85,15 @@ concurrency_option = click.option(
 @search_path_option
 @click.option(
     "-timeout",
-    type=click.IntRange(min=1),
-    metavar="SECONDS",
-    help="Give up after this time [never].",
+    type=_Seconds(min=1),
+    metavar="DURATION",
+    help="Give up after this time, such as 10m [never].",
 )
 @click.option(
     "-lock-timeout",
-    type=click.IntRange(min=0),
-    metavar="SECONDS",
-    default=60,
+    type=_Seconds(min=0),
+    metavar="DURATION",
+    default="60s",
     show_default=True,
     help="How long to wait for the locks of others.",
 )
@@ -99,7 +116,7 @@ concurrency_option = click.option(
     "-webhook",
     metavar="URL",
     envvar="KL_WEBHOOK",
-    help="With -all: post a summary to this chat if something changed or failed [KL_WEBHOOK].",
+    help="With -all: post a summary to this URL if something changed or failed [KL_WEBHOOK].",
 )
 @shared_options
 @click.pass_context
@@ -151,7 +168,7 @@ def _refresh_one(
     with _progress_bar() as progress:
         result = use(ctx, work, pool=True)
     if format_of(ctx) == "json":
-        print_json(result)
+        print_json(_as_json(result))
     else:
         _print_result(result)
     if kept := sum(change.is_kept for change in result.changes):
@@ -169,10 +186,24 @@ def _is_folder_of(state: str) -> bool:
     return url is not None and split_state_url(url)[1] == state
 
 
+def _as_json(result: Result) -> dict[str, Any]:
+    """Return the result with the counters of its row in kl.refresh_runs."""
+    return msgspec.structs.asdict(result) | {
+        "resources_changed": len(result.changes),
+        "resources_failed": len(result.failures),
+        "changed_addresses": sorted(map(str, result.changes)),
+        "warnings": [
+            msgspec.structs.asdict(item) | {"diagnostic": item.diagnostics[0]}
+            for item in result.warnings
+        ],
+    }
+
+
 def _print_result(result: Result) -> None:
     """Print the same keys every time, then the lists that are not empty."""
     deleted = [str(change) for change in result.changes if change.kind == "deleted"]
-    changed = [f"{change}: {change.kind}" for change in result.changes if change.kind != "deleted"]
+    drifted = [str(change) for change in result.changes if change.is_drift]
+    others = Counter(change.kind for change in result.changes if not change.is_drift)
     print_pairs(
         (
             ("state", result.state),
@@ -182,7 +213,7 @@ def _print_result(result: Result) -> None:
             ("from version", _version(result.from_version_no, result.from_serial)),
             ("to version", _version(result.to_version_no, result.to_serial)),
             ("resources checked", result.resources_checked),
-            ("resources changed", len(changed)),
+            ("resources changed", len(result.changes)),
             ("resources deleted", len(deleted)),
             ("resources failed", len(result.failures)),
             ("resources superseded", result.resources_superseded),
@@ -190,9 +221,13 @@ def _print_result(result: Result) -> None:
             ("error", result.error_summary and _line(result.error_summary)),
         )
     )
-    elsewhere = "-json" if result.to_version_no is None else "kl drift -all"
+    elsewhere = "see the view current_resource_drift, or kl drift"
+    if result.to_version_no is None:
+        elsewhere = "add -json; current_resource_drift has only saved refreshes"
+    print_list("drift addresses", drifted, elsewhere)
     print_list("deleted", deleted, elsewhere)
-    print_list("changed", changed, elsewhere)
+    if others:
+        click.echo("not drift: " + ", ".join(f"{others[kind]} {kind}" for kind in sorted(others)))
     print_list("failed", _merged(result.failures), "-json")
     print_list("warnings", _merged(result.warnings), "-json")
     for provider, output in result.outputs.items():

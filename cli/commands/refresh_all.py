@@ -1,7 +1,9 @@
-"""kl refresh -all: refresh every state in turn, as a scheduled job does it, and tell a chat."""
+"""kl refresh -all: refresh every state in turn, as a scheduled job does it, and post a summary."""
 
 import asyncio
+import html
 import os
+import re
 import time
 from collections.abc import Sequence
 from typing import Final
@@ -12,14 +14,18 @@ from msgspec import Struct
 
 from cli.client import Client, use
 from cli.options import format_of
-from cli.output import count, print_json, print_table, shorten
+from cli.output import count, escaped, print_json, print_table, shorten
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.providers import Session
 from pyengine.refresh.result import Options
 from pyengine.refresh.run import refresh
 
-PAUSES: Final = (0, 0.1, 1, 10, 60)  # seconds before each attempt to reach the chat
+PAUSES: Final = (0, 0.1, 1, 10, 60)  # seconds before each attempt to reach the webhook
+# Well below the 40,000 characters at which Slack truncates; other services take less.
+_MESSAGE_BYTES: Final = 16_000
+_NAME_CHARACTERS: Final = 200
+_MARKUP: Final = re.compile(r"[@*~`:]|\]\(")
 
 
 class _Stale(Struct):
@@ -86,7 +92,7 @@ async def _refresh(session: Session, state: str, options: Options, search: Searc
     drift = [
         f"{one} (not confirmed)" if one.is_kept else str(one)
         for one in result.changes
-        if one.kind in ("changed", "deleted")
+        if one.is_drift
     ]
     failures = [f"{one.address or one.provider}: {one.message}" for one in result.failures]
     error = None if result.status == "succeeded" else shorten(failures, 1) or result.error_summary
@@ -94,14 +100,30 @@ async def _refresh(session: Session, state: str, options: Options, search: Searc
 
 
 def _summary(outcomes: Sequence[Outcome]) -> str:
-    """Return some lines for a chat. What providers said stays here: it may have secrets."""
+    """Return the webhook message, failures first. Provider errors may hold secrets and stay out."""
     drifted = [one for one in outcomes if one.drift]
-    failed = [one.state for one in outcomes if one.error]
-    lines = [f"Changes outside Terraform in {len(drifted)} of {count(len(outcomes), 'state')}"]
-    lines += [f"- {one.state}: {shorten(one.drift, 5)}" for one in drifted]
-    if failed:
+    lines = []
+    if failed := [_literal(one.state) for one in outcomes if one.error]:
         lines.append(f"Could not refresh {shorten(failed, 5)}; the log of this job says why")
+    lines.append(f"Changes outside Terraform in {len(drifted)} of {count(len(outcomes), 'state')}")
+    size = len("\n".join(lines).encode())
+    for listed, one in enumerate(drifted):
+        line = f"- {_literal(one.state)}: {shorten(list(map(_literal, one.drift)), 5)}"
+        size += len(line.encode()) + 1
+        if size > _MESSAGE_BYTES:
+            lines.append(f"... and {count(len(drifted) - listed, 'more state')}; see kl drift")
+            break
+        lines.append(line)
     return "\n".join(lines)
+
+
+def _literal(name: str) -> str:
+    """Escape a name, so that it cannot become a mention, a link or a line of its own."""
+    text = escaped(name)
+    if len(text) > _NAME_CHARACTERS:
+        text = f"{text[:_NAME_CHARACTERS]}..."
+    text = html.escape(text, quote=False)
+    return "`" + text.replace("`", "'") + "`" if _MARKUP.search(text) else text
 
 
 def _tell(webhook: str, text: str) -> None:

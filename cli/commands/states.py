@@ -23,6 +23,7 @@ from cli.output import (
     ago,
     cell,
     count,
+    kl_command,
     name_part,
     operation,
     print_json,
@@ -199,7 +200,7 @@ def delete(ctx: click.Context, name: str, *, yes: bool) -> None:
     if format_of(ctx) == "json":
         print_json({"state": name, "deleted": True})
     else:
-        click.echo(f"{cell(name)}: deleted; to bring it back: kl undelete {cell(name)}")
+        click.echo(f"{cell(name)}: deleted; to bring it back: {kl_command('undelete', name)}")
 
 
 @click.command(cls=Command)

@@ -158,10 +158,43 @@ def _dynamic_to_state(value: Any) -> Any:
             type_, text = _parse_type_text(form)
         case _:
             raise mismatch("a dynamic value", value)
+    if type_.has_dynamic:
+        form, inner = _concrete(msgspec.json.decode(text), inner)
+        type_, text = _parse_type_text(msgspec.json.encode(form))
     if inner is None and isinstance(type_, DynamicType):
         return None
     converted = None if inner is None else type_.to_state(inner)
     return {"value": converted, "type": msgspec.Raw(text)}
+
+
+def _concrete(form: Any, value: Any) -> tuple[Any, Any]:
+    """Unwrap the dynamic values inside a wire value, and move their types into its type.
+
+    Terraform stores one type for the outermost dynamic value. Values that do not fit their type
+    are left for the converters to report.
+    """
+    match form, value:
+        case "dynamic", [bytes() | str() as text, inner]:
+            return _concrete(msgspec.json.decode(_parse_type_text(text)[1]), inner)
+        case ["object", forms, *_], dict() if forms.keys() == value.keys():
+            (_, types), items = _concrete(["tuple", [forms[k] for k in value]], [*value.values()])
+            return ["object", dict(zip(value, types, strict=True))], dict(
+                zip(value, items, strict=True)
+            )
+        case ["tuple", forms], list() if len(forms) == len(value):
+            pairs = list(map(_concrete, forms, value))
+            return ["tuple", [type_ for type_, _ in pairs]], [item for _, item in pairs]
+        case ["map", element], dict():
+            (_, element), items = _concrete(["list", element], [*value.values()])
+            return ["map", element], dict(zip(value, items, strict=True))
+        case ["list" | "set" as kind, element], list():
+            pairs = [_concrete(element, item) for item in value]
+            types = [type_ for type_, item in pairs if item is not None or type_ != element]
+            if any(type_ != types[0] for type_ in types):
+                raise CodecError("the elements of a dynamic collection differ in type")
+            return [kind, types[0] if types else element], [item for _, item in pairs]
+        case _:
+            return form, value
 
 
 def parse_type(form: Any) -> Type:

@@ -4,26 +4,25 @@ Each command calls one function of schema kl on the database itself, as its admi
 """
 
 import asyncio
-import re
 from typing import Any, Final
 
 import click
 import msgspec
 
-from pyengine import calls, db
+from pyengine import calls, db, times
 from pyengine.places import Places
 from server.commands.options import (
     administrator,
     as_json,
     database_options,
     print_json,
+    print_line,
     settings_of,
 )
 
 _PERMISSIONS: Final = click.Choice(
     ["state:read", "state:write", "outputs:read", "metrics:read", "admin"]
 )
-_LIFETIME: Final = re.compile(r"[1-9]\d{0,5} ?(h|d|w|y|(minute|hour|day|week|month|year)s?)")
 
 
 def _call(context: click.Context, function: str, **arguments: object) -> Any:  # noqa: ANN401
@@ -43,9 +42,15 @@ def _call(context: click.Context, function: str, **arguments: object) -> Any:  #
 
 
 def _lifetime(_: click.Context, parameter: click.Parameter, value: str | None) -> str | None:
-    if value is not None and not _LIFETIME.fullmatch(value):
-        raise click.BadParameter(f"{value!r} is not a time; use 90d", param=parameter)
-    return value
+    if value is None:
+        return None
+    try:
+        interval = times.parse_interval(value)
+    except ValueError as exc:
+        raise click.BadParameter(str(exc), param=parameter) from exc
+    if times.parse_seconds(value) == 0:
+        raise click.BadParameter("the lifetime must be longer than 0; use 90d", param=parameter)
+    return interval
 
 
 @click.group()
@@ -97,7 +102,7 @@ def list_tokens(context: click.Context, *, as_json: bool) -> None:
         status = "revoked" if item["revoked_at"] else f"last used {item['last_used_at'] or 'never'}"
         if item["expires_at"] and not item["revoked_at"]:
             status += f", ends {item['expires_at']}"
-        click.echo(
+        print_line(
             f"{item['token_id']}  {item['hint']}...  {item['name']}"
             f"  {item['environment'] or 'everywhere'}  {','.join(item['permissions'])}"
             f"  {item['state_prefix'] or '*'}  {status}"
@@ -155,7 +160,7 @@ def list_environments(context: click.Context, *, as_json: bool) -> None:
     for item in environments:
         name = f"{item['workspace_name']}/{item['environment_name'] or ''}"
         states = f"{item['state_count']} states" if not item["database"] else item["database"]
-        click.echo(f"{item['environment']}  {name}  {states}")
+        print_line(f"{item['environment']}  {name}  {states}")
 
 
 workspace.add_command(list_environments)

@@ -7,6 +7,7 @@ import hashlib
 import json
 import mimetypes
 import re
+import shlex
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
 from decimal import Decimal
@@ -63,6 +64,7 @@ _templates = Environment(
     lstrip_blocks=True,
 )
 _templates.filters |= text.FILTERS | pictures.FILTERS | differences.FILTERS
+_templates.filters["shell"] = shlex.quote
 _templates.globals |= {
     "files": FILES,
     "url": text.url,

@@ -64,10 +64,10 @@ def test_dry_run_and_refresh(both: Kl, stub: Refreshing) -> None:
     assert (dry.exit_code, dry.err) == (0, "")
     found = _pairs(dry.out)
     assert (found["from version"], found["to version"]) == ("v1, serial 41", "-")
-    assert (found["resources checked"], found["resources changed"]) == ("3", "1")
+    assert (found["resources checked"], found["resources changed"]) == ("3", "2")
     assert found["resources deleted"] == "1"
     assert dry.out.decode().splitlines()[len(KEYS) :] == [
-        "deleted:", "  widget_thing.c", "changed:", "  widget_thing.b: changed",
+        "drift addresses:", "  widget_thing.b", "  widget_thing.c", "deleted:", "  widget_thing.c",
     ]  # fmt: skip
     done = both("refresh", stub.name, "--actor", "nightly@ci", "--concurrency", "1")
     assert _pairs(done.out)["to version"] == "v2, serial 42"

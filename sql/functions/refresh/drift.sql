@@ -96,7 +96,7 @@ as $$
     where (p_state is null or d.state_id = (select kl.state_id(p_state)))
         and (p_state is null or (select kl.state_id(p_state)) is not null)  -- raises without rows
         and (p_all or d.drift_kind in ('changed', 'deleted'))
-    order by d.state_name, d.is_older, d.path;
+    order by d.state_name, d.state_id, d.is_older, d.path;
 $$;
 
 comment on function kl.list_drift(text, boolean) is
