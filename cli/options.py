@@ -67,13 +67,6 @@ class Command(click.Command):
             hint = f"; did you mean {close[0]}?" if close else ""
             raise click.UsageError(f"unknown option {word}{hint}", ctx) from exc
 
-    def invoke(self, ctx: click.Context) -> Any:  # noqa: ANN401 - any result
-        """Resolve version references, which needs the state and the connection options."""
-        for param in self.params:
-            if param.type is VERSION and (text := ctx.params.get(param.name)):
-                ctx.params[param.name] = _resolve_version(ctx, param, text)
-        return super().invoke(ctx)
-
 
 class Group(Command, click.Group):
     """A group of such commands."""
@@ -150,21 +143,19 @@ class Text(click.ParamType[str]):
         return text
 
 
-def _resolve_version(ctx: click.Context, param: click.Parameter, text: str) -> str:
-    """Add the local time zone to a time, as `kl history` prints it. A tag of that name wins."""
-    from cli.client import call
+class _Version(Text):
+    """A name of a version. A date or time without a zone is local, as `kl history` prints it."""
 
-    def is_tag() -> bool:
-        tags = call(ctx, "list_tags", state=state_of(ctx, ctx.params.get("name")))
-        return any(item["tag"] == text for item in tags)
-
-    try:
-        moment = times.parse_local_time(text)
-    except ValueError as exc:
-        if len(text) <= len("YYYY-MM-DD") and is_tag():
-            return text
-        raise click.BadParameter(f"{text}: {exc}", ctx, param) from exc
-    return text if moment is None or is_tag() else moment.isoformat()
+    def convert(
+        self, value: object, param: click.Parameter | None, ctx: click.Context | None
+    ) -> str:
+        """Return the text, and a time with its zone."""
+        text = super().convert(value, param, ctx)
+        try:
+            moment = times.parse_local_time(text)
+        except ValueError as exc:
+            self.fail(f"{text}: {exc}", param, ctx)
+        return text if moment is None else moment.isoformat()
 
 
 class Time(click.ParamType[str]):
@@ -209,7 +200,7 @@ class _Listed(Text):
 
 
 TEXT: Final = Text()
-VERSION: Final = Text()  # resolved by Command.invoke
+VERSION: Final = _Version()
 STATE: Final = _Listed("list_states", "name")
 ADDRESS: Final = _Listed("list_resources", "address")
 

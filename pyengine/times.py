@@ -22,7 +22,7 @@ _UNITS: Final = {name: unit for unit in _SECONDS for name in (unit, f"{unit}s")}
 }  # fmt: skip
 _TERM: Final = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,2})?)\s?([a-z]+)\s?")
 _LOCAL_TIME: Final = re.compile(
-    r"(?P<year>\d{4})-(?P<month>\d\d?)-(?P<day>\d\d?)"
+    r"(?P<year>\d{4})-(?P<month>\d\d)-(?P<day>\d\d)"
     r"(?:(?:\s+|t)(?P<hour>\d\d?):(?P<minute>\d\d)"
     r"(?::(?P<second>\d\d)(?:\.(?P<fraction>\d+))?)?\s*(?P<half>[ap]m)?)?"
 )

@@ -16,7 +16,6 @@ from server.commands.options import (
     as_json,
     database_options,
     print_json,
-    print_line,
     settings_of,
 )
 
@@ -41,6 +40,11 @@ def _call(context: click.Context, function: str, **arguments: object) -> Any:  #
     return msgspec.json.decode(asyncio.run(run()))
 
 
+def _print_line(line: str) -> None:
+    """Print a line that contains users' text. Control characters could steer the terminal."""
+    click.echo("".join(char if char.isprintable() else "?" for char in line))
+
+
 def _lifetime(_: click.Context, parameter: click.Parameter, value: str | None) -> str | None:
     if value is None:
         return None
@@ -58,7 +62,11 @@ def token() -> None:
     """Create, list and revoke the tokens of `kld serve --auth database`."""
 
 
-@token.command("create")
+# --scope is an older spelling of --permission.
+@token.command(
+    "create",
+    context_settings={"token_normalize_func": lambda word: {"scope": "permission"}.get(word, word)},
+)
 @database_options
 @click.argument("name")
 @click.option(
@@ -102,7 +110,7 @@ def list_tokens(context: click.Context, *, as_json: bool) -> None:
         status = "revoked" if item["revoked_at"] else f"last used {item['last_used_at'] or 'never'}"
         if item["expires_at"] and not item["revoked_at"]:
             status += f", ends {item['expires_at']}"
-        print_line(
+        _print_line(
             f"{item['token_id']}  {item['hint']}...  {item['name']}"
             f"  {item['environment'] or 'everywhere'}  {','.join(item['permissions'])}"
             f"  {item['state_prefix'] or '*'}  {status}"
@@ -160,7 +168,7 @@ def list_environments(context: click.Context, *, as_json: bool) -> None:
     for item in environments:
         name = f"{item['workspace_name']}/{item['environment_name'] or ''}"
         states = f"{item['state_count']} states" if not item["database"] else item["database"]
-        print_line(f"{item['environment']}  {name}  {states}")
+        _print_line(f"{item['environment']}  {name}  {states}")
 
 
 workspace.add_command(list_environments)

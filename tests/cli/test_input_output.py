@@ -98,7 +98,7 @@ def _los_angeles():
 
 
 @pytest.mark.usefixtures("_los_angeles")
-def test_a_date_is_local_midnight_unless_it_is_a_tag(at, put, name, place):
+def test_a_date_is_local_midnight(at, put, name, place):
     put(state(1), state(2), state(3))
     with place.database.connect("postgres") as conn:  # at 21:00, 03:00 and 09:00 UTC
         conn.execute(
@@ -113,8 +113,6 @@ def test_a_date_is_local_midnight_unless_it_is_a_tag(at, put, name, place):
     for form in ("2020-12-25", "2020-12-25 00:00", "2020-12-25 0:00", "2020-12-24 7:00 PM"):
         assert serial(form) == 2
     assert serial("2020-12-25T00:00Z") == 1
-    assert at("tag", "set", "-state", name, "2020-12-25").exit_code == 0
-    assert serial("2020-12-25") == 3
 
 
 def test_durations():

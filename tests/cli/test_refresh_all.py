@@ -75,9 +75,9 @@ def test_all_states_that_were_not_refreshed_lately(
     assert "widget_thing.b: token t0p refused" in done.lines[1]
     assert [text.splitlines() for text in texts] == [
         [
+            "Could not refresh broken; the log of this job says why",
             "Changes outside Terraform in 1 of 3 states",
             "- web: widget_thing.w",
-            "Could not refresh broken; the log of this job says why",
         ]
     ]
 

@@ -88,7 +88,7 @@ def test_a_limited_token_caches_schemas_for_its_state_only(
 ):
     with (
         newest_cluster.clone() as database,
-        running_server(database, KL_AUTH_MODE="database") as server,
+        running_server(database, KL_AUTH="database") as server,
     ):
         stub = Refreshing(database, tmp_path, "team-a")
         stub.provider(reads_by_id={"a": {"new_state_json": thing("new", secret="s3cret")}})

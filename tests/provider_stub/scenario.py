@@ -109,6 +109,10 @@ class Scenario(grpc.GenericRpcHandler):
             os._exit(3)
         if name in scenario.get("hang_on", ()) or (crash_on_read and number > crash_on_read):
             threading.Event().wait()
+        return self.respond(name, request, response, number)
+
+    def respond(self, name: str, request: Any, response: Any, number: int) -> Any:
+        scenario = self.scenario
         match name:
             case "GetMetadata":
                 optional = scenario.get("schema_optional", True)
