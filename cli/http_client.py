@@ -1,11 +1,11 @@
 """The client for a server. cli/client.py has the one for a database."""
 
-import asyncio
 import base64
 import itertools
 import re
 import ssl
 import time
+from asyncio import sleep
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import aclosing, asynccontextmanager, contextmanager
 from email.utils import mktime_tz, parsedate_tz
@@ -97,7 +97,7 @@ class HttpClient:
                 if attempt == self._retry_max or not _may_retry(response, error, seconds):
                     raise error
             click.echo(f"kl: the server is unavailable; retrying in {seconds} s", err=True)
-            await asyncio.sleep(seconds)
+            await sleep(seconds)
         return response
 
     async def _follow(self, url: httpx.URL, body: bytes | None) -> httpx.Response:

@@ -1,0 +1,46 @@
+"""A gateway in front of one server. It records requests, and can respond in the server's place."""
+
+import http.client
+from contextlib import closing, contextmanager
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from threading import Thread
+from urllib.parse import urlsplit
+
+
+@contextmanager
+def running_gateway(target, tls=None):
+    """`script` has the next responses as (status, headers, body). None forwards the request."""
+    with HTTPServer(("127.0.0.1", 0), _Handler) as gateway:
+        if tls:
+            gateway.socket = tls.wrap_socket(gateway.socket, server_side=True)
+        gateway.url = f"{'https' if tls else 'http'}://127.0.0.1:{gateway.server_port}"
+        gateway.target, gateway.script, gateway.requests = target, [], []
+        thread = Thread(target=gateway.serve_forever, args=(0.01,))
+        thread.start()
+        try:
+            yield gateway
+        finally:
+            gateway.shutdown()
+            thread.join()
+
+
+class _Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.do_POST()
+
+    def do_POST(self):
+        self.server.requests.append((self.path, self.headers))
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        scripted = self.server.script.pop(0) if self.server.script else None
+        status, headers, content = scripted or self._forward(body)
+        self.send_response_only(status)
+        for header in (headers | {"Content-Length": len(content)}).items():
+            self.send_header(*header)
+        self.end_headers()
+        self.wfile.write(content)
+
+    def _forward(self, body):
+        with closing(http.client.HTTPConnection(urlsplit(self.server.target).netloc)) as connection:
+            connection.request(self.command, self.path.removeprefix(self.server.target), body)
+            response = connection.getresponse()
+            return response.status, {"Content-Type": "application/json"}, response.read()
