@@ -51,6 +51,7 @@ begin
         perform kl_internal.record_unconfirmed(
             v_state.id, v_version.version_no, v_run.from_no, v_unconfirmed
         );
+        perform kl_internal.explain_drift(v_state.id);
         changes := (
             select coalesce(json_agg(json_build_object(
                 'address', d.address, 'deposed', d.deposed,

@@ -35,8 +35,8 @@ A row goes away when somebody writes, creates or removes the object, when a refr
 was, or with kl.accept_drift. If the object moves, the row moves with it.';
 comment on column kl.drift.drift_kind is
 'changed: an argument that a configuration can set. deleted: the object is gone; it may still be in
-the state. computed: only values that the provider decides. normalized: only the form, private data
-or the version of the schema.';
+the state. computed: only values that the provider decides or that other resources of the state
+manage. normalized: only the form, private data or the version of the schema.';
 comment on column kl.drift.is_older is 'Whether an apply has run since and left the object alone.';
 
 create or replace view kl.drift_history
@@ -51,6 +51,9 @@ select
             with ordinality as c (value, no)
         where not (
             kl_internal.is_empty(c.value -> 'old') and kl_internal.is_empty(c.value -> 'new')
+        ) or (
+            kl_internal.is_empty_entry(c.value -> 'old', c.value -> 'new')
+            and c.value ->> 'path' ~ '([^]]\.[\w-]+|"\])$'  -- a key of a map
         )
     ) end as changes,
     n.attributes as current_attributes, o.attributes as previous_attributes,
@@ -82,7 +85,8 @@ Secrets are masked.';
 comment on column kl.drift_history.changes is
 'The attributes that differ: [{"path", "old", "new"}]. Null for a deleted object.';
 comment on column kl.drift_history.previous_attributes is
-'As the last write before the drift had left them. Refreshes do not count.';
+'As the last write before the drift had left them. A refresh counts only if what it found was
+of kind computed or normalized.';
 comment on column kl.drift_history.settled_by is
 'What ended it: "refresh" (a refresh found the object as it was), "accepted", or the source of the
 version that wrote, created or removed the object. Null: nothing yet.';

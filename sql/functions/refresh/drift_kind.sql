@@ -22,11 +22,13 @@ as $$
 $$;
 
 -- "changed", "computed", or null if two values differ only in form. p_block: the schema of what
--- holds them; without it, nothing is computed.
+-- holds them; without it, nothing is computed. p_is_map: keys are data, as in tags.
 create or replace function kl_internal.value_change(
-    p_old   jsonb,
-    p_new   jsonb,
-    p_block jsonb default null
+    p_old    jsonb,
+    p_new    jsonb,
+    p_block  jsonb default null,
+    p_is_map boolean default false,
+    p_levels integer default 100
 )
 returns text
 language plpgsql immutable
@@ -42,9 +44,9 @@ declare
     v_kind      text;
     v_change    text;
 begin
-    if kl_internal.is_empty(p_old) and kl_internal.is_empty(p_new) then
+    if p_old = p_new or (kl_internal.is_empty(p_old) and kl_internal.is_empty(p_new)) then
         return null;
-    elsif not (
+    elsif p_levels = 0 or not (
         (array['object', 'null'] @> v_types)
         or (v_types = '{array,array}' and jsonb_array_length(p_old) = jsonb_array_length(p_new))
     ) then
@@ -64,7 +66,9 @@ begin
         ) as m (name)
         where p_old #> array[m.name] is distinct from p_new #> array[m.name]
     loop
-        if p_block is not null then
+        if p_is_map and kl_internal.is_empty_entry(v_member.old, v_member.new) then
+            return 'changed';
+        elsif p_block is not null then
             v_attribute := jsonb_path_query_first(
                 p_block, '$.attributes[*] ? (@.name == $name)',
                 jsonb_build_object('name', v_member.name)
@@ -75,10 +79,13 @@ begin
                     p_block, '$.block_types[*] ? (@.type_name == $name).block',
                     jsonb_build_object('name', v_member.name)
                 ),
-                p_block  -- the name is an index or a key
+                case when v_attribute is null then p_block end  -- the name is an index or a key
             );
         end if;
-        v_kind := kl_internal.value_change(v_member.old, v_member.new, v_block);
+        v_kind := kl_internal.value_change(
+            v_member.old, v_member.new, v_block,
+            v_types <> '{array,array}' and v_block is null, p_levels - 1
+        );
         if v_kind = 'changed' and not (
             v_attribute @> '{"computed": true}' and not v_attribute ? 'optional'
         ) is true then
@@ -89,6 +96,14 @@ begin
     end loop;
     return v_change;
 end;
+$$;
+
+-- Whether a key with an empty string was added or removed. Inlined.
+create or replace function kl_internal.is_empty_entry(p_old jsonb, p_new jsonb)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select (p_old is null) <> (p_new is null) and coalesce(p_old, p_new) = '""';
 $$;
 
 -- Providers mix these up. Inlined.

@@ -16,6 +16,9 @@ declare
 begin
     if p_source = 'refresh' then
         perform kl_internal.find_drift(p_state_id, p_version_no);
+        if p_scopes <> '{}' then  -- a pushed document; commit_refresh first records its deletions
+            perform kl_internal.explain_drift(p_state_id);
+        end if;
     end if;
     if not exists (
         select from kl_internal.drift as d where d.open_state = p_state_id
@@ -62,7 +65,7 @@ end;
 $$;
 
 -- Write down what a refresh changed. An object that had drifted before is compared with what it was
--- before that.
+-- before that, unless that drift was harmless: undoing an echo is a change too.
 create or replace function kl_internal.find_drift(p_state_id uuid, p_version_no bigint)
 returns void
 language sql volatile
@@ -87,7 +90,19 @@ as $$
             offset 0  -- by index, whatever the planner believes of the sizes
         ) as t
         left join lateral (
-            select d.id, d.kind, case when d.kind <> 'normalized' then d.before_id end as before_id
+            select n.id, n.body, n.provider
+            from kl_internal.objects as n
+            where n.state_id = p_state_id and n.path = o.path and n.closed_no is null
+            offset 0
+        ) as n on true
+        left join lateral (
+            select d.id, d.kind, case
+                when d.kind = 'normalized' then null
+                when d.kind = 'computed' and n.id is not null and kl_internal.drift_kind(
+                    p_state_id, o.body, n.body, t.type, coalesce(n.provider, t.provider)
+                ) = 'changed' then null
+                else d.before_id
+            end as before_id
             from kl_internal.drift as d
             where d.open_state = p_state_id and d.path = o.path and d.after_id = o.id
             offset 0
@@ -98,12 +113,6 @@ as $$
             where b.state_id = p_state_id and b.id = coalesce(d.before_id, o.id)
             offset 0
         ) as b
-        left join lateral (
-            select n.id, n.body, n.provider
-            from kl_internal.objects as n
-            where n.state_id = p_state_id and n.path = o.path and n.closed_no is null
-            offset 0
-        ) as n on true
         where o.state_id = p_state_id and o.closed_no = p_version_no
     ),
     known as (
@@ -175,7 +184,10 @@ as $$
         select c.id, n.id as after_id
         from closed as c
         join opened as n on n.path = c.path
-        where kl_internal.value_change(c.object_values, n.object_values) is null
+        where c.object_values -> 'status' = n.object_values -> 'status'
+            and kl_internal.value_change(
+                c.object_values -> 'attributes', n.object_values -> 'attributes'
+            ) is null
     ),
     moved as (
         select c.id, n.id as after_id
