@@ -77,17 +77,8 @@ class Provider:
             self.protocol,
             schema_json(response.provider, self.protocol),
             dict(response.resource_schemas),
+            response.server_capabilities.get_provider_schema_optional,
         )
-
-    async def needs_schema_call(self) -> bool:
-        """Tell whether `get_schema` must precede other calls, even if the schema is cached."""
-        try:
-            response, _ = await self._call("GetMetadata")
-        except ProviderError as exc:
-            if exc.code not in ("provider_unsupported", "provider_failed", "provider_call_failed"):
-                raise
-            return True
-        return not response.server_capabilities.get_provider_schema_optional
 
     async def identity_schemas(self) -> dict[str, bytes]:
         """Return the schemas of identities by resource type. Older providers have none."""

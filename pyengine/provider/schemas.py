@@ -20,6 +20,7 @@ class ProviderSchemas(Struct, frozen=True):
     protocol: int
     provider: bytes
     resource_types: Mapping[str, bytes]
+    is_call_optional: bool = False  # whether the provider works without GetProviderSchema
 
     def resource(self, type_name: str) -> bytes:
         """Return the schema of a resource type. Raises KeyError if the provider lacks it."""

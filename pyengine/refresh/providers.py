@@ -23,6 +23,9 @@ T = TypeVar("T")
 
 _SURROGATES: Final = re.compile(rb"\\\\|\\u[dD][89abAB]..\\u[dD][c-fC-F]..|\\u[dD][89a-fA-F]..")
 _CONFIGURE: Final = "run in the Terraform folder: kl provider configure -from ."
+# Cached with the provider's schema. GetMetadata reports it too, but after that call the AWS
+# provider fails reads with "Invalid Provider Server Combination".
+_CALL_OPTIONAL: Final = "get_provider_schema_optional"
 _encode: Final = msgspec.json.Encoder().encode
 
 
@@ -209,7 +212,7 @@ class Providers:
             if not cached:
                 return await self._fetch_schemas(found, types, client)
         # Older providers register their resource types during this call.
-        if types and await client.needs_schema_call():
+        if types and not msgspec.json.decode(cached[0].provider).get(_CALL_OPTIONAL):
             await client.get_schema()
         return cached[0]
 
@@ -232,7 +235,8 @@ class Providers:
             source=str(found.address),
             hash=found.hash,
             version=found.version,
-            provider=Raw(answer.provider),
+            provider=msgspec.json.decode(answer.provider)
+            | {_CALL_OPTIONAL: answer.is_call_optional},
         )
         try:
             await cache(resources=resources)

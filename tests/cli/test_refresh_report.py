@@ -70,6 +70,20 @@ def test_the_schema_call_is_repeated_unless_it_is_optional(stub):
     assert len(stub.calls("GetProviderSchema")) == 2
 
 
+def test_a_schema_cached_by_an_earlier_release_is_fetched_once_more(stub):
+    stub.provider()
+    stub.put(widget("a"))
+    stub.refresh()
+    with stub.database.connect("postgres") as conn:
+        conn.execute(
+            "update kl_internal.provider_schemas"
+            " set provider = provider - 'get_provider_schema_optional'"
+        )
+    stub.refresh()
+    stub.refresh()
+    assert len(stub.calls("GetProviderSchema")) == 2
+
+
 def test_analysts_see_provider_configurations_without_secrets(stub):
     shown = {"region": "eu", "key": {"env": "KEY"}, "insecure": True}
     hidden = {"token": "s3cret", "pin": 1234, "exec": {"env": {"A": "s3cret"}}, "list": ["env"]}

@@ -109,14 +109,7 @@ class Scenario(grpc.GenericRpcHandler):
             os._exit(3)
         if name in scenario.get("hang_on", ()) or (crash_on_read and number > crash_on_read):
             threading.Event().wait()
-        return self.respond(name, request, response, number)
-
-    def respond(self, name: str, request: Any, response: Any, number: int) -> Any:
-        scenario = self.scenario
         match name:
-            case "GetMetadata":
-                optional = scenario.get("schema_optional", True)
-                response.server_capabilities.get_provider_schema_optional = optional
             case "GetProviderSchema":
                 self.fill_schemas(response)
                 fill(response, scenario.get("schema_answer", {}))
@@ -156,6 +149,8 @@ class Scenario(grpc.GenericRpcHandler):
         scenario = self.scenario
         response.provider.CopyFrom(self.schema(scenario.get("provider_schema", {})))
         response.provider.block.description = "x" * scenario.get("schema_description_bytes", 0)
+        is_optional = scenario.get("schema_optional", True)
+        response.server_capabilities.get_provider_schema_optional = is_optional
         schemas = dict(scenario.get("schemas", {}))
         if "schema" in scenario:
             schemas[scenario.get("resource_type", "widget_thing")] = scenario["schema"]

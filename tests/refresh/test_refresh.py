@@ -126,7 +126,7 @@ def test_schemas_are_cached(at: Refreshing) -> None:
     at.refresh()
     assert len(at.calls("GetProviderSchema")) == 1
     at.refresh()
-    calls = [call for call in at.calls() if call["call"] != "GetMetadata"]
+    calls = at.calls()
     assert {call["call"] for call in calls} == {"Configure", "UpgradeResourceState", "ReadResource"}
     assert len(calls) == 6
 

@@ -207,20 +207,6 @@ class ResourceIdentitySchema(_message.Message):
     identity_attributes: _containers.RepeatedCompositeFieldContainer[ResourceIdentitySchema.IdentityAttribute]
     def __init__(self, version: _Optional[int] = ..., identity_attributes: _Optional[_Iterable[_Union[ResourceIdentitySchema.IdentityAttribute, _Mapping]]] = ...) -> None: ...
 
-class GetMetadata(_message.Message):
-    __slots__ = ()
-    class Request(_message.Message):
-        __slots__ = ()
-        def __init__(self) -> None: ...
-    class Response(_message.Message):
-        __slots__ = ("server_capabilities", "diagnostics")
-        SERVER_CAPABILITIES_FIELD_NUMBER: _ClassVar[int]
-        DIAGNOSTICS_FIELD_NUMBER: _ClassVar[int]
-        server_capabilities: ServerCapabilities
-        diagnostics: _containers.RepeatedCompositeFieldContainer[Diagnostic]
-        def __init__(self, server_capabilities: _Optional[_Union[ServerCapabilities, _Mapping]] = ..., diagnostics: _Optional[_Iterable[_Union[Diagnostic, _Mapping]]] = ...) -> None: ...
-    def __init__(self) -> None: ...
-
 class ServerCapabilities(_message.Message):
     __slots__ = ("get_provider_schema_optional",)
     GET_PROVIDER_SCHEMA_OPTIONAL_FIELD_NUMBER: _ClassVar[int]
@@ -233,7 +219,7 @@ class GetProviderSchema(_message.Message):
         __slots__ = ()
         def __init__(self) -> None: ...
     class Response(_message.Message):
-        __slots__ = ("provider", "resource_schemas", "diagnostics")
+        __slots__ = ("provider", "resource_schemas", "diagnostics", "server_capabilities")
         class ResourceSchemasEntry(_message.Message):
             __slots__ = ("key", "value")
             KEY_FIELD_NUMBER: _ClassVar[int]
@@ -244,10 +230,12 @@ class GetProviderSchema(_message.Message):
         PROVIDER_FIELD_NUMBER: _ClassVar[int]
         RESOURCE_SCHEMAS_FIELD_NUMBER: _ClassVar[int]
         DIAGNOSTICS_FIELD_NUMBER: _ClassVar[int]
+        SERVER_CAPABILITIES_FIELD_NUMBER: _ClassVar[int]
         provider: Schema
         resource_schemas: _containers.ScalarMap[str, bytes]
         diagnostics: _containers.RepeatedCompositeFieldContainer[Diagnostic]
-        def __init__(self, provider: _Optional[_Union[Schema, _Mapping]] = ..., resource_schemas: _Optional[_Mapping[str, bytes]] = ..., diagnostics: _Optional[_Iterable[_Union[Diagnostic, _Mapping]]] = ...) -> None: ...
+        server_capabilities: ServerCapabilities
+        def __init__(self, provider: _Optional[_Union[Schema, _Mapping]] = ..., resource_schemas: _Optional[_Mapping[str, bytes]] = ..., diagnostics: _Optional[_Iterable[_Union[Diagnostic, _Mapping]]] = ..., server_capabilities: _Optional[_Union[ServerCapabilities, _Mapping]] = ...) -> None: ...
     def __init__(self) -> None: ...
 
 class GetResourceIdentitySchemas(_message.Message):

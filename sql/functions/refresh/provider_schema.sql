@@ -22,7 +22,9 @@ begin
         where r.source = p.source and r.hash = p.hash and r.type = any (p_types)
     )
     from kl_internal.provider_schemas as p
-    where p.source = p_source and p.hash = p_hash;
+    where p.source = p_source and p.hash = p_hash
+        -- An earlier release did not cache this capability, so a refresh fetches the schema again.
+        and (p_state is null or p.provider ? 'get_provider_schema_optional');
     if not found then
         return query
         select c.schemas -> '', c.schemas - ''
@@ -71,9 +73,11 @@ begin
         return;
     end if;
     perform kl_internal.require_permission('state:write', p_everywhere => true);
-    insert into kl_internal.provider_schemas (source, hash, provider, version)
+    insert into kl_internal.provider_schemas as p (source, hash, provider, version)
     values (p_source, p_hash, p_provider, p_version)
-    on conflict (source, hash) do nothing;
+    on conflict (source, hash) do update
+    set provider = excluded.provider, version = excluded.version
+    where not p.provider ? 'get_provider_schema_optional';
     insert into kl_internal.resource_schemas (source, hash, type, schema, marks)
     select p_source, p_hash, r.key, r.value, kl_internal.schema_marks(r.value -> 'block')
     from jsonb_each(p_resources) as r
