@@ -13,7 +13,8 @@ from typing import Final
 
 import click
 
-from cli.options import Group, shared_options
+from cli.compatibility import translate
+from cli.options import Group, format_of, with_formats
 from cli.output import cell
 from pyengine.errors import EXIT_FAILED, EXIT_USAGE, KilolockError
 
@@ -118,6 +119,8 @@ class Commands(Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Find the command of the first word, or suggest one."""
+        if not ctx.resilient_parsing:
+            args = translate(ctx, args)
         word = args[0]
         if word in _COMMANDS or word.startswith("-") or ctx.resilient_parsing:
             return super().resolve_command(ctx, args)
@@ -133,20 +136,32 @@ class Commands(Group):
             formatter.write_dl([(name, summary) for name, (_, summary) in _COMMANDS.items()])
 
 
+def _change_directory(ctx: click.Context, _: click.Parameter, directory: str | None) -> None:
+    """Run while options are parsed, because `translate` can depend on the root module."""
+    if directory is not None and not ctx.resilient_parsing:
+        ctx.ensure_object(dict)["started_in"] = Path.cwd()
+        os.chdir(directory)
+
+
 @click.group(cls=Commands, context_settings={"help_option_names": ["-h", "-help"]})
 @click.version_option(None, "-version", package_name="kilolock", prog_name="kl")
-@click.option("-chdir", metavar="DIR", help="Work in this folder, as in Terraform.")
-@shared_options
+@click.option(
+    "-chdir",
+    metavar="DIR",
+    help="Work in this folder, as in Terraform.",
+    expose_value=False,
+    callback=_change_directory,
+)
+@with_formats("table", "json", "csv")
 @click.pass_context
-def kl(ctx: click.Context, chdir: str | None) -> None:
+def kl(ctx: click.Context) -> None:
     """Work with Terraform states in PostgreSQL.
 
     kl uses a server (a state URL) or a database, whichever is named first: by options, by KL_*
     variables, by .kl.toml, or by the backend block of the Terraform folder.
     """
-    if chdir is not None:
-        ctx.ensure_object(dict)["started_in"] = Path.cwd()
-        os.chdir(chdir)
+    if format_of(ctx) == "csv" and ctx.invoked_subcommand not in ("query", "drift"):
+        raise click.UsageError("only kl query and kl drift have -format csv", ctx)
 
 
 def _fail(code: str, message: str, exit_code: int) -> None:
