@@ -105,7 +105,7 @@ async def _stage_and_write(
             async with database.transaction(caller) as conn:
                 digests = None
                 if objects is None:
-                    await _stage_encrypted(conn, document.encrypted)
+                    await stage_encrypted(conn, document.encrypted)
                 else:
                     digests = "{" + ",".join([row.digest for row in objects.rows]) + "}"
                     missing = await db.fetch_value(
@@ -226,7 +226,8 @@ async def stage_objects(
     )
 
 
-async def _stage_encrypted(conn: db.Connection, content: bytes) -> None:
+async def stage_encrypted(conn: db.Connection, content: bytes) -> None:
+    """Copy the bytes of an encrypted document to the staging table of this transaction."""
     async with conn.cursor() as cursor:
         await cursor.executemany(
             "insert into kl_internal.staged_chunks (chunk_no, bytes) values (%b, %b)",

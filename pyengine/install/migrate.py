@@ -12,7 +12,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from pyengine import db
 from pyengine.errors import KilolockError
-from pyengine.install import tree
+from pyengine.install import format_1, tree
 from pyengine.install.roles import prepare
 from pyengine.install.tree import SqlTree, Statement
 
@@ -89,7 +89,12 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
     )
     advice = await prepare(conn, sql.functions[tree.ROLES])
     await conn.execute("set local role kl_owner")
-    applied = await _apply_migrations(conn, sql)
+    applied: tuple[str, ...] = ()
+    if is_format_1 := await format_1.set_aside(conn):
+        first = dict(list(sql.migrations.items())[: format_1.MIGRATIONS])
+        applied = await _apply_migrations(conn, msgspec.structs.replace(sql, migrations=first))
+        await format_1.copy_tables(conn)
+    applied += await _apply_migrations(conn, sql)
     await _deploy_objects(conn, sql, statements)
     warnings = await conn.execute("select kl_internal.connect_databases()")
     await _run(conn, tree.GRANTS, sql.functions[tree.GRANTS])
@@ -100,6 +105,8 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
         " where (d.checksum, d.release) <> (excluded.checksum, excluded.release)",
         (tree.checksum(sql.functions), sql.release),
     )
+    if is_format_1:
+        await format_1.copy_versions(conn)
     created = [statement for statement in statements if statement.kind != "comment"]
     return Outcome(applied, len(created), advice, tuple(w for (w,) in await warnings.fetchall()))
 
@@ -113,9 +120,7 @@ async def _apply_migrations(conn: db.Connection, sql: SqlTree) -> tuple[str, ...
         await conn.execute("lock table kl_internal.states in exclusive mode")
         cursor = await conn.execute("select m.name, m.checksum from kl_internal.migrations as m")
         ledger = dict(await cursor.fetchall())
-        later = "select from kl_internal.deployed_functions as d where d.release > %s::integer[]"
-        if await (await conn.execute(later, (sql.release,))).fetchall():
-            raise _failed("a later release has upgraded the database; use that one")
+        await _check_release(conn, sql, ledger)
     ours = {PurePath(file).stem: file for file in migrations}
     for name in sorted(ledger.keys() - ours.keys()):
         raise _failed(
@@ -136,6 +141,24 @@ async def _apply_migrations(conn: db.Connection, sql: SqlTree) -> tuple[str, ...
                 (name, checksum),
             )
     return tuple(name for name in ours if name not in ledger)
+
+
+async def _check_release(conn: db.Connection, sql: SqlTree, ledger: dict[str, str]) -> None:
+    """Refuse the database of a later release, or of a commit between formats 1 and 2."""
+    # Some of those commits have no column release.
+    found = await conn.execute(
+        "select coalesce(to_jsonb(d) -> 'release', '[]') from kl_internal.deployed_functions as d"
+    )
+    ours = {tree.checksum(text) for text in sql.migrations.values()}
+    for (release,) in await found.fetchall():
+        if release > sql.release:
+            raise _failed("a later release has upgraded the database; use that one")
+        if release <= [0, 1, 0] and not ours.issuperset(ledger.values()):
+            raise _failed(
+                "the database was installed by a development commit between 6c6b1b9 and 1be1d32,"
+                " and cannot be upgraded. Nothing was changed. Export each state with the kl of"
+                " that commit, and store it in a new database with: kl state push"
+            )
 
 
 async def _deploy_objects(conn: db.Connection, sql: SqlTree, statements: list[Statement]) -> None:

@@ -16,6 +16,7 @@ import click
 from pyengine import db, install, programs
 from pyengine.embedded import SUPERUSER, embedded
 from pyengine.errors import KilolockError
+from pyengine.install import format_1
 from pyengine.settings import Settings
 from server.commands.options import administrator, database_options, settings_of
 
@@ -44,6 +45,9 @@ async def _backup(settings: Settings, file: Path) -> list[str]:
         raise _failed(f"{file} is not a regular file")
     file = file.resolve()  # a link stays one
     async with administrator(settings) as conninfo:
+        async with await db.connect(conninfo) as conn:
+            if await format_1.is_installed(conn):  # the file would lack an extension and a schema
+                raise _failed("the database has format 1; use pg_dump, or run kld migrate first")
         try:
             descriptor, unfinished = tempfile.mkstemp(prefix=f".{file.name}.", dir=file.parent)
         except OSError as exc:

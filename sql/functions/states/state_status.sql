@@ -78,13 +78,7 @@ begin
                 where r.state_id = v_state_id and r.status = 'running'
             ) as r
         ),
-        'last_refresh', (
-            select to_json(r)
-            from kl.refresh_runs as r
-            where r.state_id = v_state_id and r.to_version_no is not null
-            order by r.to_version_no desc
-            limit 1
-        ),
+        'last_refresh', kl_internal.last_refresh(v_state_id),
         'unreadable', (
             select coalesce(json_agg(u), '[]')
             from kl_internal.unreadable_resources(v_state_id) as u
@@ -103,3 +97,30 @@ locks, reservations, apply_runs, refresh_runs and last_refresh have the columns 
 ages in seconds. current_version is null during the first apply. waiting: refused requests. Until
 they expire, they go before later ones.
 Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- The last refresh run that wrote a version, or else the last import with source refresh.
+create or replace function kl_internal.last_refresh(p_state_id uuid)
+returns json
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce(
+        (
+            select to_json(r)
+            from kl.refresh_runs as r
+            where r.state_id = p_state_id and r.to_version_no is not null
+            order by r.to_version_no desc
+            limit 1
+        ),
+        (
+            select to_json(json_populate_record(null::kl.refresh_runs, json_build_object(
+                'state_id', v.state_id, 'from_version_no', v.version_no - 1,
+                'to_version_no', v.version_no, 'actor', v.actor, 'finished_at', v.created_at
+            )))
+            from kl_internal.state_versions as v
+            where v.state_id = p_state_id and v.source = 'refresh' and v.version_no > 1
+            order by v.version_no desc
+            limit 1
+        )
+    );
+$$;

@@ -1,0 +1,115 @@
+-- Step 3, with the current functions installed: prepare to write the versions again.
+
+-- Masking and drift need the schemas. No provider plugin has such a hash, so the next refresh
+-- fetches its schema again.
+select kl.cache_provider_schema(p.source, 'format-1:' || p.version, p.provider, (
+    select coalesce(jsonb_object_agg(r.type, r.schema), '{}')
+    from kl_format_1.provider_resource_schemas as r
+    where r.provider_schema_id = p.id
+))
+from kl_format_1.provider_schemas as p;
+
+update kl_internal.provider_schemas as n
+set fetched_at = o.fetched_at
+from kl_format_1.provider_schemas as o
+where n.source = o.source and n.hash = 'format-1:' || o.version;
+
+-- The document of an old version, in pieces. Unlike kl.read_state, it also reads deleted states.
+create function kl_format_1.document_pieces(p_version_id uuid)
+returns setof bytea
+language plpgsql stable
+as $$
+declare
+    v_old      kl_format_1.state_versions := (
+        select v from kl_format_1.state_versions as v where v.id = p_version_id
+    );
+    v_envelope record;
+    v_chunk    text;
+    v_after    text := '';
+begin
+    if v_old.opaque then
+        return query
+        select c.bytes
+        from kl_format_1.opaque_chunks as c
+        where c.version_id = p_version_id
+        order by c.chunk_no;
+        return;
+    end if;
+    v_envelope := kl_format_1.render_envelope(v_old);
+    v_chunk := v_envelope.head;
+    while v_chunk is not null loop
+        return next convert_to(v_chunk, 'UTF8');
+        select p.chunk, p.last_path into v_chunk, v_after
+        from kl_format_1.render_objects(v_old.state_id, v_old.version_no, v_after, 1000) as p;
+    end loop;
+    return next convert_to(v_envelope.tail, 'UTF8');
+end;
+$$;
+
+-- Write the staged document as the next version. kl.write_state would check locks and serials
+-- again, and skip a version that equals the one before it.
+create function kl_format_1.copy_version(p_version_id uuid, p_rest json, p_closed bigint[])
+returns void
+language plpgsql volatile
+as $$
+declare
+    v_old kl_format_1.state_versions := (
+        select v from kl_format_1.state_versions as v where v.id = p_version_id
+    );
+    v_new kl_internal.state_versions;
+begin
+    v_new := kl_internal.write_version(
+        v_old.state_id, (v_old.source, v_old.operation, v_old.run_id::text, null), p_closed, '{}',
+        (v_old.serial, v_old.lineage, v_old.terraform_version, p_rest)
+    );
+    if v_new.version_no <> v_old.version_no then
+        raise exception 'version % is missing', v_new.version_no;
+    end if;
+    update kl_internal.state_versions as v
+    set id = v_old.id, actor = coalesce(v_old.actor, v_old.principal), principal = v_old.principal,
+        created_at = v_old.created_at, terraform_version = v_old.terraform_version
+    where v.state_id = v_old.state_id and v.version_no = v_old.version_no;
+    perform kl_format_1.copy_drift(v_old);
+    -- Nothing is vacuumed during the transaction, so each version would scan all earlier rows.
+    truncate kl_internal.staged_objects, kl_internal.staged_blocks, kl_internal.staged_lists,
+        kl_internal.staged_chunks;
+end;
+$$;
+
+-- write_version has found the drift again. Add what the documents do not show.
+create function kl_format_1.copy_drift(p_old kl_format_1.state_versions)
+returns void
+language plpgsql volatile
+as $$
+begin
+    if p_old.source = 'apply' then
+        -- In format 1, an apply settled all drift in its scope.
+        update kl_internal.drift as d
+        set settled_no = p_old.version_no, settled_by = 'apply', settled_at = p_old.created_at
+        where d.open_state = p_old.state_id and (
+            p_old.written_scopes is null
+            or p_old.written_scopes @> (kl_format_1.parse_address(d.address)).path
+        );
+    elsif p_old.source = 'refresh' then
+        -- Only the schema version of the object changed.
+        update kl_internal.drift as d
+        set kind = 'normalized'
+        from kl_format_1.resources as r, kl_internal.objects as b
+        where r.state_id = p_old.state_id and r.opened_no = p_old.version_no
+            and d.open_state = r.state_id
+            and d.path = kl_internal.object_path(r.address, nullif(r.deposed, ''))
+            and b.state_id = d.state_id and b.id = d.before_id
+            and kl_format_1.drift_kind(r.state_id, r.path, b.opened_no, r.opened_no) = 'upgraded';
+
+        update kl_internal.drift as d
+        set settled_by = 'accepted', settled_at = a.acknowledged_at, reason = a.reason,
+            actor = a.actor
+        from kl_format_1.drift_acks as a
+        join kl_format_1.resources as r
+            on r.state_id = a.state_id and r.path = a.path and r.closed_no <= p_old.version_no
+        where a.state_id = p_old.state_id and a.version_id = p_old.id
+            and d.open_state = a.state_id
+            and d.path = kl_internal.object_path(r.address, nullif(r.deposed, ''));
+    end if;
+end;
+$$;
