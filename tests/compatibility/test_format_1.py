@@ -1,0 +1,147 @@
+"""What is special about the upgrade from format 1: drift, refusals, privileges and concurrency."""
+
+import asyncio
+
+import pytest
+from click.testing import CliRunner
+
+from pyengine import db, install
+from pyengine.embedded import embedded
+from pyengine.errors import KilolockError
+from server.commands import kld
+from tests.support import releases
+from tests.support.clusters import short_folder
+from tests.support.releases import FORMAT_1, FORMAT_2, record, rows
+from tests.support.service import running_server
+
+pytestmark = pytest.mark.thorough
+
+RESERVE = """
+    select from kl.begin_apply_run('native', 'ann', null, '{}') as r,
+        kl.acquire_reservations(
+            'native', r.id, 'ann', '1 h', '[{"address_glob": "*", "mode": "write"}]'
+        )
+"""
+
+
+@pytest.fixture
+def old(cluster, old_database):
+    with cluster.clone(old_database(cluster, FORMAT_1)) as database:
+        yield database
+
+
+@pytest.fixture
+def conn(old):
+    with old.connect("postgres") as session:
+        yield session
+
+
+def migrate(database, user="postgres", **options):
+    return asyncio.run(install.migrate(database.conninfo(user), **options))
+
+
+def test_kld_serve_upgrades_without_a_superuser_and_keeps_drift(old, conn, capfd):
+    conn.execute("create role upgrader login in role kl_owner, kl_server")
+    conn.execute(f"grant create on database {old.name} to kl_owner")
+    try:
+        with running_server(old, KL_DATABASE_URL=old.conninfo("upgrader")) as server:
+            listed = server.call("list_drift", state="prod")
+    finally:
+        conn.execute("drop role upgrader")
+    total = len(record(FORMAT_1)["documents"]) + 1  # and the deleted state
+    assert f"upgrading from format 1: {total} of {total} versions" in capfd.readouterr().err
+    assert [row["address"][-1] for row in listed] == ["a", "c"]
+    schemas = rows(conn, "select nspname from pg_namespace where nspname like 'kl%' order by 1")
+    assert [row["nspname"] for row in schemas] == ["kl", "kl_internal"]
+
+    found = {row["address"]: row for row in rows(conn, "table kl.drift_findings")}
+    assert len(found) == len(record(FORMAT_1)["findings"]) == 7
+    for before in record(FORMAT_1)["findings"]:
+        expected = before | {"drift_kind": before["drift_kind"].replace("upgraded", "normalized")}
+        for column in before.keys() - {"path", "changes"}:
+            assert found[before["address"]][column] == expected[column], (before["address"], column)
+
+
+@pytest.mark.parametrize(
+    ("statement", "message"),
+    [
+        ("create view public.report as select serial from kl.states", "again: view public.report$"),
+        ("create table public.copies (state kl.states)", "column state of table public.copies"),
+        ("create table kl.notes (note text)", "table kl.notes"),
+        (RESERVE, 'apply runs hold reservations.* on state "native"'),
+        ("delete from kl_internal.opaque_chunks", 'state "encrypted", v2: '),
+        ("delete from kl_internal.migrations where name > '0025'", "commit before 6c6b1b9"),
+    ],
+    ids=["view", "column", "table", "reservation", "unreadable", "earlier"],
+)
+def test_a_failure_says_why_and_changes_nothing(old, conn, statement, message):
+    conn.execute(statement)
+    queries = ("table kl.installation", "table kl.state_versions", "select kl.read_state('prod')")
+    before = [rows(conn, query) for query in queries]
+    with pytest.raises(KilolockError, match=message):
+        migrate(old)
+    assert [rows(conn, query) for query in queries] == before
+
+
+@pytest.mark.parametrize("has_release", [True, False])
+def test_a_commit_between_the_formats_is_named(cluster, old_database, has_release):
+    with cluster.clone(old_database(cluster, FORMAT_2)) as database:
+        with database.connect("postgres") as conn:
+            conn.execute("update kl_internal.migrations set checksum = 'edited since'")
+            if not has_release:
+                conn.execute("alter table kl_internal.deployed_functions drop release cascade")
+        with pytest.raises(KilolockError, match=r"between 6c6b1b9 and 1be1d32.*kl state push"):
+            migrate(database)
+
+
+def test_what_cannot_be_kept_as_it_is_gets_reported(old, conn, capsys):
+    conn.execute(RESERVE)
+    conn.execute("""
+        update kl_internal.resource_reservations set expires_at = now();
+        select kl.begin_refresh('widgets');
+        update kl_internal.states set name = 'app/lock' where name = 'case-01';
+        update kl_internal.resources set attributes = '{}' where type = 'widget_thing';
+    """)
+    migrate(old)
+    printed = capsys.readouterr().err
+    assert 'warning: state "widgets" was corrupt before the upgrade' in printed
+    assert 'the state is now "app/lock-' in printed
+    warned = rows(conn, "select distinct state_name from kl.events where kind = 'upgrade_warning'")
+    assert len(warned) == 2
+    runs = rows(conn, "select status from kl.apply_runs union select status from kl.refresh_runs")
+    assert {run["status"] for run in runs} == {"committed", "expired", "succeeded", "failed"}
+
+
+def test_installers_wait_for_an_old_writer_and_for_each_other(old, conn):
+    with conn.transaction():
+        conn.execute("select kl.set_tag('prod', 'late', 'v1')")
+        with pytest.raises(KilolockError, match="other sessions"):
+            migrate(old, wait_seconds=0, lock_timeout_ms=10)
+
+    async def twice():
+        return await asyncio.gather(*(install.migrate(old.conninfo("postgres")) for _ in range(2)))
+
+    assert sorted(bool(outcome.applied) for outcome in asyncio.run(twice())) == [False, True]
+    assert rows(conn, "select kl.version_no('prod', 'late')") == [{"version_no": 1}]
+
+
+def test_kld_backup_writes_no_file_that_would_not_restore(old, tmp_path):
+    words = ["backup", "--database-url", old.conninfo("postgres"), str(tmp_path / "file")]
+    with pytest.raises(KilolockError, match="format 1; use pg_dump"):
+        CliRunner().invoke(kld, words, catch_exceptions=False)
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.slow
+def test_an_embedded_database_upgrades_when_it_is_opened(kl):
+    async def fill(directory):
+        async with embedded(directory) as server:
+            async with await db.connect(server.conninfo("postgres")) as conn:
+                await install.prepare(conn)
+            releases.load(FORMAT_1, server.conninfo("postgres"))
+
+    with short_folder() as directory:
+        asyncio.run(fill(directory))
+        done = kl("tag", "list", "prod", f"-data-dir={directory}")
+    assert "upgrading from format 1" in done.err
+    assert done.lines[-1].split()[:2] == ["good", "v3"]

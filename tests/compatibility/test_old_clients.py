@@ -1,0 +1,92 @@
+"""The real kl and kld of earlier releases, taken from the git history, with the current ones."""
+
+import asyncio
+import json
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import httpx
+import pytest
+
+from pyengine import install
+from tests.support import releases
+from tests.support.documents import lock_info, state
+from tests.support.releases import FORMAT_1, FORMAT_2, RELEASES, Checkout, lost_fields, record
+from tests.support.service import running_server, serving
+from tests.support.terraform import Folders, programs
+
+pytestmark = pytest.mark.slow
+
+KL = (str(Path(sys.executable).with_name("kl")),)
+
+
+@pytest.fixture(scope="module")
+def checkouts(tmp_path_factory):
+    return {commit: Checkout(commit, tmp_path_factory.mktemp(commit)) for commit in RELEASES}
+
+
+@pytest.mark.parametrize("commit", RELEASES)
+def test_an_old_kl_works_with_this_server(
+    newest_cluster, old_database, checkouts, commit, tmp_path
+):
+    releases.write_inputs(tmp_path)
+    # The kl of format 1 needed a database URL for refreshes.
+    without_server = ("kld", "kl refresh", "kl provider") if commit == FORMAT_1 else "kld"
+    with newest_cluster.clone(old_database(newest_cluster, commit)) as database:
+        asyncio.run(install.migrate(database.conninfo("postgres")))
+        with running_server(database) as server:
+            url = server.backend("prod").address
+            for line, old in record(commit)["commands"]:
+                if not line.startswith(without_server):
+                    new = json.loads(checkouts[commit].run(line, tmp_path, KL_STATE_URL=url))
+                    assert lost_fields(old, new) == [], line
+
+
+def test_a_plan_saved_before_the_upgrade_applies_after_it(newest_cluster, checkouts, tmp_path):
+    terraform = Folders(tmp_path, next(iter(programs().values())))()
+    old_kl, new_kl = (replace(terraform, program=kl) for kl in (checkouts[FORMAT_2].kl, KL))
+    for name in "abcd":
+        terraform.write(f'resource "terraform_data" "{name}" {{}}\n', f"{name}.tf")
+    with newest_cluster.empty_database() as database:
+        url = {"KL_DATABASE_URL": database.conninfo("postgres")}
+        checkouts[FORMAT_2].run("kld migrate", tmp_path, **url)
+        with checkouts[FORMAT_2].serving(database) as server:
+            terraform.point_at(f"{server}/v1/states/app")
+            terraform("init")
+            old_kl("plan", "-f", "a.tf", "-out=a.plan")
+            old_kl("plan", "-f", "b.tf", "-out=b.plan")
+        with serving("--listen", server.removeprefix("http://"), **url):
+            assert "terraform_data.a will be created" in new_kl("show", "a.plan")
+            new_kl("apply", "a.plan")
+            assert terraform("state", "list").split() == ["terraform_data.a"]
+            old_kl("apply", "b.plan")
+            old_kl("apply", "-f", "c.tf", "-auto-approve")
+            old_kl("plan", "-out=all.plan")
+            new_kl("apply", "all.plan")
+            assert terraform("state", "list").split() == [f"terraform_data.{n}" for n in "abcd"]
+
+
+def test_a_server_of_format_1_gives_no_wrong_result(newest_cluster, old_database, checkouts, kl):
+    with (
+        newest_cluster.clone(old_database(newest_cluster, FORMAT_1)) as database,
+        checkouts[FORMAT_1].serving(database) as server,
+    ):
+        url = f"{server}/v1/states/prod"
+        for line in (
+            "state pull -version v1",
+            "state pull -slice a",
+            "state push state.json",
+            "list",
+        ):
+            assert kl(*line.split(), "-state-url", url).code == "server_too_old", line
+
+        asyncio.run(install.migrate(database.conninfo("postgres")))
+        # Terraform would take 404 for an empty state.
+        for method, body in (
+            ("GET", None),
+            ("POST", state(9)),
+            ("LOCK", lock_info("late")),
+            ("DELETE", None),
+        ):
+            assert httpx.request(method, url, json=body, timeout=60).status_code >= 500, method

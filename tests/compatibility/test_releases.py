@@ -1,0 +1,145 @@
+"""The database of each release upgrades whole, and its commands and requests keep their fields."""
+
+import asyncio
+import json
+import lzma
+import re
+import shlex
+
+import pytest
+from click.testing import CliRunner
+
+from pyengine import db, install, states
+from pyengine.places import Places
+from server.commands import kld
+from tests.support import releases
+from tests.support.documents import lock_info, resource, state
+from tests.support.equality import canonical
+from tests.support.releases import FORMAT_1, RELEASES, lost_fields, record, rows
+from tests.support.service import running_server
+
+# docs/upgrade.md lists these: the same command returns another structure now.
+RESTRUCTURED = ("kl verify", "kl unlock")
+# Format 1 stored this field of Terraform 0.12, which Terraform itself ignores and drops.
+EACH = re.compile(r',\s*"each":\s*"\w*"')
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def commit(request):
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def upgraded(cluster, commit, old_database):
+    with cluster.clone(old_database(cluster, commit)) as database:
+        asyncio.run(install.migrate(database.conninfo("postgres")))
+        yield database
+
+
+@pytest.fixture
+def copy(upgraded):
+    with upgraded.cluster.clone(upgraded) as database:
+        yield database
+
+
+def assert_documents(database, documents):
+    async def compare():
+        async with db.SingleSession(database.conninfo(), "test") as session:
+            for name, number, expected in documents:
+                pieces = states.read_state(Places(session), db.Caller(), name, f"v{number}")
+                found = b"".join([piece async for piece in pieces]).decode()
+                assert canonical(found) == canonical(EACH.sub("", expected)), (name, number)
+
+    asyncio.run(compare())
+
+
+def test_every_version_has_its_document(upgraded, commit):
+    assert len(record(commit)["documents"]) > 25
+    assert_documents(upgraded, record(commit)["documents"])
+    with upgraded.connect("postgres") as conn:
+        assert rows(conn, "select v.* from kl.states as s, kl.verify_state(s.state) as v") == []
+
+
+def comparable(row, columns):
+    ignored = {"age"}
+    if row.get("encrypted", row.get("opaque")):  # format 1 counted 0, not the last visible objects
+        ignored |= {"object_count", "output_count"}
+    text = json.dumps({name: row[name] for name in sorted(columns - ignored)})
+    return text.replace(r"\ufdd0", r"\\u")  # how format 1 showed what jsonb cannot store
+
+
+def test_every_row_keeps_its_values(upgraded, commit):
+    with upgraded.connect("postgres") as conn:
+        for query, old in record(commit)["rows"].items():
+            old_rows, new_rows = (
+                sorted(comparable(row, old[0].keys()) for row in found)
+                for found in (old, rows(conn, query))
+            )
+            assert new_rows == old_rows, query
+
+
+def test_secrets_stay_masked(upgraded):
+    with upgraded.connect("kl_query") as conn:
+        for view in ("resource_history", "resource_changes", "outputs", "drift_findings"):
+            shown = json.dumps(rows(conn, f"table kl.{view}"))
+            assert "(sensitive" in shown
+            assert "s3cret" not in shown
+
+
+def test_a_deleted_state_can_be_restored(copy, commit):
+    with copy.connect("postgres") as conn:
+        (deleted,) = rows(conn, "select * from kl.list_deleted_states()")
+        conn.execute("select kl.delete_state('reused')")
+        conn.execute("select kl.undelete_state('reused', %s)", [deleted["state_id"]])
+    assert_documents(copy, [("reused", 1, record(commit)["deleted"])])
+
+
+def test_a_token_keeps_its_limits(upgraded, commit):
+    with upgraded.connect() as conn:
+        conn.execute("select set_config('kl.token', %s, false)", [record(commit)["token"]])
+        assert rows(conn, "select serial from kl.list_states()") == [{"serial": 9}]
+
+
+@pytest.mark.thorough
+def test_requests_keep_their_fields_and_locks_stay_held(copy, commit):
+    with running_server(copy) as server:
+        for method, path, old in record(commit)["requests"]:
+            response = server.client.request(method, path).raise_for_status()
+            assert lost_fields(old, response.json()) == [], path
+        responses = releases.protocol_responses(server.backend())
+        assert lost_fields(record(commit)["protocol"], responses) == []
+
+        locked = server.backend("locked")
+        assert locked.lock(lock_info("other")).json()["ID"] == "held"
+        assert locked.post(state(2, resource("a")), "held").status_code == 200
+        assert locked.unlock(lock_info("held")).status_code == 200
+
+
+@pytest.mark.thorough
+def test_commands_keep_their_fields(copy, commit, kl, monkeypatch):
+    monkeypatch.setenv("KL_DATABASE_URL", copy.conninfo("postgres"))
+    monkeypatch.setenv("KL_QUERY_URL", copy.conninfo("kl_query"))
+    problems = {}
+    for line, old in record(commit)["commands"]:
+        program, *words = shlex.split(line)
+        if program == "kl":
+            done = kl(*words)
+            out, err = done.out, done.err
+        else:
+            done = CliRunner().invoke(kld, words, catch_exceptions=False)
+            out, err = done.stdout, done.stderr
+        if done.exit_code:
+            problems[line] = err or out
+        elif not (commit == FORMAT_1 and line.startswith(RESTRUCTURED)):
+            problems[line] = lost_fields(old, json.loads(out))
+    assert {line: problem for line, problem in problems.items() if problem != []} == {}
+
+
+@pytest.mark.parametrize("release", [each for each in RELEASES if each != FORMAT_1])
+def test_a_backup_restores(newest_cluster, release, tmp_path):
+    file = tmp_path / "backup"
+    file.write_bytes(lzma.decompress((releases.RECORDS / f"{release}.backup.xz").read_bytes()))
+    with newest_cluster.empty_database() as database:
+        words = ["restore", "--database-url", database.conninfo("postgres"), str(file)]
+        assert CliRunner().invoke(kld, words, catch_exceptions=False).exit_code == 0
+        assert_documents(database, record(release)["documents"])
