@@ -20,7 +20,7 @@ from pyengine.install import with_release
 from pyengine.places import Places
 from pyengine.query import Limits, QueryDoor
 from pyengine.settings import Settings
-from server import auth, logs, web
+from server import auth, compatibility, logs, web
 from server.api import backend, call, engine, health, metrics, query
 from server.bodies import DRAIN_BYTES
 from server.connections import refuse_odd_headers
@@ -74,7 +74,7 @@ def create_app(settings: Settings) -> App:
     app.ctx.requests = metrics.Requests()
     app.add_route(home, "/", methods=["GET"])
     app.ctx.probing = asyncio.Lock()
-    for module in (backend, call, engine, health, metrics, query, web):
+    for module in (backend, call, compatibility, engine, health, metrics, query, web):
         app.blueprint(module.blueprint())
     app.add_signal(refuse_odd_headers, "http.lifecycle.request")
     app.register_middleware(logs.begin, "request")

@@ -31,7 +31,7 @@ _PAGE_ROWS: Final = 1000
 _MAX_ROWS: Final = 10_000
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class _Route:
     """A route that calls one function with its query parameters; ?name= is the argument `state`.
 

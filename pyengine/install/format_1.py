@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from io import BytesIO
 from typing import Final
 from uuid import UUID
 
@@ -89,12 +90,12 @@ async def copy_versions(conn: db.Connection) -> None:
 
 
 async def _copy_version(conn: db.Connection, state_id: UUID, version_id: UUID) -> None:
-    body = bytearray()
+    body = BytesIO()
     async with conn.cursor(binary=True) as cursor:
         pieces = cursor.stream("select kl_format_1.document_pieces(%s)", (version_id,))
         async for (piece,) in pieces:
-            body += piece
-    document, closed = statefile.split(body), "{}"
+            body.write(piece)
+    document, closed = statefile.split(body.getvalue()), "{}"
     if document.objects is None:
         await states.stage_encrypted(conn, document.encrypted)
     else:

@@ -48,7 +48,9 @@ async def migrate(
     """
     sql = tree.load() if sql is None else sql
     statements = tree.order(sql.functions)
-    async with await db.connect(conninfo, application_name="kilolock migrate") as conn:
+    async with await db.connect(
+        conninfo, application_name="kilolock migrate", stateless=True
+    ) as conn:
         for other in await _other_databases(conn):
             with suppress(KilolockError):  # kl_internal.connect_databases says what is wrong
                 await migrate(make_conninfo(conninfo, **conninfo_to_dict(other)), sql=sql)
@@ -56,6 +58,7 @@ async def migrate(
         while True:
             try:
                 async with conn.transaction():
+                    await db.apply_settings(conn)
                     await conn.execute(f"set local lock_timeout = {lock_timeout_ms}")
                     return await _install(conn, sql, statements)
             except (psycopg.Error, KilolockError) as exc:

@@ -135,7 +135,7 @@ def _parse(file: str, text: str) -> Iterator[Statement]:
         mentions = frozenset(_mentions(raw.stmt))
         if kind == "comment":
             mentions |= {name}
-        elif kind == "view":
+        elif isinstance(raw.stmt, pglast.ast.ViewStmt):
             mentions = frozenset(_mentions(raw.stmt.query))
         yield Statement(kind, name, code, file, line, mentions)
 

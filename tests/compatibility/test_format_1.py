@@ -19,7 +19,7 @@ pytestmark = pytest.mark.thorough
 RESERVE = """
     select from kl.begin_apply_run('native', 'ann', null, '{}') as r,
         kl.acquire_reservations(
-            'native', r.id, 'ann', '1 h', '[{"address_glob": "*", "mode": "write"}]'
+            'native', r.id, 'ann', '1 h', '[{"address_glob": "*", "mode": "write"}]', '{}'
         )
 """
 
@@ -100,7 +100,7 @@ def test_what_cannot_be_kept_as_it_is_gets_reported(old, conn, capsys):
         update kl_internal.resource_reservations set expires_at = now();
         select kl.begin_refresh('widgets');
         update kl_internal.states set name = 'app/lock' where name = 'case-01';
-        update kl_internal.resources set attributes = '{}' where type = 'widget_thing';
+        update kl_internal.resources set attributes = '{}' where state_id = kl.state_id('widgets');
     """)
     migrate(old)
     printed = capsys.readouterr().err

@@ -105,7 +105,9 @@ def test_requests_keep_their_fields_and_locks_stay_held(copy, commit):
     with running_server(copy) as server:
         for method, path, old in record(commit)["requests"]:
             response = server.client.request(method, path).raise_for_status()
-            assert lost_fields(old, response.json()) == [], path
+            lost = lost_fields(old, response.json())
+            # The cursor of verify is opaque, and null after the last step.
+            assert [field for field in lost if not re.match(r".next_cursor[.:]", field)] == [], path
         responses = releases.protocol_responses(server.backend())
         assert lost_fields(record(commit)["protocol"], responses) == []
 
