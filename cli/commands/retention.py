@@ -8,6 +8,7 @@ import click
 from cli.client import Client, decode, use
 from cli.options import STATE, Command, Time, format_of, shared_options
 from cli.output import cell, count, print_json, print_table
+from pyengine import textfile
 from pyengine.errors import EXIT_FAILED
 
 
@@ -69,11 +70,7 @@ def scrub(ctx: click.Context, name: str, *, yes: bool) -> int:
     change the password there first. Exit code 1: some place still has the text. This needs the
     permission admin.
     """
-    text = (
-        click.prompt("Text to look for", hide_input=True, err=True)
-        if sys.stdin.isatty()
-        else sys.stdin.read().removesuffix("\n")
-    )
+    text = _read_secret()
     found = left = _call(ctx, "scrub_state", state=name, text=text)
     if yes and found:
         left = _call(ctx, "scrub_state", state=name, text=text, apply=True)
@@ -98,11 +95,21 @@ def scrub(ctx: click.Context, name: str, *, yes: bool) -> int:
             for place in left
         ],
     )
-    if any(place["address"] and place["to_no"] is None for place in left):
+    if any(place["place"] == "objects" and place["to_no"] is None for place in left):
         click.echo("the current version has it: change it with Terraform")
+    if any(place["place"] == "names" for place in left):
+        click.echo("names (addresses, keys, types) are never replaced; kl prune removes old ones")
     if not yes:
         click.echo("add -yes to replace it in all that only old versions have")
     return EXIT_FAILED
+
+
+def _read_secret() -> str:
+    if sys.stdin.isatty():
+        return str(click.prompt("Text to look for", hide_input=True, err=True))
+    binary = getattr(sys.stdin, "buffer", None)
+    text = textfile.decode(binary.read(), "standard input") if binary else sys.stdin.read()
+    return text.removesuffix("\n").removesuffix("\r")
 
 
 def _call(ctx: click.Context, function: str, **arguments: Any) -> Any:  # noqa: ANN401 - any JSON

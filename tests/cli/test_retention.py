@@ -63,3 +63,9 @@ def test_scrub_reads_the_text_from_standard_input(
     clean = [f"{name}: nothing of this state has it"]
     assert scrub("-yes") == (0, [f"{name}: replaced in 1 place"])
     assert scrub() == (0, clean)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_scrub_reads_a_file_saved_on_windows(admin, name, monkeypatch, encoding):
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO("an old\r\n".encode(encoding))))
+    assert admin("scrub", name, "-yes").lines == [f"{name}: replaced in 1 place"]

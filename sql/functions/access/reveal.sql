@@ -20,7 +20,7 @@ begin
     select o.address, coalesce(d.document -> 'attributes', d.document -> 'value')
     into v_address, v_value
     from kl_internal.objects as o
-    cross join lateral (select kl_internal.projected(o.body)) as d (document)
+    cross join lateral (select kl_internal.whole_jsonb(o.body)) as d (document)
     where o.state_id = v_state.id and o.closed_no is null and o.path = v_path;
     if not found then
         raise exception using
@@ -37,6 +37,11 @@ begin
     -- The event goes away if the transaction is rolled back. This line stays.
     raise log '% reveals % of state %', kl_internal.actor(), v_address, to_json(p_state);
     return v_value;
+exception
+    when program_limit_exceeded then
+        raise exception using
+            errcode = 'KL002', detail = json_build_object('state', p_state),
+            message = 'the object is too large for one value (256 MB); use: kl state pull';
 end;
 $$;
 
@@ -45,4 +50,4 @@ comment on function kl.reveal(text, text, text) is
 
 p_address: an instance, or output.NAME. For members of kl_secrets and administrators. Each call is
 an event, and a line in the log of PostgreSQL.
-Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.';
+Raises: KL001, KL002 (encrypted by the client, or over 256 MB), KL101, KL102, KL201, KL203, KL206.';

@@ -39,7 +39,8 @@ Returns every place of this state that has it: before, or with p_apply what is l
 version never changes, so change the password there first. Deleted states of this name count, too,
 and all of their versions are old. place: a table. from_no, to_no: the versions; to_no is null for
 the current one. The text is found as it is, and in JSON inside of JSON, but not as a number; a
-base64 or URL-encoded form is another text. Other states are not searched.
+base64 or URL-encoded form is another text. Other states are not searched. Only values change: place
+"names" is an object that has the text in its address, a key, a type or a sensitive path.
 Locks: with p_apply, state row. Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- How to find a text in documents, where a string may be JSON itself, and so on: a part that is the
@@ -72,37 +73,56 @@ as $$
     ) as u (escapes);
 $$;
 
--- Replace a text in the strings of a document; null if none has it. p_forms: see text_forms.
-create or replace function kl_internal.scrub_json(p_json json, p_forms text[])
+-- Replace a text in the string values of a document; null if none has it. p_forms: see text_forms.
+-- Masking and Terraform rely on the names: keys, types, statuses and sensitive paths.
+-- p_names: replace it in those instead, to find out whether they have it.
+create or replace function kl_internal.scrub_json(
+    p_json  json,
+    p_forms text[],
+    p_names boolean default false
+)
 returns json
 language plpgsql immutable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_text text := p_json::text;
+    -- Fields that hold only names: the key, the punctuation after it, and the first string.
+    v_structure constant text := '^(sensitive_attributes:\[|status:(tainted|unknown)$'
+        '|type:(string|number|dynamic|\[(object|tuple|list|set|map))$'
+        '|(object_kind|config_addr|object_addr):)';
+    v_parts  text[];
+    v_depth  integer := 0;  -- of the brackets within such a field
+    v_inside boolean := false;
+    v_is_key boolean;
+    v_char   text;
 begin
-    if strpos(v_text, p_forms[1]) = 0 or v_text !~ p_forms[2] then
+    if p_json is null or strpos(p_json::text, p_forms[1]) = 0 then
         return null;
     end if;
-    begin
-        return regexp_replace(v_text, p_forms[2], '(scrubbed)', 'g')::json;
-    exception
-        when invalid_text_representation then
-            -- A number has it, too. To look at each string takes 30 times as long.
-            v_text := (
-                select string_agg(case
-                    when starts_with(t.token[1], '"')
-                        then regexp_replace(t.token[1], p_forms[2], '(scrubbed)', 'g')
-                    else t.token[1]
-                end, '' order by t.no)
-                from regexp_matches(v_text, '"(?:[^"\\]|\\.)*"|[^"]+', 'g')
-                    with ordinality as t (token, no)
-            );
-    end;
-    return nullif(v_text, p_json::text)::json;
-exception
-    when invalid_text_representation then
-        return null;  -- what looked like it began within an escape, such as \n
+    v_parts := kl_internal.json_parts(p_json);
+    for v_no in 2 .. cardinality(v_parts) by 2 loop
+        v_is_key := starts_with(v_parts[v_no + 1], ':');
+        v_inside := v_inside or (v_is_key and concat(
+            v_parts[v_no], v_parts[v_no + 1], substr(v_parts[v_no + 2], 1, 10)
+        ) ~ v_structure);
+        if (v_is_key or v_inside) = p_names and strpos(v_parts[v_no], p_forms[1]) > 0 then
+            -- Other escapes match too and are put back, so no match begins in the middle of one.
+            v_parts[v_no] := translate(replace(
+                regexp_replace(
+                    v_parts[v_no], '(?:' || p_forms[2] || ')|(\\u....|\\.)', E'\x01\\1\x02', 'g'
+                ),
+                E'\x01\x02', '(scrubbed)'
+            ), E'\x01\x02', '');
+        end if;
+        if v_inside then
+            foreach v_char in array string_to_array(v_parts[v_no + 1], null) loop
+                v_depth := v_depth + case v_char when '[' then 1 when ']' then -1 else 0 end;
+                v_inside := v_depth > 0 or v_char = ':';
+                exit when not v_inside;
+            end loop;
+        end if;
+    end loop;
+    return nullif(array_to_string(v_parts, '"'), p_json::text)::json;
 end;
 $$;
 
@@ -127,7 +147,7 @@ as $$
     ),
     scrubbed as (
         update kl_internal.objects as o
-        set body = f.body, digest = f.new_digest
+        set body = f.body, digest = f.new_digest, abbreviated = kl_internal.abbreviated(f.body)
         from found as f
         where o.state_id = p_state.id and o.id = f.id
         returning
@@ -186,30 +206,39 @@ as $$
 declare
     v_table record;
 begin
+    return query
+    select
+        p.place, o.address, o.opened_no,
+        coalesce(
+            o.closed_no - 1, case when p_state.deleted_at is not null then p_state.version_no end
+        )
+    from kl_internal.objects as o
+    cross join (values ('objects', false), ('names', true)) as p (place, names)
+    where o.state_id = p_state.id and coalesce(
+        kl_internal.scrub_json(o.body, p_forms, p.names),
+        case when p.names then kl_internal.scrub_json(
+            json_build_array(o.address, o.index_key, o.deposed, o.provider), p_forms
+        ) end
+    ) is not null
+    order by p.names, 2, 3;
     for v_table in
-        select
-            t.name, string_agg(format('t.%I', a.attname), ', ') as columns,
-            case t.name
-                when 'objects' then 't.address, t.opened_no, coalesce(t.closed_no - 1, $3)'
-                else 'null, null::bigint, null::bigint'
-            end as found
+        select t.name, string_agg(format('t.%I', a.attname), ', ') as columns
         from kl_internal.state_tables as t
         join pg_attribute as a on a.attrelid = ('kl_internal.' || t.name)::regclass
-        where t.key = 'state_id' and a.attnum > 0 and not a.attisdropped
+        where t.key = 'state_id' and t.name <> 'objects' and a.attnum > 0 and not a.attisdropped
             and a.atttypid <> all ('{uuid,bytea,timestamptz}'::regtype[])
         group by t.name
-        order by t.name <> 'objects', t.name
+        order by t.name
     loop
         return query execute format(
-            'select %L, %s
-            from kl_internal.%I as t
-            where t.state_id = $1
-                and kl_internal.scrub_json(json_build_array(%s), $2) is not null
-            order by 2, 3',
-            v_table.name, v_table.found, v_table.name, v_table.columns
-        ) using p_state.id, p_forms, case
-            when p_state.deleted_at is not null then p_state.version_no
-        end;
+            'select %1$L, null, null::bigint, null::bigint
+            from kl_internal.%1$I as t
+            cross join lateral json_build_array(%2$s) as r (columns)
+            where t.state_id = $1 and coalesce(
+                kl_internal.scrub_json(r.columns, $2), kl_internal.scrub_json(r.columns, $2, true)
+            ) is not null',
+            v_table.name, v_table.columns
+        ) using p_state.id, p_forms;
     end loop;
 end;
 $$;

@@ -9,10 +9,9 @@ language sql immutable parallel safe
 security definer  -- analysts call it through views, and may not call its helper
 set search_path = pg_catalog, pg_temp
 as $$
-    select regexp_replace(
-        kl_internal.changes_below(case p_type when '' then 'value' else '' end, p_old, p_new)::text,
-        '"\(sensitive value\)#[0-9a-f-]{36}"', '"(sensitive value)"', 'g'
-    )::jsonb;
+    select kl_internal.without_digests(
+        kl_internal.changes_below(case p_type when '' then 'value' else '' end, p_old, p_new)
+    );
 $$;
 
 create or replace function kl_internal.changes_below(p_path text, p_old jsonb, p_new jsonb)
@@ -72,7 +71,7 @@ as $$
     select array(
         select case m.key when 'value' then 'attributes' else m.key end
         from jsonb_object_keys(p_old || p_new) as m (key)
-        where p_old -> m.key is distinct from p_new -> m.key
+        where p_old -> m.key is distinct from p_new -> m.key and m.key <> '(abbreviated)'
         union all
         select 'provider' where p_old_provider is distinct from p_new_provider
         union all

@@ -9,10 +9,12 @@ select
     v.serial, v.created_at, v.source, v.actor, v.run_id,
     d.document,
     kl_internal.masked_attributes(
-        d.document, b.type, v.terraform_version, d.marks, d.schema_marks
+        d.document, b.type, o.unmarked or kl_internal.omits_marks(v.terraform_version),
+        d.marks, d.schema_marks
     ) as attributes,
     kl_internal.masked_attributes(
-        d.document, b.type, v.terraform_version, d.marks, d.schema_marks, p_digests => true
+        d.document, b.type, o.unmarked or kl_internal.omits_marks(v.terraform_version),
+        d.marks, d.schema_marks, p_digests => true
     ) as compared
 from kl_internal.objects as o
 join kl_internal.blocks as b on b.state_id = o.state_id and b.digest = o.block
@@ -20,7 +22,7 @@ left join kl_internal.state_versions as v on v.state_id = o.state_id and v.versi
 cross join lateral (
     -- Parsed once for all columns, and only if one is read.
     select
-        kl_internal.projected(o.body) as document,
+        coalesce(o.abbreviated, kl_internal.projected(o.body)) as document,
         array(
             select m.marks
             from kl_internal.sensitive_marks as m
@@ -28,6 +30,10 @@ cross join lateral (
         ) as marks,
         array(
             select r.marks from kl_internal.resource_schemas as r where r.type = b.type
+            union all
+            select r.marks
+            from kl_internal.state_schemas as r
+            where r.state_id = o.state_id and r.type = b.type
         ) as schema_marks
     offset 0
 ) as d;

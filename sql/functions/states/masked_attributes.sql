@@ -4,14 +4,15 @@
 -- The attributes of an object, or the value of an output.
 -- p_document: the body of the object. p_marks: lists of sensitive paths, in the form that Terraform
 -- writes. p_schema_marks: those of the cached schemas of the type; none: no schema is cached.
+-- p_unmarked: Terraform before 1.8 wrote it, so without a schema any string may be a secret.
 -- p_digests: add a digest to each mask, to compare what is hidden.
 create or replace function kl_internal.masked_attributes(
-    p_document          jsonb,
-    p_type              text,
-    p_terraform_version text,
-    p_marks             jsonb[],
-    p_schema_marks      jsonb[],
-    p_digests           boolean default false
+    p_document     jsonb,
+    p_type         text,
+    p_unmarked     boolean,
+    p_marks        jsonb[],
+    p_schema_marks jsonb[],
+    p_digests      boolean default false
 )
 returns jsonb
 language plpgsql immutable parallel safe
@@ -21,7 +22,6 @@ as $$
 declare
     v_clear  constant jsonb := p_document -> case p_type when '' then 'value' else 'attributes' end;
     v_value  jsonb := v_clear;
-    v_hidden jsonb;
     v_marks  jsonb;
     v_path   jsonb;
 begin
@@ -36,24 +36,31 @@ begin
         end loop;
     end loop;
     if p_type = 'terraform_remote_state' then
-        return kl_internal.mask_remote_state(v_value, p_digests);
+        v_value := kl_internal.mask_remote_state(v_value, p_digests);
+    elsif p_type <> '' then
+        if v_path is not null and v_value <> v_clear then
+            v_value := kl_internal.mask_copies(v_clear, v_value, p_digests);
+        end if;
+        if p_unmarked and p_schema_marks = '{}' then
+            v_value := kl_internal.mask_values(v_value, p_digests);
+        end if;
     end if;
-    -- Providers copy secrets to attributes that nobody marks, such as tags to tags_all.
-    if v_value <> v_clear then
-        v_hidden := jsonb_build_object(
-            'values', array(select kl_internal.hidden_values(v_clear, v_value))
-        );
-        v_value := kl_internal.mask_values(v_value, p_digests, v_hidden);
-    end if;
-    -- Terraform before 1.8 does not write what the schema calls sensitive, so any text may be a
-    -- secret.
-    if p_schema_marks = '{}' and p_type <> ''
-        and coalesce(p_terraform_version, '') !~ '^v?(1\.([89]|[1-9]\d+)|[2-9]|[1-9]\d+)(\.|$)'
-    then
-        v_value := kl_internal.mask_values(v_value, p_digests);
+    if p_document ? '(abbreviated)' and not p_digests then
+        return kl_internal.without_digests(v_value);
     end if;
     return v_value;
 end;
+$$;
+
+-- Remove the digests from masks and placeholders: they would confirm a guessed secret. Inlined.
+create or replace function kl_internal.without_digests(p_value jsonb)
+returns jsonb
+language sql immutable parallel safe
+as $$
+    select regexp_replace(
+        p_value::text, '("\((?:sensitive value|abbreviated \w+: \d+ bytes)\))#[0-9a-f-]{36}"',
+        '\1"', 'g'
+    )::jsonb;
 $$;
 
 -- Inlined.
@@ -114,6 +121,68 @@ begin
 end;
 $$;
 
+-- Providers copy secrets to attributes that nobody marks: tags to tags_all, a password into a URL.
+-- Mask what equals a hidden value, and the strings that contain one of 8 or more characters.
+create or replace function kl_internal.mask_copies(p_clear jsonb, p_shown jsonb, p_digests boolean)
+returns jsonb
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_hidden  constant jsonb[] := array(select kl_internal.hidden_values(p_clear, p_shown));
+    v_text    constant text := p_shown::text;
+    v_copies  jsonb[] := '{}';
+    v_secret  jsonb;
+    v_form    text;
+    v_escaped text;
+    v_forms   text[];
+begin
+    foreach v_secret in array v_hidden loop
+        v_form := v_secret #>> '{}';
+        if cardinality(v_hidden)::bigint * octet_length(v_text) > 200000000
+            or v_form like '(abbreviated array:%' or v_form like '(abbreviated object:%'
+        then  -- too many secrets to search for, or unknown ones
+            return kl_internal.mask_path(p_shown, '[{}]', p_digests);
+        elsif jsonb_typeof(v_secret) = 'number'
+            or (length(v_form) < 8 and strpos(v_text, v_secret::text) > 0)
+        then
+            v_copies := v_copies || v_secret;
+        end if;
+        continue when length(v_form) < 8;
+        -- As it is, inside JSON, and inside the JSON of Go and jsonencode.
+        v_forms := array[v_form];
+        if v_form ~ '["\\&<>\x01-\x1f]' then
+            v_escaped := kl_internal.json_escaped(v_form);
+            v_forms := array[v_form, v_escaped, replace(replace(replace(
+                v_escaped, '&', '\u0026'), '<', '\u003c'), '>', '\u003e'
+            )];
+        end if;
+        foreach v_form in array v_forms loop
+            continue when strpos(v_text, kl_internal.json_escaped(v_form)) = 0;
+            v_copies := v_copies || array(
+                select distinct s.value
+                from jsonb_path_query(p_shown, 'strict $.** ? (@.type() == "string")') as s (value)
+                where strpos(s.value #>> '{}', v_form) > 0
+            );
+        end loop;
+    end loop;
+    if v_copies = '{}' then
+        return p_shown;
+    elsif cardinality(v_copies)::bigint * octet_length(v_text) > 200000000 then
+        return kl_internal.mask_path(p_shown, '[{}]', p_digests);
+    end if;
+    return kl_internal.mask_values(p_shown, p_digests, jsonb_build_object('values', v_copies));
+end;
+$$;
+
+-- A string as JSON has it, without the quotes. Inlined.
+create or replace function kl_internal.json_escaped(p_text text)
+returns text
+language sql stable parallel safe
+as $$
+    select right(left(to_json(p_text)::text, -1), -1);
+$$;
+
 -- Mask all texts, or the texts and numbers of {"values": [...]}. What is nested more deeply than a
 -- provider would do is masked as a whole.
 create or replace function kl_internal.mask_values(
@@ -125,6 +194,7 @@ create or replace function kl_internal.mask_values(
 returns jsonb
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin
     return case
@@ -141,9 +211,11 @@ begin
         )
         when jsonb_typeof(p_value) = 'object' then (
             select coalesce(
-                jsonb_object_agg(
-                    m.key, kl_internal.mask_values(m.value, p_digests, p_only, p_levels - 1)
-                ),
+                jsonb_object_agg(m.key, case  -- the first two cases save a call for most fields
+                    when not kl_internal.has_any(m.value, p_only) then m.value
+                    when jsonb_typeof(m.value) = 'string' then kl_internal.mask(m.value, p_digests)
+                    else kl_internal.mask_values(m.value, p_digests, p_only, p_levels - 1)
+                end),
                 '{}'
             )
             from jsonb_each(p_value) as m
@@ -188,7 +260,7 @@ begin
         select v.value
         from jsonb_path_query(
             case when kl_internal.is_dynamic(p_clear) then p_clear -> 'value' else p_clear end,
-            '$.** ? (@.type() == "number" || @.type() == "string" && @ != "")'
+            'strict $.** ? (@.type() == "number" || @.type() == "string" && @ != "")'
         ) as v (value);
     end if;
 end;
@@ -230,41 +302,4 @@ as $$
         else kl_internal.mask(m.value, p_digests)
     end)
     from jsonb_each(case jsonb_typeof(p_value) when 'object' then p_value end) as m;
-$$;
-
--- What a block of a provider's schema calls sensitive, in the form that Terraform writes. A step
--- without a name ({}) leads to any element.
-create or replace function kl_internal.schema_marks(p_block jsonb)
-returns jsonb
-language plpgsql immutable parallel safe
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-    if not p_block @? '$.**.sensitive ? (@ == true)' then
-        return '[]';
-    end if;
-    return (
-        select jsonb_agg(distinct jsonb_build_object('type', 'get_attr', 'value', m.name) || m.path)
-        from (
-            select a.value ->> 'name', '[]'::jsonb
-            from jsonb_array_elements(p_block -> 'attributes') as a
-            where a.value @> '{"sensitive": true}'
-            union all
-            select
-                n.name,
-                case when n.nesting in ('SINGLE', 'GROUP') then '[]'::jsonb else '[{}]' end
-                    || i.value
-            from (
-                select
-                    a.value ->> 'name', a.value #>> '{nested_type,nesting}',
-                    a.value -> 'nested_type'
-                from jsonb_array_elements(p_block -> 'attributes') as a
-                union all
-                select b.value ->> 'type_name', b.value ->> 'nesting', b.value -> 'block'
-                from jsonb_array_elements(p_block -> 'block_types') as b
-            ) as n (name, nesting, block)
-            cross join lateral jsonb_array_elements(kl_internal.schema_marks(n.block)) as i
-        ) as m (name, path)
-    );
-end;
 $$;

@@ -82,15 +82,10 @@ returns json
 language sql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
-    select case
-        when p_value::text !~ '\\u(0000|[dD][89a-fA-F])' then p_value -> p_name
-        else replace((
-            regexp_replace(
-                p_value::text, '(?<!\\)((?:\\\\)*)\\u', '\1' || m.mark, 'g'
-            )::json -> p_name
-        )::text, m.mark, '\u')::json
-    end
-    from md5(p_value::text) as m (mark);
+    select replace(replace(
+        (replace(replace(p_value::text, '\/', '\//'), '\u', '\/u')::json -> p_name)::text,
+        '\/u', '\u'
+    ), '\//', '\/')::json;
 $$;
 
 create or replace view kl.remote_state_reads

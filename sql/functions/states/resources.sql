@@ -5,7 +5,10 @@ select
     c.state_id, c.state_name, c.address, c.module, c.mode, c.type, c.name,
     kl_internal.projected(c.index_key::json) as index_key, c.deposed as deposed_key, c.provider,
     c.document @> '{"status": "tainted"}' as tainted,
-    coalesce((c.document -> 'schema_version')::numeric, 0) as schema_version, c.attributes,
+    case jsonb_typeof(c.document -> 'schema_version')
+        when 'number' then (c.document -> 'schema_version')::numeric else 0
+    end as schema_version,
+    c.attributes,
     coalesce(c.document -> 'sensitive_attributes', '[]') as sensitive_attributes,
     array(
         select kl_internal.path_address(p.path)
@@ -41,7 +44,10 @@ select
     c.state_id, s.name as state_name, c.address, c.module, c.mode, c.type, c.name,
     kl_internal.projected(c.index_key::json) as index_key, c.deposed as deposed_key, c.provider,
     c.document @> '{"status": "tainted"}' as tainted,
-    coalesce((c.document -> 'schema_version')::numeric, 0) as schema_version, c.attributes,
+    case jsonb_typeof(c.document -> 'schema_version')
+        when 'number' then (c.document -> 'schema_version')::numeric else 0
+    end as schema_version,
+    c.attributes,
     coalesce(c.document -> 'sensitive_attributes', '[]') as sensitive_attributes,
     c.opened_no as create_version_no, c.serial as create_serial, c.created_at,
     c.source as create_source, c.actor as create_actor, c.run_id as create_run_id,

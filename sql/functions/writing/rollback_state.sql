@@ -78,10 +78,13 @@ begin
     end if;
 
     insert into kl_internal.staged_objects (
-        digest, block, dependencies, address, index_key, deposed, provider, body
+        digest, block, dependencies, address, index_key, deposed, provider, body, unmarked
     )
-    select t.digest, t.block, t.dependencies, t.address, t.index_key, t.deposed, t.provider, t.body
+    select
+        t.digest, t.block, t.dependencies, t.address, t.index_key, t.deposed, t.provider, t.body,
+        u.unmarked
     from kl_internal.objects_at(v_state.id, v_version.version_no, v_paths) as t
+    cross join lateral kl_internal.unmarked(t.state_id, t.opened_no, t.unmarked) as u
     where t.closed_no is not null and not exists (
         select
         from kl_internal.objects as o

@@ -53,12 +53,12 @@ begin
     with opened as (
         insert into kl_internal.objects (
             state_id, opened_no, digest, block, dependencies, path, address, index_key, deposed,
-            provider, body
+            provider, body, unmarked, abbreviated
         )
         select
             p_state_id, v_version.version_no, s.digest, s.block, s.dependencies,
             kl_internal.object_path(s.address, s.deposed), s.address, s.index_key, s.deposed,
-            s.provider, s.body
+            s.provider, s.body, s.unmarked, kl_internal.abbreviated(s.body)
         from kl_internal.staged_objects as s
         where s.xact = pg_current_xact_id()
         returning digest, starts_with(address, 'output.') as is_output
@@ -98,6 +98,9 @@ begin
 
     perform kl_internal.keep_encrypted(p_state_id, v_version.version_no);
     update kl_internal.states as s set version_no = v_version.version_no where s.id = p_state_id;
+    if p_origin.source in ('http_backend', 'import', 'apply') and p_closed <> '{}' then
+        perform kl_internal.carry_masks(v_version);
+    end if;
     perform kl_internal.settle_drift(p_state_id, v_version.version_no, p_origin.source, p_scopes);
     perform kl_internal.refresh_statistics(
         v_opened.objects, v_version.object_count - coalesce(v_base.object_count, 0)
@@ -161,14 +164,7 @@ begin
     where l.xact = pg_current_xact_id() and l.config_address is null
     on conflict (state_id, digest) do nothing;
 
-    insert into kl_internal.sensitive_marks (state_id, config_path, digest, marks)
-    select
-        p_state_id, kl_internal.address_path(l.config_address), l.digest,
-        kl_internal.projected(l.list)
-    from kl_internal.staged_lists as l
-    where l.xact = pg_current_xact_id() and l.config_address is not null
-        and json_typeof(l.list) = 'array'
-    on conflict (state_id, config_path, digest) do nothing;
+    perform kl_internal.keep_marks(p_state_id);
 
     delete from kl_internal.staged_blocks as b where b.xact = pg_current_xact_id();
     delete from kl_internal.staged_lists as l where l.xact = pg_current_xact_id();

@@ -1,0 +1,36 @@
+-- What a block of a provider's schema calls sensitive, in the form that Terraform writes. A step
+-- without a name ({}) leads to any element.
+create or replace function kl_internal.schema_marks(p_block jsonb)
+returns jsonb
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if not p_block @? '$.**.sensitive ? (@ == true)' then
+        return '[]';
+    end if;
+    return (
+        select jsonb_agg(distinct jsonb_build_object('type', 'get_attr', 'value', m.name) || m.path)
+        from (
+            select a.value ->> 'name', '[]'::jsonb
+            from jsonb_array_elements(p_block -> 'attributes') as a
+            where a.value @> '{"sensitive": true}'
+            union all
+            select
+                n.name,
+                case when n.nesting in ('SINGLE', 'GROUP') then '[]'::jsonb else '[{}]' end
+                    || i.value
+            from (
+                select
+                    a.value ->> 'name', a.value #>> '{nested_type,nesting}',
+                    a.value -> 'nested_type'
+                from jsonb_array_elements(p_block -> 'attributes') as a
+                union all
+                select b.value ->> 'type_name', b.value ->> 'nesting', b.value -> 'block'
+                from jsonb_array_elements(p_block -> 'block_types') as b
+            ) as n (name, nesting, block)
+            cross join lateral jsonb_array_elements(kl_internal.schema_marks(n.block)) as i
+        ) as m (name, path)
+    );
+end;
+$$;

@@ -1,0 +1,238 @@
+-- What a write records for kl_internal.masked_attributes. Marks are only added here, and so is the
+-- flag unmarked of an object that is already stored.
+
+-- Store the marks of the staged objects.
+create or replace function kl_internal.keep_marks(p_state_id uuid)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_paths text[];
+begin
+    with added as (
+        insert into kl_internal.sensitive_marks (state_id, config_path, digest, marks)
+        select
+            p_state_id, kl_internal.address_path(l.config_address), l.digest,
+            kl_internal.whole_jsonb(l.list)
+        from kl_internal.staged_lists as l
+        where l.xact = pg_current_xact_id() and l.config_address is not null
+            and json_typeof(l.list) = 'array'
+        on conflict (state_id, config_path, digest) do nothing
+        returning config_path
+    )
+    select array_agg(a.config_path) into v_paths from added as a;
+    if v_paths is not null then
+        perform kl_internal.share_marks(p_state_id, v_paths);
+    end if;
+end;
+$$;
+
+-- Copy the marks of configuration paths to every other address that their objects have had.
+create or replace function kl_internal.share_marks(p_state_id uuid, p_paths text[])
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+as $$
+declare
+    v_crosses_states boolean := (
+        select bool_or(r.other_state_id <> p_state_id)
+        from kl_internal.renames as r
+        where r.state_id = p_state_id
+    );
+begin
+    if v_crosses_states is null then
+        return;
+    elsif v_crosses_states then
+        -- We do not hold the other states' row locks, and a mark must not miss a concurrent rename
+        -- there. This mode blocks neither reads nor inserts.
+        lock table kl_internal.renames in share update exclusive mode;
+    end if;
+    with recursive shared (state_id, config_path, marks) as (
+        select m.state_id, m.config_path, m.marks
+        from kl_internal.sensitive_marks as m
+        where m.state_id = p_state_id and m.config_path = any (p_paths)
+        union
+        select r.other_state_id, r.other_path, s.marks
+        from shared as s
+        cross join lateral (
+            select r.other_state_id, r.other_path
+            from kl_internal.renames as r
+            where r.state_id = s.state_id and r.config_path = s.config_path
+                and exists (select from kl_internal.states as t where t.id = r.other_state_id)
+            offset 0  -- by index, whatever the planner believes of the sizes
+        ) as r
+    )
+    insert into kl_internal.sensitive_marks (state_id, config_path, digest, marks)
+    select s.state_id, s.config_path, kl_internal.text_digest(s.marks::text), s.marks
+    from shared as s
+    where not exists (
+        select
+        from kl_internal.sensitive_marks as m
+        where m.state_id = s.state_id and m.config_path = s.config_path and m.marks = s.marks
+        offset 0
+    );
+end;
+$$;
+
+-- From now on, each of p_paths shares its marks with the same element of p_other_paths.
+create or replace function kl_internal.record_renames(
+    p_state_id       uuid,
+    p_paths          text[],
+    p_other_state_id uuid,
+    p_other_paths    text[]
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    insert into kl_internal.renames (
+        state_id, config_path, other_state_id, other_path, other_digest
+    )
+    select distinct r.*, kl_internal.text_digest(r.other_path)
+    from unnest(p_paths, p_other_paths) as p (path, other_path)
+    cross join lateral (
+        values
+            (p_state_id, p.path, p_other_state_id, p.other_path),
+            (p_other_state_id, p.other_path, p_state_id, p.path)
+    ) as r (state_id, config_path, other_state_id, other_path)
+    where (p_state_id, p.path) <> (p_other_state_id, p.other_path)
+    on conflict do nothing;
+    if found then
+        perform kl_internal.share_marks(p_state_id, p_paths);
+        perform kl_internal.share_marks(p_other_state_id, p_other_paths);
+    end if;
+end;
+$$;
+
+-- A client does not say what it renamed or copied, so compare what its version closed and opened.
+create or replace function kl_internal.carry_masks(p_version kl_internal.state_versions)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set jit = off
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_renamed  text[];
+    v_unmarked text[];
+begin
+    -- Most writes change objects in place. Their bodies need not be parsed.
+    select
+        array_agg(t.type) filter (where t.renamed), array_agg(t.type) filter (where t.unmarked)
+    into v_renamed, v_unmarked
+    from (
+        select
+            p.type, bool_or(p.unmarked) as unmarked,
+            bool_or(p.closed <> p.opened) and min(p.config_path) < max(p.config_path) as renamed
+        from (
+            select
+                o.type, o.config_path, bool_or(o.side < 0) as closed, bool_or(o.side > 0) as opened,
+                bool_or(o.unmarked) as unmarked
+            from kl_internal.written_objects(p_version.state_id, p_version.version_no) as o
+            group by o.type, o.config_path, o.path
+        ) as p
+        group by p.type
+        having bool_or(p.closed) and bool_or(p.opened)
+    ) as t;
+    if v_renamed is not null then
+        perform kl_internal.find_renames(p_version.state_id, p_version.version_no, v_renamed);
+    end if;
+    if v_unmarked is not null and not kl_internal.omits_marks(p_version.terraform_version) then
+        -- terraform state mv and taint rewrite an object without consulting the schema.
+        update kl_internal.objects as o
+        set unmarked = true
+        where o.state_id = p_version.state_id and o.id = any (array(
+            select unnest(array_agg(w.id) filter (where w.side > 0))
+            from kl_internal.written_objects(p_version.state_id, p_version.version_no) as w
+            cross join lateral kl_internal.projected(w.body) as d (document)
+            where w.type = any (v_unmarked) and w.mode <> 'output'
+            group by w.type, kl_internal.text_digest(concat(
+                d.document -> 'attributes', coalesce(d.document -> 'sensitive_attributes', '[]')
+            ))
+            having bool_or(w.unmarked)
+        ));
+    end if;
+end;
+$$;
+
+-- An object was renamed if its id (without one, its whole value) left one address for another.
+create or replace function kl_internal.find_renames(
+    p_state_id   uuid,
+    p_version_no bigint,
+    p_types      text[]
+)
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    with moved as (
+        select
+            o.mode, o.type, o.config_path, sum(o.side) as side,
+            kl_internal.text_digest(coalesce(
+                nullif(d.document #>> '{attributes,id}', ''), d.document ->> 'attributes',
+                d.document ->> 'value'
+            )) as identity
+        from kl_internal.written_objects(p_state_id, p_version_no) as o
+        cross join lateral kl_internal.projected(o.body) as d (document)
+        where o.type = any (p_types)
+        group by o.mode, o.type, o.config_path, o.path, identity
+        having sum(o.side) <> 0
+    )
+    select kl_internal.record_renames(p_state_id, array_agg(r.one), p_state_id, array_agg(r.other))
+    from (
+        select distinct min(m.config_path), unnest(array_agg(m.config_path))
+        from moved as m
+        where m.identity is not null
+        group by m.mode, m.type, m.identity
+        having min(m.side) < max(m.side)
+    ) as r (one, other);
+$$;
+
+-- The objects that a version closed (side -1) and opened (side 1). Inlined.
+create or replace function kl_internal.written_objects(p_state_id uuid, p_version_no bigint)
+returns table (
+    side integer, id bigint, path text, body json, unmarked boolean, mode text, type text,
+    config_path text
+)
+language sql stable
+as $$
+    select s.side, s.id, c.path, o.body, s.side < 0 and u.unmarked, b.mode, b.type, b.config_path
+    from kl_internal.changed_objects(p_state_id, p_version_no - 1, p_version_no) as c
+    cross join lateral (values (-1, c.old_id), (1, c.new_id)) as s (side, id)
+    cross join lateral (
+        select o.*
+        from kl_internal.objects as o
+        where o.state_id = p_state_id and o.id = s.id
+        offset 0  -- by index, whatever the planner believes of the sizes
+    ) as o
+    cross join lateral kl_internal.unmarked(o.state_id, o.opened_no, o.unmarked) as u
+    cross join lateral kl_internal.block_of(p_state_id, o.block) as b;
+$$;
+
+-- The flag unmarked for a copy of an object, from that object's columns. Inlined.
+create or replace function kl_internal.unmarked(
+    p_state_id  uuid,
+    p_opened_no bigint,
+    p_unmarked  boolean
+)
+returns table (unmarked boolean)
+language sql stable rows 1
+as $$
+    select p_unmarked or kl_internal.omits_marks((
+        select v.terraform_version
+        from kl_internal.state_versions as v
+        where v.state_id = p_state_id and v.version_no = p_opened_no
+    ));
+$$;
+
+-- Terraform before 1.8 does not record what the provider's schema calls sensitive. Inlined.
+create or replace function kl_internal.omits_marks(p_terraform_version text)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select coalesce(p_terraform_version, '')
+        operator(pg_catalog.!~) '^v?(1\.([89]|[1-9]\d+)|[2-9]|[1-9]\d+)(\.|$)';
+$$;
