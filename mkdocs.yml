@@ -22,11 +22,11 @@ nav:
   - How to:
       - Use the backend: http-backend.md
       - Use OpenTofu: opentofu.md
-      - Plan and apply a part: plan-a-part.md
+      - Scoped plans: plan-a-part.md
       - Plan without a refresh: quick-plans.md
       - Split a state: split-a-state.md
       - Find drift: refresh.md
-      - Ask questions in SQL: query.md
+      - Query with SQL: query.md
       - Connect a BI tool: bi-tools.md
       - Read outputs: outputs.md
       - Remove old versions: old-versions.md
@@ -45,6 +45,7 @@ nav:
       - All options: commands.md
       - Views and functions: sql.md
       - The protocol: protocol.md
+      - Limits: limits.md
       - Architecture: architecture.md
 
 theme:

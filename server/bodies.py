@@ -23,7 +23,7 @@ async def read_body(request: Request, limit: int | None = None) -> bytes:
     `limit` is the route's fixed limit. Routes that carry state have none: KL_MAX_BODY applies.
     """
     advice = "a fixed limit of this endpoint"
-    if limit is None or limit == request.app.ctx.settings.max_body_bytes:
+    if limit is None:
         limit, advice = int(request.app.ctx.settings.max_body_bytes), "KL_MAX_BODY"
     coding = request.headers.get("content-encoding", "identity")
     if coding.lower() != "identity":
@@ -31,17 +31,22 @@ async def read_body(request: Request, limit: int | None = None) -> bytes:
         raise KilolockError(
             "unsupported_media_type", f"unsupported Content-Encoding {coding[:40]}; send plain JSON"
         )
+    too_large = KilolockError(
+        "payload_too_large",
+        f"the body is larger than {limit} bytes ({advice}); nothing was stored",
+        {"limit": limit},
+    )
     declared = request.headers.get("content-length", "")
+    if declared.isdecimal() and int(declared) > limit:
+        if int(declared) <= limit + DRAIN_BYTES:  # else it is too long to wait for
+            await drain(request)
+        raise too_large
     body = bytearray()
     while (chunk := await _read(request)) is not None:
         body += chunk
-        if len(body) > limit or (declared.isdecimal() and int(declared) > limit):
+        if len(body) > limit:
             await drain(request)
-            raise KilolockError(
-                "payload_too_large",
-                f"the body is larger than {limit} bytes ({advice}); nothing was stored",
-                {"limit": limit},
-            )
+            raise too_large
     expected = request.headers.get("content-md5")
     if expected:
         digest = hashlib.md5(body, usedforsecurity=False).digest()

@@ -40,7 +40,7 @@ async def call(request: Request, function: str) -> HTTPResponse:
     """Call a function with the named arguments of the body, and return its result."""
     caller = caller_of(request)
     if function in calls.TAKE_RESOURCES:
-        arguments = await read_body(request, request.app.ctx.settings.max_body_bytes)
+        arguments = await read_body(request)
     else:
         arguments = await read_body(request, _MAX_ARGUMENTS) or b"{}"
         engine.parse(arguments, dict[str, Any])  # raises unless it is a JSON object
@@ -52,7 +52,7 @@ async def call(request: Request, function: str) -> HTTPResponse:
 async def openapi(request: Request) -> HTTPResponse:
     """Describe all routes in OpenAPI 3.1."""
     database: db.Database = request.app.ctx.database
-    async with database.connection() as conn:
+    async with database.transaction(read_only=True) as conn:
         functions = await db.fetch_value(
             conn, "select json_agg(f order by f.name) from kl.functions as f"
         )

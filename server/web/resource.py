@@ -75,12 +75,18 @@ async def _nearest(reader: Reader, state: str, address: str) -> list[str]:
 
 def _attributes(lives: list[Any]) -> list[tuple[str, Any, Any]]:
     """Return path and value of all attributes, and who changed each last. The newest come first."""
-    changes = [(change["path"], life) for life in lives[1:] for change in life.changes or ()]
+    changed_at: dict[str, int] = {}  # indexes of lives
+    changed_within: dict[str, int] = {}
+    for number, life in enumerate(lives[1:], 1):
+        for change in life.changes or ():
+            changed_at[change["path"]] = number
+            changed_within |= dict.fromkeys(_parents(change["path"]), number)
     rows = []
     start = "value" if lives[-1].address.startswith("output.") else ""
     for path, value in _flatten(start, lives[-1].attributes):
-        changed = [life for changed_path, life in changes if _overlap(path, changed_path)]
-        rows.append((path, value, changed[-1] if changed else None))
+        last = max(changed_at.get(each, 0) for each in (path, *_parents(path)))
+        last = max(last, changed_within.get(path, 0))
+        rows.append((path, value, lives[last] if last else None))
     return sorted(rows, key=lambda row: (-row[2].create_version_no if row[2] else 0, row[0]))
 
 
@@ -99,7 +105,6 @@ def _flatten(path: str, value: Any) -> list[tuple[str, Any]]:  # noqa: ANN401 - 
     return inside
 
 
-def _overlap(first: str, second: str) -> bool:
-    """Tell whether one path is the other one, or within it."""
-    shorter, longer = sorted((first, second), key=len)
-    return longer.startswith(shorter) and longer[len(shorter) : len(shorter) + 1] in ("", ".", "[")
+def _parents(path: str) -> list[str]:
+    """Return the paths that a path is within."""
+    return [path[: step.start()] for step in re.finditer(r"[.\[]", path)]

@@ -10,6 +10,7 @@ from urllib.parse import urlencode
 import msgspec
 
 ROOT: Final = "(root)"  # how the page calls the root module
+_LONGEST_VALUE: Final = 50_000  # characters
 _UNITS: Final = ((86400, "day"), (3600, "h"), (60, "min"))
 _ADDRESS: Final = re.compile(
     r"""((?:module\.[^.\["]+(?:\[(?:"(?:[^"\\]|\\.)*"|-?\d+)\])?\.?)*)  # module.a["k"].
@@ -109,17 +110,21 @@ def day(moment: datetime) -> str:
 
 
 def plain(value: object) -> str:
-    """Return a value as a text without quotes, or as JSON."""
-    if isinstance(value, str) and value:
-        return value
-    return msgspec.json.format(_encode(value), indent=0).decode()
+    """Return a value as a text without quotes, or as JSON. A very long one is abbreviated."""
+    if not (isinstance(value, str) and value):
+        value = msgspec.json.format(_encode(value), indent=0).decode()
+    if len(value) > _LONGEST_VALUE:
+        return f"(abbreviated: {len(value):,} characters) {value[:1000]}…"
+    return value
 
 
 def pretty(value: str) -> str:
     """Return JSON in a text with one value a line, and any other text as it is."""
     if value[:1] in "[{":
-        with suppress(msgspec.DecodeError):
-            return msgspec.json.format(value, indent=2)
+        with suppress(msgspec.DecodeError, RecursionError):
+            indented = msgspec.json.format(value, indent=2)
+            if len(indented) <= 10 * len(value):  # indentation grows with the square of the depth
+                return indented
     return value
 
 
