@@ -37,9 +37,13 @@ begin
                 else (kl_internal.parse_address(i.address)).module
             end as module
         from items as i
-        join nodes as n
-            on n.config_path = i.config_path
-                or (i.is_module and starts_with(n.config_path, i.config_path || E'\x02'))
+        cross join lateral (
+            select i.config_path where i.config_path in (select n.config_path from nodes as n)
+            union all
+            select n.config_path
+            from nodes as n
+            where i.is_module and starts_with(n.config_path, i.config_path || E'\x02')
+        ) as n
         where i.role <> 'removed'
     ),
     named as materialized (
@@ -139,19 +143,19 @@ begin
         -- Addresses that the state does not have. The client may explain them as new or as removed.
         select
             i.address, i.config_path, 'unknown_candidate' as reason,
-            i.config_path in (select n.config_path from nodes as n) or exists (
-                select from items as o
-                where o.role = 'undeployed'
-                    and kl_internal.range_below(o.path) && kl_internal.range_below(i.path)
-            ) as is_new,
-            i.is_module and exists (select from blocks as b where b.module = i.address) or exists (
-                select from items as o
-                where o.role = 'removed'
-                    and kl_internal.range_below(o.path) && kl_internal.range_below(i.path)
-            ) as is_explained,
+            i.config_path in (select n.config_path from nodes as n)
+                or kl_internal.range_below(i.path) && (
+                    select coalesce(range_agg(kl_internal.range_below(o.path)), '{}')
+                    from items as o where o.role = 'undeployed'
+                ) as is_new,
+            i.is_module and (i.address in (select b.module from blocks as b)) is true
+                or kl_internal.range_below(i.path) && (
+                    select coalesce(range_agg(kl_internal.range_below(o.path)), '{}')
+                    from items as o where o.role = 'removed'
+                ) as is_explained,
             i.is_module
         from items as i
-        where i.role <> 'removed' and not exists (select from named as n where n.item = i.address)
+        where i.role <> 'removed' and i.address not in (select n.item from named as n)
         union all
         select kl_internal.path_address(b.config_path), b.config_path, null, true, false, false
         from blocks as b

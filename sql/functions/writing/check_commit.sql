@@ -41,6 +41,7 @@ begin
     from kl_internal.reservations as r
     where r.state_id = p_run.state_id and r.holder = p_run.id::text and not r.waits
         and r.expires_at > clock_timestamp();
+    v_held.writes := v_held.writes + '{}';  -- decompress it once, not for each address
     v_lost := array(
         select a.address
         from unnest(p_addresses) as a (address)
