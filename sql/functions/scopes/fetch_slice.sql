@@ -173,6 +173,10 @@ as $$
                 or not kl_internal.projected(p_object.body) ? 'create_before_destroy'
                 then '"create_before_destroy":false,'
         end,
+        case
+            when strpos(b.text, '"private":') = 0
+                or not kl_internal.projected(p_object.body) ? 'private' then '"private":null,'
+        end,
         case when b.text ~ b.pattern then '' else '"attributes_json":{},' end,
         regexp_replace(b.text, b.pattern, '\1"attributes_json":')
     )
