@@ -110,6 +110,10 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
     )
     if is_format_1:
         await format_1.copy_versions(conn)
+        repair = "migrations/0010_repair_masks.sql"  # it first ran before the versions were copied
+        await _run(conn, repair, sql.migrations[repair])
+    elif "0009_masking" in applied:
+        await conn.execute("select kl_internal.abbreviate_stored()")
     created = [statement for statement in statements if statement.kind != "comment"]
     return Outcome(applied, len(created), advice, tuple(w for (w,) in await warnings.fetchall()))
 

@@ -6,7 +6,7 @@ select kl.cache_provider_schema(p.source, 'format-1:' || p.version, p.provider, 
     select coalesce(jsonb_object_agg(r.type, r.schema), '{}')
     from kl_format_1.provider_resource_schemas as r
     where r.provider_schema_id = p.id
-))
+), p.version)
 from kl_format_1.provider_schemas as p;
 
 update kl_internal.provider_schemas as n
@@ -71,8 +71,13 @@ begin
     where v.state_id = v_old.state_id and v.version_no = v_old.version_no;
     perform kl_format_1.copy_drift(v_old);
     -- Nothing is vacuumed during the transaction, so each version would scan all earlier rows.
-    truncate kl_internal.staged_objects, kl_internal.staged_blocks, kl_internal.staged_lists,
-        kl_internal.staged_chunks;
+    if pg_size_bytes('256 kB') < (
+        select max(pg_table_size('kl_internal.staged_' || t.name))
+        from unnest('{objects,blocks,lists,chunks}'::text[]) as t (name)
+    ) then
+        truncate kl_internal.staged_objects, kl_internal.staged_blocks, kl_internal.staged_lists,
+            kl_internal.staged_chunks;
+    end if;
 end;
 $$;
 

@@ -112,6 +112,16 @@ def test_what_cannot_be_kept_as_it_is_gets_reported(old, conn, capsys):
     assert {run["status"] for run in runs} == {"committed", "expired", "succeeded", "failed"}
 
 
+def test_moved_objects_of_terraform_before_1_8_are_masked(old, conn):
+    conn.execute(
+        "update kl_internal.state_versions set terraform_version = '1.5.7' where version_no = 1"
+    )
+    migrate(old)
+    assert rows(
+        conn, "select address, attributes from kl.resources where state_name = 'native'"
+    ) == [{"address": "terraform_data.c", "attributes": {"id": "(sensitive value)"}}]
+
+
 def test_installers_wait_for_an_old_writer_and_for_each_other(old, conn):
     with conn.transaction():
         conn.execute("select kl.set_tag('prod', 'late', 'v1')")

@@ -12,6 +12,7 @@ import pytest
 from pyengine import install
 from tests.support import releases
 from tests.support.documents import lock_info, state
+from tests.support.equality import canonical
 from tests.support.releases import FORMAT_1, FORMAT_2, RELEASES, Checkout, lost_fields, record
 from tests.support.service import running_server, serving
 from tests.support.terraform import Folders, programs
@@ -65,6 +66,29 @@ def test_a_plan_saved_before_the_upgrade_applies_after_it(newest_cluster, checko
             old_kl("plan", "-out=all.plan")
             new_kl("apply", "all.plan")
             assert terraform("state", "list").split() == [f"terraform_data.{n}" for n in "abcd"]
+
+
+def test_an_environment_in_its_own_database_upgrades(
+    newest_cluster, old_database, checkouts, tmp_path
+):
+    with (
+        newest_cluster.clone(old_database(newest_cluster, FORMAT_2)) as main,
+        newest_cluster.empty_database() as other,
+    ):
+        newest_cluster.execute(f"grant create on database {main.name} to kl_owner")
+        with main.connect() as conn:
+            conn.execute("select kl.force_unlock('locked'), kl.force_unlock('unwritten')")
+        place = (
+            f"kld environment place default/default --database-url '{other.conninfo('postgres')}'"
+        )
+        checkouts[FORMAT_2].run(place, tmp_path, KL_DATABASE_URL=main.conninfo("postgres"))
+        assert asyncio.run(install.migrate(main.conninfo("postgres"))).warnings == ()
+        with running_server(main) as server:
+            for name, number, document in record(FORMAT_2)["documents"]:
+                assert canonical(server.backend(name).get(f"v{number}").text) == canonical(document)
+            assert server.rows("select count(*) from kl.drift_findings") == [(7,)]
+            (drift,) = server.client.get("/v1/admin/drift?name=widgets").json()
+            assert drift["address"] == "widget_thing.w"
 
 
 def test_a_server_of_format_1_gives_no_wrong_result(newest_cluster, old_database, checkouts, kl):
