@@ -161,6 +161,7 @@ async def _export_state(request: Request) -> None:
 
 async def _verify_state(request: Request) -> HTTPResponse:
     """Verify the whole state in one step, so the client never gets a cursor to send back."""
+    await drain(request)
     arguments = _arguments(request, ("name",))
     versions = (await _call(request, "state_status", arguments))["versions"]
     damage = [
