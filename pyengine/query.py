@@ -131,9 +131,8 @@ class QueryDoor:
             # One transaction that never ends: PgBouncer then discards the backend as well, with
             # its prepared statements and whatever the query has set.
             arguments = session.connect_arguments(conninfo, "kilolock query")
-            conn: db.Connection = await psycopg.AsyncConnection.connect(
-                conninfo, **arguments | {"autocommit": False, "prepare_threshold": 0}
-            )
+            arguments.update(autocommit=False, prepare_threshold=0)
+            conn: db.Connection = await psycopg.AsyncConnection.connect(conninfo, **arguments)
             await session.configure(conn)
             await db.apply_settings(
                 conn, _SETTINGS | {"statement_timeout": f"{self._limits.seconds}s"}
