@@ -1,5 +1,6 @@
 """`kl` behind what stands in front of a server: TLS gateways, redirects, proxies, outages."""
 
+import asyncio
 import base64
 import json
 import os
@@ -12,9 +13,12 @@ import pytest
 
 from cli import http_client
 from cli.http_transport import proxy_for
+from pyengine.errors import KilolockError
+from pyengine.settings import load
 from tests.support.certificates import self_signed
 from tests.support.documents import encoded, resource, state
 from tests.support.gateway import running_gateway
+from tests.support.service import serving
 from tests.support.terraform import Terraform, programs
 
 
@@ -198,3 +202,42 @@ def test_a_token_is_stripped_and_never_printed(kl, gateway, monkeypatch):
     monkeypatch.setenv("KL_TOKEN", "hunter2\nx")
     refused.append(kl("list", "-state-url", front.url))
     assert [(done.exit_code, "hunter2" in done.err) for done in refused] == [(2, False)] * 2
+
+
+def test_a_function_or_argument_that_the_server_lacks(service, tmp_path):
+    async def code(function, **arguments):
+        settings = load({"state_url": service.url}, env={}, cwd=tmp_path)
+        with pytest.raises(KilolockError) as caught:
+            async with http_client.open_http(settings) as client:
+                await client.call(function, arguments)
+        return caught.value.code
+
+    assert asyncio.run(code("of_the_next_release")) == "server_too_old"
+    assert asyncio.run(code("state_history", state="s", newer=1)) == "server_too_old"
+    assert asyncio.run(code("state_history", state="s", limit="many")) == "invalid_request"
+
+
+@pytest.mark.slow
+def test_a_command_outlives_a_restart_of_the_server(service, tmp_path, monkeypatch):
+    token = "hunter2\n"  # the server and Terraform get the same CI secret
+    env = {
+        "KL_DATABASE_URL": service.database.conninfo(),
+        "KL_AUTH": "static",
+        "KL_STATIC_TOKEN": token,
+    }
+    with ExitStack() as stack:
+        _, url = stack.enter_context(serving(**env))
+        assert httpx.post(f"{url}/v1/call/list_states", auth=("ci", token)).status_code == 200
+
+        async def restart(_):
+            stack.enter_context(serving("--listen", url.removeprefix("http://"), **env))
+
+        async def run():
+            settings = load({"state_url": url}, env={"KL_TOKEN": token}, cwd=tmp_path)
+            async with http_client.open_http(settings) as client:
+                await client.call("check_health", {})
+                stack.close()
+                assert isinstance(json.loads(await client.call("list_states", {})), list)
+
+        monkeypatch.setattr(http_client, "sleep", restart)
+        asyncio.run(run())

@@ -1,15 +1,18 @@
 """A database that restarts, stops, turns read-only, has odd defaults, or is behind PgBouncer."""
 
 import asyncio
+import re
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 import psycopg
 import pytest
+from click.testing import CliRunner
 
-from pyengine import db
+from pyengine import db, install
 from pyengine.errors import KilolockError
+from server import commands
 from server.auth import COOKIE
 from tests.support.daemons import all_sessions_busy, pgbouncer, running_postgres
 from tests.support.documents import instance, lock_info, resource, state
@@ -115,6 +118,16 @@ def test_pgbouncer_in_transaction_mode(postgres):
             assert [conn.execute(query).fetchone() for _ in range(3)] == [("",)] * 3
 
 
+def test_migrate_and_doctor_through_pgbouncer(postgres):
+    with pgbouncer(postgres) as pooled:
+        asyncio.run(install.migrate(f"{pooled} user=postgres"))
+        done = CliRunner().invoke(
+            commands.kld, ["doctor", "--database-url", f"{pooled} user=kl_server"]
+        )
+    assert re.search(r"(?m)^ok +schema", done.output), done.output
+    assert not re.search(r"(?m)^critical +database", done.output), done.output
+
+
 @pytest.mark.parametrize("more", ["", "ignore_startup_parameters = options"])
 def test_a_command_that_needs_a_session_refuses_pgbouncer(postgres, more):
     with pgbouncer(postgres, more) as pooled, pytest.raises(KilolockError, match="of its own"):
@@ -127,6 +140,21 @@ def test_the_first_request_after_a_restart_succeeds(postgres, client):
     postgres.stop()
     postgres.start()
     assert client.post("/v1/states/restarted", json=state(1)).status_code == 200
+
+
+@pytest.mark.slow
+def test_a_waiting_request_outlasts_failed_reconnections(postgres):
+    async def run():
+        async with db.Database(postgres.conninfo(), max_size=1, timeout=60) as pool:
+            postgres.stop()
+            request = asyncio.create_task(pool.run(lambda conn: db.fetch_value(conn, "select 1")))
+            await asyncio.to_thread(
+                wait_for, lambda: pool.statistics().get("connections_errors", 0) > 4
+            )
+            postgres.start()
+            assert await request == 1
+
+    asyncio.run(run())
 
 
 def test_not_ready_while_the_database_is_down_or_a_standby(postgres, client):

@@ -1,0 +1,34 @@
+"""How soon a server with a full pool works again after PostgreSQL has restarted."""
+
+import time
+
+import httpx
+import pytest
+
+from tests.bench.table import Table
+from tests.support.daemons import all_sessions_busy, running_postgres
+from tests.support.service import serving
+
+
+@pytest.mark.bench
+def test_restart():
+    table = Table()
+    with (
+        running_postgres() as postgres,
+        serving(KL_DATABASE_URL=postgres.conninfo()) as (_, url),
+        httpx.Client(base_url=url, timeout=60) as client,
+    ):
+        for name, probes in (("an unnoticed restart", 0), ("an outage with failed requests", 4)):
+            seconds = []
+            for _ in range(5):
+                with all_sessions_busy(postgres, client):
+                    pass
+                postgres.stop()
+                for _ in range(probes):
+                    assert client.get("/readyz").status_code == 503
+                postgres.start()
+                began = time.monotonic()
+                client.post("/v1/call/list_states").raise_for_status()
+                seconds.append(time.monotonic() - began)
+            table.limit(f"first request after {name}, slowest of 5, s", max(seconds), 2)
+    table.show()
