@@ -9,6 +9,7 @@ from typing import Any, BinaryIO, Final
 import click
 import msgspec
 from msgspec import Struct
+from msgspec.structs import asdict
 
 from cli.client import Client, call, use
 from cli.commands.refresh import concurrency_option, search_path_option
@@ -40,6 +41,7 @@ class _Checked(Struct):
     is_configured: bool
     version: str | None = None
     problem: str | None = None
+    protocol: int | None = None
 
 
 @click.group(cls=Group)
@@ -232,6 +234,7 @@ def verify(
             try:
                 async with slots, providers.ready(required, validate=True) as ready:
                     checked.version = ready.found.version
+                    checked.protocol = ready.client.protocol
                     if unknown := set(required.types) - ready.types.keys():
                         checked.problem = f"it has no resource type {', '.join(sorted(unknown))}"
             except KilolockError as exc:
@@ -243,7 +246,7 @@ def verify(
 
     found = use(ctx, work, pool=True)
     if format_of(ctx) == "json":
-        print_json(found)
+        print_json([asdict(item) | {"object_count": item.objects} for item in found])
     else:
         print_table(
             ("provider", "version", "objects", "configured", "problem"),

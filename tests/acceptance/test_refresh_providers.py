@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.cloud import PROVIDER, find_mirror, provider_arguments, running_cloud
 from tests.support.refreshing import Refreshing, changes
+from tests.support.terraform import programs
 
 pytestmark = pytest.mark.slow
 
@@ -56,6 +57,7 @@ def test_providers_that_need_the_schema_call(backend, terraform, tmp_path):
         assert (result.resources_checked, result.failures) == (2, [])
 
 
+@pytest.mark.parametrize("folder", list(programs())[:1], indirect=True)
 def test_echoes_are_no_drift_and_hide_no_change(backend, terraform):
     with running_cloud() as cloud:
         endpoints = [dict.fromkeys(("ec2", "iam", "s3", "sts"), cloud)]

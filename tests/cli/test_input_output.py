@@ -13,7 +13,7 @@ import pytest
 from cli.commands.refresh_all import Outcome, _summary
 from cli.output import print_csv
 from pyengine import times
-from tests.support.documents import resource, state
+from tests.support.documents import instance, resource, state
 
 RED = "\x1b[31mred\x1b[0m"
 
@@ -74,6 +74,25 @@ def test_files_saved_on_windows(at, put, name, encoding):
     Path("a").write_text('{"retries": 3}\r\n', encoding)
     at("provider", "configure", "acme/none", "-state", name, "-from-json", "a")
     assert at("provider", "get", "acme/none", "-state", name).json == {"retries": 3}
+
+
+def test_an_address_that_lost_its_quotes(at, put, name):
+    put(state(1, resource("k", instance(index_key="eu"))))
+    done = at("state", "show", "-state", name, "terraform_data.k[eu]")
+    assert """'terraform_data.k["eu"]'""" in done.err
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [
+        (b'{"format_version": "1.0", "values": {}}', "terraform show -json"),
+        (b'{"version": 3, "backend": {"type": "http"}}', "backend record"),
+        (b"PK\x03\x04", "saved plan"),
+    ],
+)
+def test_pushing_the_wrong_kind_of_file(here, name, content, cause):
+    Path("a").write_bytes(content)
+    assert cause in here("state", "push", "a", "-state", name).err
 
 
 def test_invalid_json_is_located_but_not_quoted(here):

@@ -121,5 +121,6 @@ def test_a_limited_token_caches_schemas_for_its_state_only(
         cached = server.rows("select state_name, version, resource_types from kl.provider_schemas")
         assert cached == [("team-a", "1.0.0", ["widget_thing"])]
         shown = dict(server.rows("select state_name, attributes from kl.resources"))
+        assert shown["team-a"]["id"] == "a"
         assert shown["other"]["id"] == "(sensitive value)"
         assert "s3cret" not in json.dumps(shown)

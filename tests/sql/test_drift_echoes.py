@@ -83,6 +83,9 @@ CHANGES = {
     "duplicate": ({}, ingress(HTTPS, HTTPS), HTTPS_RULE),
     "removed": (ingress(HTTPS, SSH), ingress(HTTPS), HTTPS_RULE),
     "removed and added": (ingress(SSH), ingress(HTTPS), HTTPS_RULE),
+    "subset removed": (
+        ingress(SSH, rule(22, OFFICE, VPN)), ingress(rule(22, OFFICE, VPN), HTTPS), HTTPS_RULE
+    ),
     "reordered": (ingress(SSH, ALL), ingress(ALL, SSH, HTTPS), HTTPS_RULE),
     "other owner": ({}, ingress(HTTPS), managed(443, OFFICE, group_id="h", source_group_id="g")),
     "equal name": ({}, ingress(HTTPS), managed(443, OFFICE, group_id="h", name="g")),
@@ -156,6 +159,17 @@ def test_undoing_an_echo_is_drift(write):
     write(versioning(), VERSIONING, source="import")
     write(versioning(enabled=True), VERSIONING)
     assert write(versioning(), VERSIONING) == ("changed", ["versioning[0].enabled"])
+
+
+def test_a_schema_cached_for_the_state_reclassifies_stored_drift(write, shared, request):
+    write({"size": 1}, source="import")
+    assert write({"size": 2})[0] == "changed"
+    schemas = {"x_group": {"block": {"attributes": [{"name": "size", "computed": True}]}}}
+    shared[1].execute(
+        "select kl.cache_provider_schema('terraform.io/builtin/terraform', '2', '{}', %s, '', %s)",
+        (json.dumps(schemas), request.node.name),
+    )
+    assert write({"size": 2})[0] == "computed"
 
 
 def test_a_later_refresh_explains_stored_drift(write):

@@ -177,7 +177,11 @@ begin
         and not exists (
             select
             from unnest(v_old) as o (value)
-            where not p_new @> jsonb_build_array(o.value) and (
+            where o.value <> all (v_new) and not exists (
+                select
+                from unnest(v_new) as n (value)
+                where n.value @> o.value and n.value <> all (v_old)
+            ) and (
                 -- An object with only default values is a placeholder.
                 jsonb_typeof(o.value) <> 'object' or exists (
                     select from kl_internal.leaf_values('', o.value) as l where l.value is not null

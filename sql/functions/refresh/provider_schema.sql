@@ -62,7 +62,7 @@ declare
     v_state_id uuid;
 begin
     if p_state is not null then
-        v_state_id := (kl_internal.find_state(p_state, 'state:write')).id;
+        v_state_id := (kl_internal.lock_state_row(p_state)).id;
         insert into kl_internal.state_schemas (state_id, type, source, hash, version, schema, marks)
         select
             v_state_id, r.key, p_source, p_hash, p_version, r.value,
@@ -70,6 +70,18 @@ begin
             case r.key when '' then '[]' else kl_internal.schema_marks(r.value -> 'block') end
         from jsonb_each(p_resources || jsonb_build_object('', p_provider)) as r
         on conflict (state_id, type, source, hash) do nothing;
+
+        -- Without a schema, earlier refreshes took every change for drift.
+        update kl_internal.drift as d
+        set kind = 'computed'
+        where d.open_state = v_state_id and d.kind = 'changed' and (
+            select kl_internal.drift_kind(
+                v_state_id, o.body, n.body, b.type, coalesce(n.provider, b.provider)
+            )
+            from kl_internal.object_of(v_state_id, d.before_id) as o
+            cross join kl_internal.object_of(v_state_id, d.after_id) as n
+            cross join lateral kl_internal.block_of(v_state_id, n.block) as b
+        ) = 'computed';
         return;
     end if;
     perform kl_internal.require_permission('state:write', p_everywhere => true);
@@ -90,7 +102,7 @@ comment on function kl.cache_provider_schema(text, text, jsonb, jsonb, text, tex
 
 p_resources: each resource type with its schema. With p_state, the schemas apply only to that state.
 Without it they apply to all environments, which needs state:write for the whole installation.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Locks: state row, with p_state. Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace view kl.provider_schemas
 with (security_barrier)
