@@ -1,5 +1,6 @@
 """Print answers: tables for people, JSON for programs."""
 
+import os
 import re
 import shlex
 import sys
@@ -80,8 +81,9 @@ def print_csv(
 def kl_command(*words: str) -> str:
     """Return a kl command that can be pasted into the shell that started this one."""
     ctx = click.get_current_context(silent=True)
-    directory = ctx.find_root().params.get("chdir") if ctx else None
-    return escaped(shlex.join(["kl", *([f"-chdir={directory}"] if directory else []), *words]))
+    started_in = ctx.ensure_object(dict).get("started_in") if ctx else None
+    chdir = [f"-chdir={os.path.relpath(os.curdir, started_in)}"] if started_in else []
+    return escaped(shlex.join(["kl", *chdir, *words]))
 
 
 def print_pairs(pairs: Sequence[tuple[str, object]]) -> None:

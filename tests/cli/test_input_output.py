@@ -54,13 +54,14 @@ def test_webhook_text_is_escaped_and_bounded():
     assert len(text.encode()) < 40_000
 
 
-def test_a_printed_command_can_be_pasted(at, put, name):
+def test_a_printed_command_can_be_pasted(at, put, name, monkeypatch, tmp_path):
     put(state(), state=f"{name} it's")
     Path("my dir").mkdir()
-    directory = f"-chdir={Path('my dir').absolute()}"
+    directory = "-chdir=my dir"
     [line] = at(directory, "delete", f"{name} it's", "-yes").lines
     words = shlex.split(line.partition(": kl ")[2])
     assert words == [directory, "undelete", f"{name} it's"]
+    monkeypatch.chdir(tmp_path)
     assert at(*words).exit_code == 0
 
 
@@ -76,9 +77,10 @@ def test_files_saved_on_windows(at, put, name, encoding):
     assert at("provider", "get", "acme/none", "-state", name).json == {"retries": 3}
 
 
-def test_an_address_that_lost_its_quotes(at, put, name):
+@pytest.mark.parametrize("command", ["show", "history", "rm"])
+def test_an_address_that_lost_its_quotes(at, put, name, command):
     put(state(1, resource("k", instance(index_key="eu"))))
-    done = at("state", "show", "-state", name, "terraform_data.k[eu]")
+    done = at("state", command, "-state", name, "terraform_data.k[eu]")
     assert """'terraform_data.k["eu"]'""" in done.err
 
 

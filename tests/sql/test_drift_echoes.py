@@ -57,12 +57,12 @@ ECHOES = {
     "rules": ({}, ingress(HTTPS) | {"egress": [ALL]}, HTTPS_RULE, OUT_RULE),
     "beside an old rule": (ingress(SSH), ingress(HTTPS, SSH), HTTPS_RULE),
     "merged rules": ({}, ingress(rule(443, OFFICE, VPN)), HTTPS_RULE, managed(443, VPN)),
-    "merged later": (ingress(HTTPS), ingress(rule(443, OFFICE, VPN)), HTTPS_RULE, managed(443, VPN)),
+    "merged in": (ingress(HTTPS), ingress(rule(443, OFFICE, VPN)), HTTPS_RULE, managed(443, VPN)),
     "self": ({}, ingress(rule(22, self=True)), managed(22, None, source_group_id="g")),
     "attachment": ({}, {"managed_policy_arns": ["read"]}, ATTACHMENT),
     "versioning": (versioning(), versioning(enabled=True), VERSIONING),
     "policy": ({}, {"policy": '{"a":1,"b":2}'}, dependent("policy", policy='{"b": 2, "a": 1}')),
-    "default": ({"encryption": [{"algorithm": "aes"}]}, {"encryption": [{"algorithm": "kms"}]}, KMS),
+    "single": ({"encryption": [{"algorithm": "aes"}]}, {"encryption": [{"algorithm": "kms"}]}, KMS),
 }  # fmt: skip
 CHANGES = {
     "port opened": ({}, ingress(HTTPS, SSH), HTTPS_RULE),

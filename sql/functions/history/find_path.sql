@@ -29,9 +29,23 @@ begin
     end if;
     raise exception using
         errcode = 'KL203',
-        message = format('state "%s" never had %s', p_state.name, left(p_address, 400)),
+        message = format('state "%s" never had %s', p_state.name, left(p_address, 400))
+            || kl_internal.quoting_hint(p_address),
         detail = json_build_object('state', p_state.name, 'address', left(p_address, 4000));
 end;
+$$;
+
+-- A shell turns a["eu"] into a[eu]. Returns the end of an error message for that, or ''.
+create or replace function kl_internal.quoting_hint(p_address text)
+returns text
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select case when length(p_address) <= 400 and p_address ~ '^[^"]*\[\d*[^]"0-9][^]"]*\]' then
+        '; a string key needs quotes: ' || kl_internal.shell_word(
+            regexp_replace(p_address, '\[''?(\d*[^]"''0-9][^]"'']*)''?\]', '["\1"]', 'g')
+        )
+    else '' end;
 $$;
 
 -- All contents that the objects at a path and below it ever had. Inlined.

@@ -27,8 +27,7 @@ create or replace function kl_internal.value_change(
     p_old    jsonb,
     p_new    jsonb,
     p_block  jsonb default null,
-    p_is_map boolean default false,
-    p_levels integer default 100
+    p_is_map boolean default false
 )
 returns text
 language plpgsql immutable
@@ -46,7 +45,7 @@ declare
 begin
     if p_old = p_new or (kl_internal.is_empty(p_old) and kl_internal.is_empty(p_new)) then
         return null;
-    elsif p_levels = 0 or not (
+    elsif not (
         (array['object', 'null'] @> v_types)
         or (v_types = '{array,array}' and jsonb_array_length(p_old) = jsonb_array_length(p_new))
     ) then
@@ -84,7 +83,7 @@ begin
         end if;
         v_kind := kl_internal.value_change(
             v_member.old, v_member.new, v_block,
-            v_types <> '{array,array}' and v_block is null, p_levels - 1
+            v_types <> '{array,array}' and v_block is null
         );
         if v_kind = 'changed' and not (
             v_attribute @> '{"computed": true}' and not v_attribute ? 'optional'

@@ -100,11 +100,7 @@ begin
                 'invalid address "%s"; an address is like aws_vpc.main, aws_subnet.a[0]%s',
                 v_invalid.address,
                 ' or module.network' || case when p_modules then '' else '.aws_vpc.main' end
-            ) || case when v_invalid.address ~ '\[[^]"]*[^]"0-9][^]"]*\]' then
-                '; a string key needs quotes: ' || kl_internal.shell_word(regexp_replace(
-                    v_invalid.address, '\[''?([^]"'']*[^]"''0-9][^]"'']*)''?\]', '["\1"]', 'g'
-                ))
-            else '' end,
+            ) || kl_internal.quoting_hint(v_invalid.address),
             detail = json_build_object(
                 'address', v_invalid.address, 'pointer', format(p_pointer, v_invalid.no)
             );
