@@ -2,7 +2,7 @@
 
 import codecs
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 from pyengine.errors import KilolockError
 
@@ -24,6 +24,11 @@ _BINARY: Final = (
 def read_text(path: Path, *, code: str = "invalid_configuration") -> str:
     """Read and decode a file. OSError is left to the caller."""
     return decode(path.read_bytes(), str(path), code=code)
+
+
+def read_stream(file: BinaryIO, *, code: str) -> str:
+    """Read and decode an open file, or standard input."""
+    return decode(file.read(), getattr(file, "name", "standard input"), code=code)
 
 
 def decode(data: bytes, name: str, *, code: str = "invalid_configuration") -> str:

@@ -111,7 +111,7 @@ def push(
     """
     state, slice_name = slice_of(ctx, None, slice_name)
     options = {"source": source, "slice": slice_name, "force": str(force).lower()}
-    document = textfile.decode(file.read(), file.name, code="invalid_request").encode()
+    document = textfile.read_stream(file, code="invalid_request").encode()
 
     async def work(client: Client) -> Any:  # noqa: ANN401 - any JSON
         return decode(await client.write_state(state, document, options))

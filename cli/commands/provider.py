@@ -124,7 +124,7 @@ def configure(
 
 def _read_object(file: BinaryIO) -> bytes:
     """Return the JSON object in a file. Errors never quote it, since it may hold secrets."""
-    text = textfile.decode(file.read(), file.name, code="invalid_request")
+    text = textfile.read_stream(file, code="invalid_request")
     try:
         json.loads(text, parse_float=str)  # unlike msgspec, it reports line and column
         msgspec.json.decode(text, type=dict[str, msgspec.Raw])

@@ -56,7 +56,7 @@ def query(
     if query_url is not None:
         ctx.ensure_object(dict)["query_url"] = query_url
     settings = settings_of(ctx)
-    text = textfile.decode(file.read(), file.name, code="query_refused") if file else sql or ""
+    text = textfile.read_stream(file, code="query_refused") if file else sql or ""
     answer = msgspec.json.decode(run(lambda: _ask(settings, text)), type=dict[str, msgspec.Raw])
     if format_of(ctx) == "json":
         print_json(answer)
