@@ -122,6 +122,7 @@ def test_moved_objects_of_terraform_before_1_8_are_masked(old, conn):
     ) == [{"address": "terraform_data.c", "attributes": {"id": "(sensitive value)"}}]
 
 
+@pytest.mark.slow
 def test_installers_wait_for_an_old_writer_and_for_each_other(old, conn):
     with conn.transaction():
         conn.execute("select kl.set_tag('prod', 'late', 'v1')")

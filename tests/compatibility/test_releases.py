@@ -18,6 +18,8 @@ from tests.support.equality import canonical
 from tests.support.releases import FORMAT_1, RELEASES, lost_fields, record, rows
 from tests.support.service import running_server
 
+pytestmark = pytest.mark.thorough
+
 # docs/upgrade.md lists these: the same command returns another structure now.
 RESTRUCTURED = ("kl verify", "kl unlock")
 # Format 1 stored this field of Terraform 0.12, which Terraform itself ignores and drops.
@@ -100,7 +102,6 @@ def test_a_token_keeps_its_limits(upgraded, commit):
         assert rows(conn, "select serial from kl.list_states()") == [{"serial": 9}]
 
 
-@pytest.mark.thorough
 def test_requests_keep_their_fields_and_locks_stay_held(copy, commit):
     with running_server(copy) as server:
         for method, path, old in record(commit)["requests"]:
@@ -117,7 +118,6 @@ def test_requests_keep_their_fields_and_locks_stay_held(copy, commit):
         assert locked.unlock(lock_info("held")).status_code == 200
 
 
-@pytest.mark.thorough
 def test_commands_keep_their_fields(copy, commit, kl, monkeypatch):
     monkeypatch.setenv("KL_DATABASE_URL", copy.conninfo("postgres"))
     monkeypatch.setenv("KL_QUERY_URL", copy.conninfo("kl_query"))
