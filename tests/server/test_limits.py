@@ -19,6 +19,7 @@ _ATTRIBUTES = "select r.attributes from kl.resources as r where r.state_name = %
 @pytest.fixture(scope="module")
 def server(newest_cluster):
     with newest_cluster.clone() as database, running_server(database) as running:
+        running.client.timeout = None  # 280 MB take long on a busy machine
         yield running
 
 

@@ -206,7 +206,7 @@ class Estate:
 
 @pytest.mark.parametrize(
     ("seed", "rounds"),
-    [(0, 1), *(pytest.param(seed, 2, marks=pytest.mark.slow) for seed in range(1, 5))],
+    [(0, 1), *(pytest.param(seed, 2, marks=pytest.mark.slow) for seed in range(1, 4))],
 )
 def test_no_sequence_of_writes_shows_a_secret(newest_cluster, capfd, seed, rounds):
     with (

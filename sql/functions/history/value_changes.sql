@@ -18,6 +18,8 @@ create or replace function kl_internal.changes_below(p_path text, p_old jsonb, p
 returns jsonb
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set jit = off
 as $$
 declare
     v_type text := jsonb_typeof(p_old);
