@@ -36,7 +36,7 @@ class Estate:
         self.responses = []
         self.backends = [server.backend("old"), server.backend("new")]
         for backend, release in zip(self.backends, ("1.5.7", "1.11.4"), strict=True):
-            resources = [self.plant(release) for _ in range(2)]
+            resources = [self.plant(release) for _ in range(3)]
             backend.post(state(1, *resources, terraform_version=release)).raise_for_status()
 
     def plant(self, release):
@@ -140,7 +140,14 @@ class Estate:
 
     @write
     def move(self, **target):
-        moves = [{"address": self.address, "to": f"terraform_data.{self.new_name()}"}]
+        moves = [
+            {
+                "address": f"terraform_data.{block['name']}",
+                "to": f"terraform_data.{self.new_name()}",
+            }
+            for block in self.document["resources"]
+            if block is self.block or self.random.random() < 0.7
+        ]
         self.call("move_resources", moves=moves, apply=True, **target)
 
     @write
