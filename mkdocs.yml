@@ -37,11 +37,13 @@ nav:
       - Backups: backup.md
       - Monitoring: monitoring.md
       - Scaling: scaling.md
+      - Automatic failover: high-availability.md
       - Upgrades: upgrade.md
       - Reliability: reliability.md
       - Measurements: performance.md
   - Look it up:
       - The command line: cli.md
+      - TLS, proxies and retries: network.md
       - All options: commands.md
       - Views and functions: sql.md
       - The protocol: protocol.md
