@@ -48,7 +48,7 @@ declare
 begin
     perform kl_internal.require_permission('state:read');
     v_state_id := (kl_internal.find_run(p_apply_id)).state_id;
-    perform kl_internal.find_state(kl_internal.full_name(v_state_id), 'state:read');
+    perform kl_internal.find_place(kl_internal.full_name(v_state_id), 'state:read');
     return kl_internal.describe_run(p_apply_id);
 end;
 $$;

@@ -15,7 +15,7 @@ declare
     v_caller   kl_internal.caller := kl_internal.require_permission('finish');
     v_run      kl_internal.apply_runs%rowtype := kl_internal.find_run(p_apply_id);
     v_state_id uuid := (kl_internal.lock_state_row(
-        coalesce(p_state, kl_internal.full_name(v_run.state_id)), false, 'finish'
+        coalesce(p_state, kl_internal.full_name(v_run.state_id)), v_run.from_no = 0, 'finish'
     )).id;
 begin
     perform kl_internal.require_own_lock(v_state_id, p_apply_id::text);
@@ -94,7 +94,8 @@ as $$
         'started_at', kl_internal.wire_time(r.started_at), 'to_version_id', r.to_version_id,
         'committed_serial', r.last_serial, 'resources_planned', r.resources_planned,
         'resources_applied', r.resources_applied, 'error_summary', r.error_summary,
-        'finished_at', kl_internal.wire_time(r.finished_at)
+        'finished_at', kl_internal.wire_time(r.finished_at), 'lane', r.lane,
+        'git_commit', r.git_commit
     )
     from kl_internal.run_results as r
     where r.id = p_apply_id;
@@ -107,7 +108,7 @@ select
     a.*, f.id as from_version_id, t.id as to_version_id,
     t.serial as last_serial
 from kl_internal.apply_runs as a
-join kl_internal.state_versions as f on f.state_id = a.state_id and f.version_no = a.from_no
+left join kl_internal.state_versions as f on f.state_id = a.state_id and f.version_no = a.from_no
 left join lateral (
     select v.id, v.serial, v.version_no, true as is_own
     from kl_internal.state_versions as v

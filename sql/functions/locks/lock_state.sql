@@ -23,6 +23,7 @@ begin
         return null;  -- the first answer was lost
     end if;
 
+    v_info := kl_internal.claim_lock(v_state.id, p_slice, v_info);
     v_paths := kl_internal.lock_paths(v_state.id, p_slice);
     if v_info ->> 'Operation' = 'OperationTypePlan' then
         -- A plan only reads, so several people can plan at the same time.
@@ -108,7 +109,8 @@ as $$
     delete from kl_internal.states as s
     where s.id = p_state.id and s.version_no = 0
         and not exists (select from kl_internal.reservations as r where r.state_id = s.id)
-        and not exists (select from kl_internal.slices as c where c.state_id = s.id);
+        and not exists (select from kl_internal.slices as c where c.state_id = s.id)
+        and not exists (select from kl_internal.apply_runs as a where a.state_id = s.id);
 $$;
 
 create or replace function kl_internal.raise_lock_mismatch(

@@ -201,7 +201,10 @@ as $$
     select format(
         '%s (%s, %s %s) %s %s (%s)',
         coalesce(nullif(p_conflict.info ->> 'Who', ''), 'somebody'),
-        coalesce(nullif(p_conflict.info ->> 'Operation', ''), 'unknown operation'),
+        coalesce(
+            substring(p_conflict.info ->> 'Info' from '^scoped kl apply .*'),
+            nullif(p_conflict.info ->> 'Operation', ''), 'unknown operation'
+        ),
         case when p_conflict.slice is null then 'run' else 'lock' end, p_conflict.holder,
         case
             when not p_conflict.waits then 'holds'

@@ -23,7 +23,13 @@ select
     r.state_id, s.name as state_name,
     case when r.slice is null then 'native' else 'terraform' end as kind,
     r.holder as lock_id, r.info ->> 'Operation' as operation, r.info ->> 'Who' as who, r.principal,
-    case when r.slice is null then r.holder::uuid end as apply_id, nullif(r.slice, '') as slice,
+    case when r.slice is null then r.holder::uuid else (
+        select a.id
+        from kl_internal.apply_runs as a
+        where a.state_id = r.state_id and a.slice = r.slice and a.lock_id = r.holder
+        limit 1
+    ) end as apply_id,
+    nullif(r.slice, '') as slice,
     array(select h.address from kl_internal.held_scopes(r.writes, '{}') as h) as addresses,
     r.created_at as acquired_at, now() - r.created_at as age
 from kl_internal.reservations as r
@@ -44,12 +50,15 @@ as
 select
     r.id as apply_id, r.state_id, s.name as state_name, r.from_version_id, r.to_version_id, r.actor,
     r.principal, r.status, r.source_serial, r.last_serial as committed_serial, r.info,
-    r.resources_planned, r.resources_applied, r.error_summary, r.started_at, r.finished_at
+    r.resources_planned, r.resources_applied, r.error_summary, r.started_at, r.finished_at,
+    r.lane, r.git_commit
 from kl_internal.run_results as r
 join kl_internal.visible_states as s on s.id = r.state_id;
 
 comment on view kl.apply_runs is
-'One row for each apply by a client of the state engine protocol, finished or not.';
+'One row for each scoped kl apply and each run of the state engine protocol, finished or not.
+
+lane: native-slice or full-trunk-fallback for kl apply, otherwise null.';
 
 -- The scopes that somebody holds, without the ranges of kl_internal.shared_paths. All but some
 -- slices is "*".

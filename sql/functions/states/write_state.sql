@@ -18,6 +18,7 @@ declare
     v_state   kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, true, 'finish');
     v_head    kl_internal.document_head := (p_serial, p_lineage, p_terraform_version, p_rest);
     v_lock    kl_internal.reservations%rowtype;
+    v_run_id  text;
     v_slice   kl_internal.slice_paths;
     v_changes kl_internal.document_changes;
     v_version kl_internal.state_versions%rowtype;
@@ -37,6 +38,10 @@ begin
                 'left, run in its folder: kl recover';
     end if;
     v_lock := kl_internal.find_write_lock(v_state, p_slice, p_lock_id);
+    v_run_id := case
+        when p_source <> 'http_backend' then v_lock.holder
+        else kl_internal.claim_write(v_state.id, p_slice, v_lock.holder)
+    end;
     if p_source = 'apply' then
         perform kl_internal.require_permission('admin');  -- it settles drift
     elsif p_source = 'http_backend' and v_lock.info ->> 'Operation' = 'OperationTypeApply' then
@@ -56,7 +61,7 @@ begin
     ) then
         outcome := 'written';
         v_version := kl_internal.write_version(
-            v_state.id, (p_source, v_lock.info ->> 'Operation', v_lock.holder, null),
+            v_state.id, (p_source, v_lock.info ->> 'Operation', v_run_id, null),
             v_changes.closed, v_slice.writes,
             case
                 when p_slice = '' then v_head

@@ -1,0 +1,229 @@
+create or replace function kl.begin_scoped_apply(
+    p_state             text,
+    p_apply_id          uuid,
+    p_lane              text,
+    p_slice             text,
+    p_actor             text,
+    p_who               text default null,
+    p_blocks            text[] default '{}',
+    p_resources_planned integer default null,
+    p_git_commit        text default null,
+    p_info              json default '{}'
+)
+returns void
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, p_create => true);
+begin
+    perform kl_internal.require_release();
+    if (p_lane in ('native-slice', 'full-trunk-fallback')) is not true or exists (
+        select from kl_internal.apply_runs as a where a.id = p_apply_id and a.state_id <> v_state.id
+    ) then
+        raise exception using
+            errcode = 'KL001', detail = '{}',
+            message = 'a run needs a new UUID, and the lane native-slice or full-trunk-fallback';
+    end if;
+    insert into kl_internal.apply_runs (
+        state_id, id, from_no, actor, principal, source_serial, info, resources_planned, lane,
+        slice, who, git_commit, blocks
+    )
+    values (
+        v_state.id, p_apply_id, v_state.version_no, p_actor, (kl_internal.caller()).principal,
+        (kl_internal.current_version(v_state.id)).serial, coalesce(p_info, '{}'),
+        p_resources_planned, p_lane, p_slice, p_who, p_git_commit, p_blocks
+    )
+    on conflict (state_id, id) do nothing;  -- the first response was lost
+end;
+$$;
+
+comment on function kl.begin_scoped_apply(
+    text, uuid, text, text, text, text, text[], integer, text, json
+) is
+'Record that kl apply is about to start Terraform for a scope.
+
+p_slice: the one in Terraform''s backend address. p_who: the name in its lock, or null if it takes
+none. Its lock and its versions then belong to this run. p_blocks: what the plan changes.
+Locks: state row. Raises: KL001, KL101, KL102, KL206, KL309.';
+
+create or replace function kl.continue_scoped_apply(p_state text, p_apply_id uuid, p_slice text)
+returns void
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_run kl_internal.apply_runs%rowtype := kl_internal.lock_run(p_apply_id, p_state);
+begin
+    update kl_internal.apply_runs as a
+    set slice = p_slice, lock_id = null
+    where a.state_id = v_run.state_id and a.id = v_run.id and a.slice is not null;
+end;
+$$;
+
+comment on function kl.continue_scoped_apply(text, uuid, text) is
+'Let a scoped apply go on over another slice, to write the outputs that it left out.
+
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL204, KL206.';
+
+create or replace function kl.finish_scoped_apply(
+    p_state    text,
+    p_apply_id uuid,
+    p_status   text,
+    p_error    text default null,
+    p_unlock   boolean default false
+)
+returns void
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, true, 'finish');
+    v_run   kl_internal.apply_runs%rowtype;
+begin
+    if (p_status in ('committed', 'failed', 'aborted')) is not true then
+        raise exception using
+            errcode = 'KL001', message = 'invalid status: use committed, failed or aborted',
+            detail = '{}';
+    end if;
+    select a.* into v_run
+    from kl_internal.apply_runs as a
+    where a.state_id = v_state.id and a.id = p_apply_id and a.slice is not null;
+    if v_run.principal is distinct from (kl_internal.caller()).principal then
+        perform kl_internal.require_permission('state:write');  -- kl recover, with a new token
+    end if;
+    update kl_internal.apply_runs as a
+    set slice = null, finished_at = clock_timestamp(),
+        -- An abort that came too late has stopped nothing.
+        status = case when a.status = 'aborted' and p_status = 'failed' then 'aborted'
+            else p_status end,
+        error_summary = case when p_status <> 'committed'
+            then coalesce(a.error_summary, p_error) end,
+        resources_applied = case
+            when p_status = 'committed' and a.resources_planned is not null then a.resources_planned
+            else least(a.resources_planned, kl_internal.count_applied(a))
+        end
+    where a.state_id = v_run.state_id and a.id = v_run.id;
+    perform kl.unlock_state(p_state, r.holder, r.slice)
+    from kl_internal.reservations as r
+    where p_unlock and r.state_id = v_state.id and r.holder = v_run.lock_id and not r.waits;
+    perform kl_internal.forget_unwritten(v_state);
+end;
+$$;
+
+comment on function kl.finish_scoped_apply(text, uuid, text, text, boolean) is
+'End a scoped apply as committed, failed or aborted. Doing it again changes nothing.
+
+p_unlock: release the lock of its Terraform, which is known to be dead.
+Locks: state row. Raises: KL001, KL101, KL102, KL206.';
+
+create or replace function kl.last_applies(p_state text, p_blocks text[])
+returns table (git_commit text, actor text, blocks text[])
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state_id uuid := (kl_internal.find_state(p_state, 'state:read')).id;
+begin
+    return query
+    select l.git_commit, l.actor, array_agg(l.address order by l.address)
+    from (
+        select distinct on (b.address) b.address, r.git_commit, r.actor
+        from kl_internal.run_results as r
+        cross join lateral unnest(r.blocks) as b (address)
+        where r.state_id = v_state_id and r.to_version_id is not null
+            and b.address in (select unnest(p_blocks))
+        order by b.address, r.started_at desc
+    ) as l
+    where l.git_commit is not null
+    group by l.git_commit, l.actor;
+end;
+$$;
+
+comment on function kl.last_applies(text, text[]) is
+'Show from which git commits kl apply last changed some blocks.
+
+Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- The LockInfo, which says so if the lock belongs to a scoped apply. The fallback lane uses the
+-- ordinary address, so its lock is the first one with the announced name.
+create or replace function kl_internal.claim_lock(p_state_id uuid, p_slice text, p_info json)
+returns json
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_run kl_internal.apply_runs%rowtype;
+begin
+    -- Their kl was killed. If it is alive after all, it still finishes the run.
+    update kl_internal.apply_runs as a
+    set status = 'expired', finished_at = clock_timestamp()
+    where a.state_id = p_state_id and a.slice is not null and a.status = 'running'
+        and a.started_at < now() - case when a.who is null then interval '1 day' else '10 min' end
+        and not exists (
+            select from kl_internal.reservations as r
+            where r.state_id = a.state_id and r.holder = a.lock_id
+        );
+
+    select a.* into v_run
+    from kl_internal.apply_runs as a
+    where a.state_id = p_state_id and a.slice = p_slice
+        and p_info ->> 'Operation' = 'OperationTypeApply'
+        and coalesce(
+            a.lock_id = p_info ->> 'ID',
+            a.lane = 'native-slice'
+                or a.who = p_info ->> 'Who' and a.started_at > now() - interval '2 min'
+        )
+    order by a.lock_id, a.started_at desc
+    limit 1;
+    if not found then
+        return p_info;
+    end if;
+    update kl_internal.apply_runs as a
+    set lock_id = p_info ->> 'ID'
+    where a.state_id = p_state_id and a.id = v_run.id;
+    return p_info::jsonb || jsonb_build_object(
+        'Info', format('scoped kl apply by %s, %s, run %s', v_run.actor, v_run.lane, v_run.id)
+    );
+end;
+$$;
+
+-- The run_id of a version that Terraform writes. A scoped apply also gives it its actor.
+create or replace function kl_internal.claim_write(p_state_id uuid, p_slice text, p_lock_id text)
+returns text
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_run kl_internal.apply_runs%rowtype;
+begin
+    select a.* into v_run
+    from kl_internal.apply_runs as a
+    where a.state_id = p_state_id and a.slice = p_slice and case
+        when p_lock_id is not null then a.lock_id = p_lock_id
+        else a.lane = 'native-slice' or a.who is null and a.status <> 'expired'
+            and a.principal = (kl_internal.caller()).principal
+    end
+    order by a.started_at desc
+    limit 1;
+    if not found then
+        return p_lock_id;
+    end if;
+    perform set_config('kl.actor', v_run.actor, true);
+    return v_run.id;
+end;
+$$;
+
+-- How many resource objects have other values after the versions of a run.
+create or replace function kl_internal.count_applied(p_run kl_internal.apply_runs)
+returns bigint
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select count(distinct c.path)
+    from kl_internal.state_versions as v
+    cross join lateral kl_internal.changes_between(v.state_id, v.version_no - 1, v.version_no) as c
+    where v.state_id = p_run.state_id and v.run_id = p_run.id::text
+        and kl_internal.object_values(c.old_body) <> kl_internal.object_values(c.new_body)
+        and kl_internal.object_values(c.new_body) ->> 'status' is null;
+$$;

@@ -1,0 +1,63 @@
+create or replace function kl.state_outline(p_state text, p_slice text default '')
+returns json
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_place record := kl_internal.find_place(p_state, 'state:read');
+    v_state kl_internal.states%rowtype;
+    v_paths kl_internal.paths;
+begin
+    select s.* into v_state
+    from kl_internal.states as s
+    where s.environment_id = v_place.environment_id and s.name = v_place.name
+        and s.deleted_at is null;
+    v_paths := (kl_internal.find_slice(v_state.id, p_slice)).writes;
+    return json_build_object(
+        'version_no', coalesce(v_state.version_no, 0),
+        'may_write', (kl_internal.caller()).permissions && '{state:write,admin}',
+        'has_receipts', exists (
+            select from kl_internal.receipts as r
+            where r.state_id = v_state.id and r.expires_at > now()
+        ),
+        'outputs', array(
+            select o.address
+            from kl_internal.open_objects(
+                v_state.id, v_paths * kl_internal.paths_below('{output}')
+            ) as o
+            order by o.path
+        ),
+        'instances', (
+            select coalesce(json_object_agg(kl_internal.path_address(i.path), i.count), '{}')
+            from (
+                select b.config_path as path, sum(o.count) as count
+                from (
+                    select o.block, count(*)
+                    from kl_internal.open_objects(v_state.id, v_paths) as o
+                    where strpos(o.address, '[') > 0
+                    group by o.block
+                ) as o
+                cross join lateral kl_internal.block_of(v_state.id, o.block) as b
+                group by b.config_path
+                having sum(o.count) > 1
+            ) as i
+        ),
+        'deleted', array(
+            select d.address
+            from kl_internal.drift as d
+            join kl_internal.objects as o
+                on o.state_id = d.state_id and o.path = d.path and o.closed_no is null
+            where d.state_id = v_state.id and d.kind = 'deleted' and d.settled_at is null
+                and v_paths @> d.path
+            order by d.path
+        )
+    );
+end;
+$$;
+
+comment on function kl.state_outline(text, text) is
+'Show what kl plan -changed needs to know of a state without downloading it.
+
+version_no: 0 if there is no state yet. instances: by block, where there are several. deleted:
+objects that a refresh did not find, and that are still in the state.
+Raises: KL001, KL002, KL101, KL102, KL205, KL206.';
