@@ -29,6 +29,7 @@ _COMMANDS: Final[Mapping[str, tuple[str, str]]] = MappingProxyType(
         ),
         "apply": ("cli.commands.apply", "Change some files or resources, and nothing else."),
         "show": ("cli.commands.plan", "Show a saved plan."),
+        "abort": ("cli.commands.apply", "Stop a running kl apply gracefully."),
         "recover": (
             "cli.commands.apply",
             "Save what a broken apply could not save, and free its locks.",

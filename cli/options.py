@@ -16,8 +16,8 @@ from pyengine.settings import Settings, load, split_state_url
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
-# What else the context has. of_folder: use only the state that `terraform init` has recorded.
-_NO_SETTINGS: Final = ("format", "state", "started_in", "of_folder")
+# What else the context has.
+_NO_SETTINGS: Final = ("format", "state", "started_in")
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -106,6 +106,14 @@ def with_formats(*formats: str) -> Callable[[F], F]:
     return add
 
 
+def actor_option(function: F) -> F:
+    """Add only -actor, for commands whose state is the backend's."""
+    name, metavar, text = _OPTIONS[-1]
+    return click.option(name, metavar=metavar, help=text, expose_value=False, callback=_remember)(
+        function
+    )
+
+
 def _remember(ctx: click.Context, param: click.Parameter, value: object) -> None:
     if value is not None and param.name is not None:
         ctx.ensure_object(dict)[param.name] = value
@@ -122,7 +130,7 @@ def settings_of(ctx: click.Context) -> Settings:
     flags = {key: value for key, value in given.items() if key not in _NO_SETTINGS}
     if "state_url" in flags and flags.keys() & {"database_url", "data_dir"}:
         raise click.UsageError("use either -state-url, or -database-url or -data-dir", ctx)
-    settings = load(flags, of_folder="of_folder" in given)
+    settings = load(flags)
     if settings.state_url is not None and settings.transport == "http":
         split_state_url(settings.state_url)  # raises if it is invalid
     return settings

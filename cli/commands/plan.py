@@ -1,86 +1,155 @@
-"""kl plan and kl show: run the real terraform or tofu, for a part of a configuration."""
+"""kl plan and kl show: run the real terraform or tofu for a scope of a configuration."""
 
-import shutil
-from typing import Final
+import sys
+from collections.abc import Sequence
+from typing import Any, Final
 
 import click
 
-from cli.configuration.syntax import FullPlanNeededError
-from cli.planning.planner import Request, plan_scope
-from cli.planning.project import Project, tell
-from cli.planning.scratch_run import CHANGES
-from cli.planning.terraform import TerraformCommand, find_program, flags_of, terraform_flags
-from pyengine.errors import KilolockError
+from cli.commands.terraform_options import (
+    F,
+    TerraformCommand,
+    flags_of,
+    program_of,
+    project_of,
+    refuse_other_state,
+    terraform_flags,
+)
+from cli.configuration.addresses import parse_target
+from cli.output import escaped, kl_command
+from cli.planning import flags, saved_plan
+from cli.planning.hints import print_notice, print_output
+from cli.planning.planner import Planner
+from cli.planning.request import Request, plan_request
+from cli.planning.rounds import CHANGES, PlanFailedError
+from pyengine.errors import EXIT_FAILED, KilolockError
 
-scope_options: Final = (
-    click.option(
-        "-f",
-        "-file",
-        "files",
-        multiple=True,
-        metavar="FILE",
-        help="Only what this file declares. More files can follow.",
-    ),
-    click.option(
+_SWITCHES: Final = {
+    "-with-dependents": "With -f or -target: also plan the blocks that the changes affect.",
+    "-allow-incomplete": "With -f or -target: go on although dependents are left behind.",
+    "-changed": "Find the scope automatically; equals a full plan with -refresh=false.",
+    "-explain": "With -changed: say why each block is planned.",
+    "-allow-removed": "With -changed: allow destroying resources whose block was deleted.",
+}
+
+
+def scope_options(function: F) -> F:
+    """Add the options that choose a scope."""
+    for name, text in reversed(_SWITCHES.items()):
+        function = click.option(name, is_flag=True, help=text)(function)
+    function = click.option(
         "-target",
         "targets",
         multiple=True,
         metavar="ADDRESS",
         help="Only this resource or module. Can be repeated.",
-    ),
-)
+    )(function)
+    return click.option(
+        "-f",
+        "-file",
+        "files",
+        multiple=True,
+        metavar="FILE",
+        help="Only what this file declares, or what reads it. More files can follow.",
+    )(function)
+
+
+def request_of(
+    ctx: click.Context, more_files: Sequence[str], scope: dict[str, Any], *, will_apply: bool
+) -> Request | None:
+    """Return the request in the values of `scope_options`. None: they choose no scope."""
+    refuse_other_state(ctx)
+    is_named = bool(scope["files"] or scope["targets"])
+    if is_named and scope["changed"]:
+        raise click.UsageError("-changed finds the scope itself; leave out -f and -target", ctx)
+    if not is_named and (scope["with_dependents"] or scope["allow_incomplete"]):
+        raise click.UsageError("-with-dependents and -allow-incomplete need -f or -target", ctx)
+    if not scope["changed"] and (scope["explain"] or scope["allow_removed"]):
+        raise click.UsageError("-explain and -allow-removed need -changed", ctx)
+    if not is_named and not scope["changed"]:
+        return None
+    parsed: dict[str, Any] = {
+        "command": ctx.command.name,
+        "files": [name.removeprefix("=") for name in (*scope["files"], *more_files)],
+        "targets": [parse_target(target) for target in scope["targets"]],
+        "flags": flags.collect(str(ctx.command.name), flags_of(ctx)),
+    }
+    return Request(**scope | parsed, will_apply=will_apply)
+
+
+def ask_variable(name: str, description: str, is_secret: bool) -> str | None:
+    """Prompt as Terraform does."""
+    click.echo(f"var.{name}" + (f"\n  {escaped(description)}\n" if description else ""))
+    is_terminal = sys.stdin.isatty()
+    try:
+        hidden = is_secret and is_terminal
+        return str(click.prompt("  Enter a value", "", hide_input=hidden, show_default=False))
+    except click.Abort:
+        if is_terminal:
+            raise
+        return None  # Terraform names what is missing
 
 
 @click.command(cls=TerraformCommand)
 @click.argument("more_files", metavar="", nargs=-1)
-@scope_options[0]
-@scope_options[1]
+@scope_options
+@click.option("-verify", is_flag=True, help="Also run the full plan; exit with 1 if it disagrees.")
 @click.option("-out", metavar="FILE", help="Save the plan, for kl apply FILE.")
 @click.option("-detailed-exitcode", is_flag=True, help="Exit with 2 if there are changes.")
 @terraform_flags
 @click.pass_context
 def plan(
     ctx: click.Context,
+    /,
     more_files: tuple[str, ...],
-    files: tuple[str, ...],
-    targets: tuple[str, ...],
     out: str | None,
     *,
+    verify: bool,
     detailed_exitcode: bool,
+    **scope: Any,  # noqa: ANN401 - those of scope_options
 ) -> int:
-    """Show what Terraform would change in some files or resources, in seconds.
+    """Show what Terraform would change, planning only what changed or what you name.
 
-    Everything else stays as it is. Without -f and -target, this is terraform plan.
+    Without -changed, -f and -target, this is terraform plan.
     """
-    if more_files and not files:
+    if more_files and not scope["files"]:
         raise click.UsageError(f"unexpected argument {more_files[0]!r}; a file needs -f", ctx)
-    program, flags = find_program(ctx), flags_of(ctx)
-    words = [*flags, *([f"-out={out}"] if out else [])]
-    if detailed_exitcode:
-        words.append("-detailed-exitcode")
-    if not files and not targets:
-        tell(f"running {program.name} plan")
-        return program.run(["plan", *words])
-
-    request = Request((*files, *more_files), targets, flags)
-    project = Project(ctx, program)
+    request = request_of(ctx, more_files, scope, will_apply=bool(out))
+    if request is None:
+        if verify:
+            raise click.UsageError("-verify needs -changed, -f or -target", ctx)
+        own = [f"-out={out}"] * bool(out) + ["-detailed-exitcode"] * detailed_exitcode
+        return run_plain(ctx, "plan", *own)
+    project = project_of(ctx)
+    if out and (project.program.folder / out).is_dir():
+        raise click.UsageError(f"-out needs a file, and {out} is a directory", ctx)
+    planner, planned = Planner(project), None
     try:
-        planned = plan_scope(project, request)
-    except FullPlanNeededError as reason:
-        if out:  # applying it would change more than what was asked for
-            raise KilolockError(
-                "invalid_request",
-                f"cannot save a plan of a part, because {reason}; to save a plan of everything,"
-                " leave out -f and -target",
-            ) from reason
-        tell(f"running {program.name} plan for everything, because {reason}")
-        return program.run(["plan", *words])
+        planned = plan_request(project, planner, request, ask_variable)
+        if verify and not planned.verify():
+            return EXIT_FAILED
+    except PlanFailedError as exc:
+        print_output(exc.output if planned else b"")
+        return EXIT_FAILED
+    if planned.objection and out:
+        raise KilolockError("invalid_request", planned.objection)
+    if planned.objection:
+        print_notice(f"kl apply would stop: {planned.objection}")
     if out:
-        planned.run.plan.chmod(0o600)  # it has secrets
-        shutil.move(planned.run.plan, program.folder / out)
-        tell(f"saved the plan; to apply exactly that, run: kl apply {out}")
-        project.end_run(planned.run, keep_slice=True)
-    return CHANGES if detailed_exitcode and planned.has_changes else 0
+        manifest = saved_plan.describe(project, planned.last, request.flags, planner.fallback)
+        saved_plan.save(planned.last.run.plan, manifest, project.program.folder / out)
+        project.end_run(planned.last.run, keep_slice=True)
+        apply = kl_command("apply", f"./{out}" if out.startswith("-") else out)
+        print_notice(f"saved the plan; to apply exactly that, run: {apply}")
+    detailed_exitcode = detailed_exitcode or flags.is_on(request.flags, "-detailed-exitcode")
+    return CHANGES if detailed_exitcode and planned.last.has_changes else 0
+
+
+def run_plain(ctx: click.Context, name: str, *words: str) -> int:
+    """Run Terraform's own command for the whole configuration."""
+    program = program_of(ctx)
+    print_notice(f"running {program.name} {name}")
+    return program.run([name, *flags_of(ctx), *words])
 
 
 @click.command(cls=TerraformCommand)
@@ -91,7 +160,7 @@ def plan(
 def show(ctx: click.Context, file: str, *, as_json: bool, no_color: bool) -> int:
     """Show a saved plan."""
     flags = {"-json": as_json, "-no-color": no_color}
-    return find_program(ctx).run(["show", *(name for name in flags if flags[name]), file])
+    return program_of(ctx).run(["show", *(name for name in flags if flags[name]), file])
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (plan, show)

@@ -13,6 +13,7 @@ from msgspec.structs import asdict
 
 from cli.client import Client, call, use
 from cli.commands.refresh import concurrency_option, search_path_option
+from cli.commands.terraform_options import TerraformCommand, flags_of, project_of, variable_flags
 from cli.options import (
     TEXT,
     Group,
@@ -23,7 +24,6 @@ from cli.options import (
     state_option,
 )
 from cli.output import cell, kl_command, print_json, print_table
-from cli.planning.terraform import TerraformCommand, flags_of, variable_flags
 from pyengine import textfile
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.provider.address import config_address
@@ -137,14 +137,20 @@ def _read_object(file: BinaryIO) -> bytes:
 def _configure_all(ctx: click.Context, search_path: tuple[Path, ...]) -> int:
     """Store all provider blocks of the current folder. Name those that cannot be stored."""
     from cli.planning.provider_blocks import store_blocks
-    from cli.planning.scratch_run import PlanFailedError
+    from cli.planning.rounds import PlanFailedError
 
     state = state_of(ctx)
     try:
-        stored = store_blocks(ctx, state, flags_of(ctx), SearchPath.from_environment(search_path))
+        stored = store_blocks(
+            project_of(ctx),
+            lambda work: use(ctx, work),
+            state,
+            flags_of(ctx),
+            SearchPath.from_environment(search_path),
+        )
     except PlanFailedError as exc:
         click.echo(exc.output, nl=False, err=True)
-        return exc.code
+        return EXIT_FAILED
     if format_of(ctx) == "json":
         print_json([{"state": state, "provider": name, "problem": stored[name]} for name in stored])
     else:

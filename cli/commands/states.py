@@ -116,6 +116,7 @@ def status(ctx: click.Context, name: str | None) -> None:
     ]
     running = [
         f"{kind} by {run['actor']} for {age(run['age_seconds'])}"
+        + (f": run {run['apply_id']}" if kind == "apply" else "")
         for kind in ("apply", "refresh")
         for run in found[f"{kind}_runs"]
     ]
@@ -132,12 +133,13 @@ def status(ctx: click.Context, name: str | None) -> None:
 
 def _tell_unfinished() -> None:
     """Say whether a `kl plan` or `kl apply` in this folder was cut off."""
-    from cli.planning.project import ERRORED, is_applying, tell, unfinished_runs
+    from cli.planning.hints import print_notice
+    from cli.planning.runs import ERRORED, is_applying, unfinished_runs
     from cli.planning.terraform import data_folder
 
     folder, data = Path.cwd(), data_folder(Path.cwd())
     if not is_applying(data) and ((folder / ERRORED).exists() or unfinished_runs(data)):
-        tell("an apply in this folder did not finish; run: kl recover")
+        print_notice("an apply in this folder did not finish; run: kl recover")
 
 
 @click.command(cls=Command)

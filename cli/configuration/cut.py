@@ -1,22 +1,17 @@
 """Choose what stays of a configuration, so that a plan of the rest is exact for a scope.
 
-The **scope** may change. Its **neighbours** are what it needs; they stay as they are.
+The **scope** may change. Its **dependencies** are what it needs; they stay as they are.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from collections.abc import Set as AbstractSet
+from dataclasses import dataclass, replace
 from typing import Final
 
-from cli.configuration.graph import (
-    Configuration,
-    Node,
-    covers,
-    is_object,
-    node_of,
-    parent,
-    show,
-)
-from cli.configuration.syntax import CONFIGURATION_FILES, FullPlanNeededError, kind_of
+from cli.configuration.addresses import Node, Target, child, is_root_output, node_of, show
+from cli.configuration.graph import Configuration
+from cli.configuration.items import FallbackError, is_object, kind_of
+from cli.configuration.statements import Statements
 
 # An output that needs more than this beside the scope is computed after the apply. Terraform would
 # ask the cloud for each of them.
@@ -25,173 +20,135 @@ _OUTPUT_LIMIT: Final = 10
 
 @dataclass(frozen=True)
 class Scope:
-    """What may change: objects and outputs, and objects of the state that no file has any more."""
+    """What may change."""
 
+    # Objects and root outputs, and any other items that Terraform is to evaluate.
     nodes: frozenset[Node]
+    # Objects and outputs of the state that no file has any more.
     removed: frozenset[Node] = frozenset()
-    # Provider blocks that stay in any case, such as those of the removed objects.
-    providers: frozenset[Node] = frozenset()
-    # What used a removed object, and must stop using it before that is destroyed.
-    dependents: frozenset[Node] = frozenset()
+    # Dependencies that no reference shows, such as the provider blocks of removed objects.
+    also: frozenset[Node] = frozenset()
+    # Addresses that the nodes cannot express: instances, or blocks in a file that we cannot read.
+    targets: tuple[Target, ...] = ()
+    # Of these nodes, only what `targets` selects may change.
+    partial: frozenset[Node] = frozenset()
 
     def has(self, address: str) -> bool:
         """Tell whether the object at an address may change."""
-        return node_of(address) in self.nodes | self.removed
+        node = node_of(address)
+        if node not in self.partial and (node in self.nodes or node in self.removed):
+            return True
+        return any(target.covers(address) for target in self.targets)
+
+    def plus(self, nodes: AbstractSet[Node]) -> "Scope":
+        """Return a wider scope."""
+        return replace(self, nodes=self.nodes.union(nodes), partial=self.partial - nodes)
 
 
-@dataclass
+@dataclass(frozen=True)
 class Cut:
     """What stays.
 
-    keep: all nodes. writes, reads, seen: addresses for the slice of the state, as kl.create_slice
-    wants them. create_first: resources that something outside makes `create_before_destroy`.
-    skipped_outputs: outputs that use the scope, but are left alone. needs_variables: a plan lacks
-    the values of some variables.
+    keep: all nodes. needed: those that the scope's objects need. writes, reads, seen: what the
+    slice has, as in kl.create_slice. create_first: resources that something outside makes
+    `create_before_destroy`. skipped_outputs: outputs that use the scope, but are left alone.
     """
 
     keep: set[Node]
-    writes: list[str] = field(default_factory=list)
-    reads: list[str] = field(default_factory=list)
-    seen: list[str] = field(default_factory=list)
-    create_first: set[Node] = field(default_factory=set)
-    skipped_outputs: list[str] = field(default_factory=list)
-    needs_variables: bool = False
+    needed: set[Node]
+    writes: set[Node]
+    reads: set[Node]
+    seen: set[Node]
+    create_first: set[Node]
+    skipped_outputs: list[str]
 
 
-def cut(configuration: Configuration, scope: Scope, held: frozenset[Node] = frozenset()) -> Cut:
-    """Cut a configuration to a scope.
+def cut(
+    configuration: Configuration,
+    statements: Statements,
+    scope: Scope,
+    held: AbstractSet[Node] = frozenset(),
+    outputs: Iterable[Node] = (),
+) -> Cut:
+    """Cut a configuration to a scope. Raises FallbackError.
 
-    held: nodes with a pending change that is not wanted now. Outputs that need one are left alone.
+    held: nodes with a pending change that is not wanted now. outputs: root outputs to take along if
+    they use the scope, unless they need a held node.
     """
-    moves = _Moves(configuration)
-    settings = [("", key) for key in configuration.module("").keys("terraform")]
-    objects = [node for node in scope.nodes if is_object(node[1])]
-    keep = configuration.closure([*objects, *scope.providers, *scope.dependents, *settings])
-    _add_statements(configuration, keep, scope, moves)
-    neighbours = set(keep)
+    if configuration.unreadable:
+        raise FallbackError(f"{configuration.unreadable[0]} cannot be read")
+    # All root variables stay as they are declared, so that none has an invented value.
+    start = [*scope.also, *configuration.root("terraform", "var")]
+    keep = configuration.closure([*start, *(n for n in scope.nodes if not is_root_output(n))])
+    addresses = _complete(configuration, statements, keep, scope)
+    needed = set(keep)
     configuration.add_needs(keep, scope.nodes)
-    skipped = _add_outputs(configuration, keep, scope, held)
-    _add_statements(configuration, keep, scope, moves)
+    skipped = _add_outputs(configuration, keep, scope, held, outputs)
+    everything = _complete(configuration, statements, keep, scope)
     _refuse_unsafe(configuration, keep, scope)
 
-    outputs = {node for node in keep if not node[0] and node[1].startswith("output.")}
-    writes = moves.with_old_addresses(scope.nodes) | scope.removed
-    reads = moves.with_old_addresses(neighbours) - writes
-    seen = moves.with_old_addresses(keep) - writes - reads
+    own = {node for node in scope.nodes if is_object(node[1])} | scope.removed
+    moved = {node for node in statements.connected(own) if node not in configuration}
+    writes = statements.earlier(own) | moved | set(filter(is_root_output, keep))
+    for check in (node for node in keep if kind_of(node[1]) == "check"):
+        writes |= {check, (check[0], configuration.fact(check, "data") or check[1])}
     return Cut(
         keep,
-        _addresses(writes) + sorted(show(node) for node in outputs),
-        _addresses(reads),
-        _addresses(seen),
+        needed,
+        writes,
+        addresses - writes,
+        everything - addresses - writes,
         _forced_to_create_first(configuration, keep),
         skipped,
-        any(
-            item.texts.get(name) == "true"
-            for node in keep
-            if node[1].startswith("var.")
-            for item in configuration.items(node)
-            for name in ("ephemeral", "const")
-        ),
     )
 
 
-def _addresses(nodes: Iterable[Node]) -> list[str]:
-    return sorted(show(node) for node in nodes if is_object(node[1]))
+def _complete(
+    configuration: Configuration, statements: Statements, keep: set[Node], scope: Scope
+) -> set[Node]:
+    """Add what Terraform ties to the kept nodes without a reference.
 
-
-def with_old_addresses(configuration: Configuration, nodes: Iterable[Node]) -> set[Node]:
-    """Add the addresses that objects had before a `moved` block. The state may still have them."""
-    return _Moves(configuration).with_old_addresses(nodes)
-
-
-class _Moves:
-    """The `moved` blocks of a configuration."""
-
-    def __init__(self, configuration: Configuration) -> None:
-        self.blocks: list[tuple[Node, Node, Node]] = []  # the block, from, to
-        for module in configuration.modules:
-            for key in configuration.module(module).keys("moved"):
-                (item,) = configuration.items((module, key))
-                ends = (node_of(item.texts[name], module) for name in ("from", "to"))
-                self.blocks.append(((module, key), *ends))  # type: ignore[arg-type]
-
-    def with_old_addresses(self, nodes: Iterable[Node]) -> set[Node]:
-        """Add the addresses where the objects of some nodes may still be in the state."""
-        found = {node for node in nodes if is_object(node[1])}
-        new = found if self.blocks else set()
-        while new:
-            new = {
-                _before_move(node, old, moved)
-                for _, old, moved in self.blocks
-                for node in new
-                if covers(moved, node)
-            } - found
-            found |= new
-        return found
-
-
-def _before_move(node: Node, old: Node, new: Node) -> Node:
-    """Return the address that a node had before a move of itself or of a module around it."""
-    return old if new[1] else (old[0] + node[0].removeprefix(new[0]), node[1])
-
-
-def _add_statements(
-    configuration: Configuration, keep: set[Node], scope: Scope, moves: _Moves
-) -> None:
-    """Keep the `moved`, `import` and `removed` blocks that concern what is kept."""
-    statements = [(block, [old, new]) for block, old, new in moves.blocks]
-    for module in configuration.modules:
-        for key in configuration.module(module).keys("import"):
-            (item,) = configuration.items((module, key))
-            statements.append(((module, key), [node_of(item.texts["to"], module)]))
-    for module in configuration.modules if scope.removed else ():
-        for key in configuration.module(module).keys("removed"):
-            (item,) = configuration.items((module, key))
-            origin = node_of(item.texts["from"], module)
-            if any(covers(origin, node) for node in scope.removed):
-                configuration.add_needs(keep, [(module, key)])
-
-    linked: set[Node] = set()  # a moved from b, b moved from c: b has no block any more
-    left = [statement for statement in statements if statement[0] not in keep]
-    while left:
-        concerned = _Concerned(keep | linked)
-        found = [(block, ends) for block, ends in left if any(map(concerned.by, ends))]
-        if not found:
-            break
-        for block, ends in found:
-            linked.update(end for end in ends if end[1])
-            configuration.add_needs(keep, [block, *(end for end in ends if end in configuration)])
-        left = [statement for statement in left if statement[0] not in keep]
-
-
-class _Concerned:
-    """Finds out quickly whether an address covers one of many nodes."""
-
-    def __init__(self, nodes: set[Node]) -> None:
-        self._nodes = nodes
-        self._modules: set[str] = set()
-        for module in {module for module, _ in nodes}:
-            while module and module not in self._modules:
-                self._modules.add(module)
-                module = parent(module)[0]
-
-    def by(self, address: Node) -> bool:
-        return address in self._nodes if address[1] else address[0] in self._modules
+    Returns every address at which the state may have their objects, before or after the apply.
+    """
+    size = -1
+    addresses: set[Node] = set()
+    while size != len(keep):
+        size = len(keep)
+        objects = [node for node in keep if is_object(node[1])]
+        addresses = statements.connected([*objects, *scope.removed])
+        more = statements.about(addresses) | addresses
+        for module, key in keep:
+            if kind_of(key) == "module":
+                inner = child(module, key)
+                more.update((inner, name) for name in configuration.module(inner).keys("terraform"))
+            elif kind_of(key) == "argument":
+                call, _, name = key[:-1].partition("(")
+                more |= {(module, call), (child(module, call), f"var.{name}")}
+            elif kind_of(key) == "passed":
+                call, _, name = key[:-1].partition("{")
+                more |= {(module, call), (child(module, call), f"required.{name.split('.')[0]}")}
+            more.update(end for end in statements.ends.get((module, key), {}).values() if end[1])
+        configuration.add_needs(keep, [node for node in more if node in configuration])
+    return addresses
 
 
 def _add_outputs(
-    configuration: Configuration, keep: set[Node], scope: Scope, held: frozenset[Node]
+    configuration: Configuration,
+    keep: set[Node],
+    scope: Scope,
+    held: AbstractSet[Node],
+    outputs: Iterable[Node],
 ) -> list[str]:
     """Keep the root outputs that use the scope. Return those that are left alone."""
     skipped = []
-    neighbours = set(keep)
-    for key in configuration.module("").keys("output"):
-        needs = configuration.closure([("", key)])
-        if ("", key) in neighbours or needs.isdisjoint(scope.nodes | scope.removed):
+    known = set(keep)
+    for output in outputs:
+        needs = configuration.closure([output])
+        if output in known or needs.isdisjoint(scope.nodes):
             continue
-        more = needs - neighbours
+        more = needs - known
         if len(more) > _OUTPUT_LIMIT or more & held:
-            skipped.append(key.removeprefix("output."))
+            skipped.append(output[1].removeprefix("output."))
         else:
             keep |= needs
     return skipped
@@ -202,34 +159,34 @@ def _forced_to_create_first(configuration: Configuration, keep: set[Node]) -> se
 
     A resource with `create_before_destroy` forces that on all that it depends on.
     """
-    declared = {
-        (module, key)
-        for module in configuration.modules
-        for file in configuration.module(module).files
-        for key in file.create_before_destroy
-    }
-    if declared <= keep:
+    declared = set()
+    for module in configuration.modules:
+        for file in configuration.module(module).files:
+            for node in ((module, key) for key in file.create_before_destroy):
+                value = configuration.fact(node, "create_before_destroy")
+                if value == "true":
+                    declared.add(node)
+                elif value != "false":
+                    raise FallbackError(f"{show(node)} computes create_before_destroy")
+    if declared <= keep and not any(kind_of(key) == "module" for _, key in keep):
         return set()
-    forced = configuration.closure(declared - keep, order=True)
+    forced = configuration.closure(declared, order=True)
     return {node for node in forced & keep - declared if kind_of(node[1]) == "resource"}
 
 
 def _refuse_unsafe(configuration: Configuration, keep: set[Node], scope: Scope) -> None:
-    """Raise FullPlanNeededError for what a cut plan would get wrong."""
-    for node in keep:
+    """Raise FallbackError for what a cut plan could get wrong."""
+    if configuration.fact(("", "terraform.encryption"), "state") is not None:
+        raise FallbackError("the configuration encrypts the state")
+    for node in sorted(keep):
         module, key = node
         if key.startswith("action."):
-            raise FullPlanNeededError(f"{show(node)} is an action")
-        if key.startswith("import@") and module:
-            raise FullPlanNeededError(f"{show((module, ''))} has an import block")
-        if key.startswith("provider.") and not scope.nodes.isdisjoint(
-            configuration.closure([node])
-        ):
-            raise FullPlanNeededError(
-                f"provider {key.removeprefix('provider.')} needs a resource in this part"
-            )
-        for item in configuration.items(node):
-            if CONFIGURATION_FILES in item.needs:
-                raise FullPlanNeededError(f"{show(node)} reads the text of configuration files")
-    if ("", "terraform.encryption.state") in keep:
-        raise FullPlanNeededError("the configuration encrypts the state")
+            raise FallbackError(f"{show(node)} is an action")
+        if key.startswith("import.") and module:
+            raise FallbackError(f"{show((module, ''))} has an import block")
+        if reason := configuration.fact(node, "uncuttable"):
+            raise FallbackError(f"{show(node)} {reason}")
+        if key.startswith("provider."):
+            for other in sorted(configuration.closure([node]) & scope.nodes):
+                if kind_of(other[1]) == "resource":
+                    raise FallbackError(f"{show(node)} reads {show(other)}, which is in the scope")

@@ -1,52 +1,48 @@
-"""All items of one module folder.
+"""All items of one module directory.
 
 Parsing 50,000 resources takes seconds, so the result is kept in `.terraform/kl/cache`. An index
-says which file declares what. Only the files that are asked for are decoded.
+says which file declares what. Only the items that are asked for are decoded.
 """
 
 import hashlib
 import os
 import re
 from collections import defaultdict
+from collections.abc import Iterator
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
 import msgspec
 from msgspec import Struct
 
-from cli.configuration.json_syntax import read_json
-from cli.configuration.syntax import (
-    FullPlanNeededError,
-    Item,
-    Parsed,
-    kind_of,
-    read_native,
-    span_of,
-)
+from cli.configuration.blocks import items_of
+from cli.configuration.expressions import CONFIGURATION
+from cli.configuration.items import Item, UnreadableError, kind_of
+from cli.configuration.json_syntax import JsonFile
+from cli.configuration.syntax import NativeFile, PathUse
 
-_FORMAT: Final = 2  # of the cache
-_ENDINGS: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
-_REQUIRED: Final = {"moved": ("from", "to"), "import": ("to",), "removed": ("from",)}
-_LEADS_UP: Final = re.compile(rb"(?:\.\./)+|\.\.(?=\")")
-_CREATE_BEFORE_DESTROY: Final = re.compile(
-    rb'create_before_destroy"?\s*[=:]\s*"?(?:true|\$\{true\})'
-)
+_FORMAT: Final = 3  # of the cache
+_ITEMS: Final = msgspec.msgpack.Decoder(list[Item])
+_OVERRIDE: Final = re.compile(r"(?:.*_)?override\.(?:tf|tofu)(?:\.json)?")
 
 
 class File(Struct, frozen=True, array_like=True):
     """One file in the index.
 
-    keys: its items by kind. create_before_destroy: the resources that declare it. levels_up: how
-    far a path in it may lead up. content: the parsed file, encoded.
+    keys, content: its items by kind, and their encoded lists. mentions: the keys that they refer
+    to. create_before_destroy: the resources that set it. bad_line: where it cannot be read.
     """
 
     name: str
-    stamp: list[int]
-    keys: dict[str, list[str]]
-    create_before_destroy: list[str]
-    levels_up: int
-    content: bytes
+    digest: bytes
+    keys: dict[str, list[str]] = {}
+    content: dict[str, bytes] = {}
+    mentions: list[str] = []
+    create_before_destroy: list[str] = []
+    path_uses: list[PathUse] = []
+    bad_line: int | None = None
 
     @property
     def is_json(self) -> bool:
@@ -54,114 +50,135 @@ class File(Struct, frozen=True, array_like=True):
         return self.name.endswith(".json")
 
     @property
-    def parsed(self) -> Parsed:
-        """Return its items."""
-        return msgspec.msgpack.decode(self.content, type=Parsed)
+    def all_keys(self) -> list[str]:
+        """Return the keys of all its items."""
+        return [key for keys in self.keys.values() for key in keys]
+
+    def items(self, *kinds: str) -> Iterator[Item]:
+        """Yield its items of some kinds, or all of them."""
+        for kind in kinds or self.content:
+            if kind in self.content:
+                yield from _ITEMS.decode(self.content[kind])
 
 
 class Folder:
-    """The items of a folder by key. A block and what overrides it have the same key."""
+    """The items of a directory by key. A block and what overrides it have the same key."""
 
     def __init__(self, path: Path, cache: Path, *, tofu: bool) -> None:
-        """Read the files that have changed. tofu: also those that only OpenTofu reads."""
-        self.path = path
-        self.files = _read_folder(path, cache, tofu=tofu)
-        self._keys: defaultdict[str, list[str]] = defaultdict(list)
-        self._declared: dict[str, list[File]] = {}
+        """Read the files, and parse those that have changed. tofu: also the .tofu files."""
+        self.path, self._tofu = path, tofu
+        self._stamps = self._read_stamps()
+        # Later steps use these bytes, whatever an editor saves meanwhile.
+        self.sources = {name: (path / name).read_bytes() for name in self._stamps}
+        self.files = _index(self.sources, cache)
+        self._declared: dict[str, tuple[File, ...]] = {}
         for file in self.files:
-            for kind, keys in file.keys.items():
-                self._keys[kind] += keys
-                for key in keys:
-                    self._declared.setdefault(key, []).append(file)
-        self._items: dict[str, dict[str, list[Item]]] = {}
+            here = dict.fromkeys(file.all_keys, (file,))
+            again = here.keys() & self._declared.keys()
+            self._declared |= here | {key: (*self._declared[key], file) for key in again}
+        self._items: dict[str, list[Item]] = {}
+        self._keys: dict[str, list[str]] = {}
 
     def __contains__(self, key: str) -> bool:
         return key in self._declared
 
     def items(self, key: str) -> list[Item]:
-        """Return the item with its overrides, or nothing."""
-        return [item for file in self._declared.get(key, ()) for item in self._items_of(file)[key]]
+        """Return the item and then its overrides, or nothing."""
+        if key not in self._items:
+            files = self.files_of(key)
+            found = defaultdict(list)
+            for file in files:
+                for item in file.items(kind_of(key)):
+                    found[item.key].append(item)
+            self._items |= {k: v for k, v in found.items() if self._declared[k] == files}
+        return self._items.get(key, [])
 
     def keys(self, *kinds: str) -> list[str]:
-        """Return the keys of some kinds."""
-        return [key for kind in kinds for key in dict.fromkeys(self._keys.get(kind, ()))]
+        """Return the keys of some kinds, or all of them."""
+        for kind in kinds:
+            if kind not in self._keys:
+                keys = (key for file in self.files for key in file.keys.get(kind, ()))
+                self._keys[kind] = list(dict.fromkeys(keys))
+        return [key for kind in kinds for key in self._keys[kind]] if kinds else [*self._declared]
 
-    def _items_of(self, file: File) -> dict[str, list[Item]]:
-        found = self._items.get(file.name)
-        if found is None:
-            found = self._items[file.name] = {}
-            for item in file.parsed.items:
-                found.setdefault(item.key, []).append(item)
+    def files_of(self, key: str) -> tuple[File, ...]:
+        """Return the files that declare or override an item."""
+        return self._declared.get(key, ())
+
+    @cached_property
+    def mentions(self) -> dict[str, list[File]]:
+        """Return the files that refer to each key."""
+        found: dict[str, list[File]] = {}
+        for file in self.files:
+            for key in file.mentions:
+                found.setdefault(key, []).append(file)
         return found
 
+    def was_edited(self) -> bool:
+        """Tell whether a file was saved, added or removed since it was read."""
+        return self._stamps != self._read_stamps()
 
-def configuration_files(names: set[str], *, tofu: bool) -> list[str]:
-    """Return the files that the program reads. For OpenTofu, a.tofu hides a.tf."""
-    endings = _ENDINGS if tofu else _ENDINGS[:2]
-    found = {
-        name
-        for name in names
-        if name.endswith(endings)
-        and not name.startswith(".")
-        and not name.endswith("~")
-        and not (name.startswith("#") and name.endswith("#"))
-    }
-    hidden = {
-        re.sub(r"\.tofu(\.json)?$", r".tf\1", name) for name in found if name.endswith(_ENDINGS[2:])
-    }
-    return sorted(found - hidden)
+    def _read_stamps(self) -> dict[str, object]:
+        names = {entry.name for entry in os.scandir(self.path) if not entry.is_dir()}
+        return {name: stamp(self.path / name) for name in _configuration_files(names, self._tofu)}
 
 
-def _read_folder(path: Path, cache: Path, *, tofu: bool) -> list[File]:
-    entries = {entry.name: entry for entry in os.scandir(path) if not entry.is_dir()}
-    kept_in = cache / hashlib.sha256(os.fsencode(path)).hexdigest()[:16]
-    known = _read_cache(kept_in)
-    files, is_new = [], False
-    for name in configuration_files(set(entries), tofu=tofu):
-        status = entries[name].stat()
-        stamp = [status.st_mtime_ns, status.st_size, status.st_ino]
-        file = known.get(name)
-        if file is None or file.stamp != stamp:
-            file, is_new = _read_file(path / name, stamp), True
-        files.append(file)
-    if is_new:
-        _write_cache(kept_in, files)
-    return files
-
-
-def _read_file(path: Path, stamp: list[int]) -> File:
-    source = path.read_bytes()
-    parsed = _parse(path.name, source)
-    create_before_destroy = []
-    if _CREATE_BEFORE_DESTROY.search(source):
-        create_before_destroy = [
-            item.key
-            for item in parsed.items
-            if kind_of(item.key) == "resource"
-            and (path.suffix == ".json" or _CREATE_BEFORE_DESTROY.search(source, *span_of(item)))
-        ]
-    keys: dict[str, list[str]] = {}
-    for key in dict.fromkeys(item.key for item in parsed.items):
-        keys.setdefault(kind_of(key), []).append(key)
-    content = msgspec.msgpack.encode(parsed)
-    return File(path.name, stamp, keys, create_before_destroy, levels_up(source), content)
-
-
-def _parse(name: str, source: bytes) -> Parsed:
-    """Read the items of a file. What Terraform refuses, it can explain best in a full plan."""
+def stamp(path: Path) -> object:
+    """Return a value that changes whenever a file is written."""
     try:
-        parsed = (read_json if name.endswith(".json") else read_native)(name, source)
-        for item in parsed.items:
-            for argument in _REQUIRED.get(kind_of(item.key), ()):
-                item.texts[argument]
-    except (ValueError, LookupError, TypeError, AttributeError) as exc:
-        raise FullPlanNeededError(f"{name} cannot be read") from exc
-    return parsed
+        status = path.stat()
+    except OSError:
+        return None
+    return status.st_ctime_ns, status.st_size, status.st_ino
 
 
-def levels_up(text: bytes) -> int:
-    """Return how far the paths in a text may lead up."""
-    return max((len(match[0].split(b"..")) - 1 for match in _LEADS_UP.finditer(text)), default=0)
+def read_file(name: str, source: bytes) -> File:
+    """Parse a file. One that cannot be read has no items."""
+    digest = hashlib.sha256(source).digest()
+    by_kind: dict[str, list[Item]] = {}
+    try:
+        parsed = JsonFile(source) if name.endswith(".json") else NativeFile(source)
+        items = [item for block in parsed.elements() for item in items_of(name, block)]
+    except (UnreadableError, msgspec.DecodeError) as exc:
+        offset = exc.offset if isinstance(exc, UnreadableError) else 0
+        return File(name, digest, bad_line=source.count(b"\n", 0, offset) + 1)
+    for item in items:
+        by_kind.setdefault(kind_of(item.key), []).append(item)
+    return File(
+        name,
+        digest,
+        {kind: list({item.key: None for item in found}) for kind, found in by_kind.items()},
+        {kind: msgspec.msgpack.encode(found) for kind, found in by_kind.items()},
+        list({reference.key for item in items for reference in item.needs + item.waits_for}),
+        [item.key for item in items if item.fact("create_before_destroy")],
+        list(parsed.path_uses()),
+    )
+
+
+def _configuration_files(names: set[str], tofu: bool) -> list[str]:
+    """Return the files that the binary reads, in its order. For OpenTofu, a.tofu hides a.tf."""
+    endings = CONFIGURATION if tofu else CONFIGURATION[:2]
+    found = {name for name in names if name.endswith(endings) and not name.startswith(".")}
+    hidden = {
+        re.sub(r"\.tofu(\.json)?$", r".tf\1", name)
+        for name in found
+        if name.endswith(CONFIGURATION[2:])
+    }
+    return sorted(found - hidden, key=lambda name: (bool(_OVERRIDE.fullmatch(name)), name))
+
+
+def _index(sources: dict[str, bytes], cache: Path) -> list[File]:
+    known = _read_cache(cache)
+    stale = [
+        name
+        for name, source in sources.items()
+        if name not in known or known[name].digest != hashlib.sha256(source).digest()
+    ]
+    known |= {name: read_file(name, sources[name]) for name in stale}
+    files = [known[name] for name in sources]
+    if stale:
+        _write_cache(cache, files)
+    return files
 
 
 def _read_cache(path: Path) -> dict[str, File]:

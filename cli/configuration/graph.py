@@ -1,9 +1,7 @@
-"""What needs what in a configuration.
+"""What needs what in a configuration."""
 
-A node is a module and the key of an item in it. Modules have the names that Terraform gives them in
-modules.json: "" is the root, and "net.inner" is module.net.module.inner.
-"""
-
+import hashlib
+import os
 import re
 from collections.abc import Iterable, Iterator
 from functools import cached_property
@@ -13,15 +11,17 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
+from cli.configuration.addresses import Node, child, covers, parent, show
 from cli.configuration.folder import Folder
-from cli.configuration.syntax import Item, kind_of
+from cli.configuration.items import OBJECTS, Item, Reference, is_object
 from pyengine.errors import KilolockError
 
-Node = tuple[str, str]
+# What a node needs of another one: the name of an attribute, or one of these two.
+Edge = tuple[Node, str]
+ALL: Final = "*"
+ORDER: Final = ""  # it only waits
 
-_STEP: Final = re.compile(r"""\.?([^\W\d][\w-]*)(?:\[(?:"(?:[^"\\]|\\.)*"|[^]"]*)\])?""")
 _DEFAULT_HOSTS: Final = re.compile(r"^registry\.(?:terraform\.io|opentofu\.org)/")
-_OBJECTS: Final = ("resource", "data", "ephemeral")
 
 
 class InstalledModule(Struct, frozen=True, rename="pascal"):
@@ -49,6 +49,8 @@ class Configuration:
             modules = msgspec.json.decode(manifest.read_bytes(), type=_Installed).modules
         self.installed = {module.key: module for module in modules}
         self._folders: dict[str, Folder] = {}
+        self._modules: dict[str, Folder] = {}
+        self._providers: dict[tuple[str, str], list[Edge]] = {}
         self._sources: dict[tuple[str, str], str] = {}
 
     def directory(self, module: str) -> str:
@@ -64,12 +66,15 @@ class Configuration:
 
     def module(self, module: str) -> Folder:
         """Return the items of a module. Modules with the same source share them."""
-        directory = self.directory(module)
-        if directory not in self._folders:
-            path = (self.folder / directory).resolve()
-            cache = self.data / "kl" / "cache"
-            self._folders[directory] = Folder(path, cache, tofu=self._tofu)
-        return self._folders[directory]
+        if module not in self._modules:
+            directory = self.directory(module)
+            if directory not in self._folders:
+                path = (self.folder / directory).resolve()
+                name = hashlib.sha256(os.fsencode(directory)).hexdigest()[:16]
+                cache = self.data / "kl" / "cache" / name
+                self._folders[directory] = Folder(path, cache, tofu=self._tofu)
+            self._modules[module] = self._folders[directory]
+        return self._modules[module]
 
     @cached_property
     def modules(self) -> list[str]:
@@ -79,22 +84,60 @@ class Configuration:
             found += [child(module, call) for call in self.module(module).keys("module")]
         return found
 
-    def objects(self) -> Iterator[Node]:
-        """Yield all resources and data sources."""
-        for module in self.modules:
-            yield from ((module, key) for key in self.module(module).keys(*_OBJECTS))
+    @cached_property
+    def unreadable(self) -> list[str]:
+        """Return file and line of everything that we cannot read."""
+        places = (
+            f"{Path(self.directory(module), file.name)}:{file.bad_line}"
+            for module in self.modules
+            for file in self.module(module).files
+            if file.bad_line
+        )
+        return list(dict.fromkeys(places))
 
-    def outputs(self) -> list[Node]:
-        """Return the outputs of the root module."""
-        return [("", key) for key in self.module("").keys("output")]
+    def nodes(self, *kinds: str, below: str = "") -> list[Node]:
+        """Return the nodes of some kinds, or all nodes. below: a module."""
+        return [
+            (module, key)
+            for module in self.modules
+            if not below or covers((below, ""), (module, ""))
+            for key in self.module(module).keys(*kinds)
+        ]
+
+    @cached_property
+    def objects(self) -> list[Node]:
+        """Return all resources and data sources."""
+        return self.nodes(*OBJECTS)
+
+    def root(self, *kinds: str) -> list[Node]:
+        """Return the nodes of some kinds in the root module."""
+        return [("", key) for key in self.module("").keys(*kinds)]
 
     def items(self, node: Node) -> list[Item]:
         """Return an item with its overrides."""
         return self.module(node[0]).items(node[1])
 
+    def fact(self, node: Node, name: str) -> str | None:
+        """Return a fact of an item (`Item.fact`). The last override wins."""
+        for item in reversed(self.items(node)):
+            if item.facts and (text := item.fact(name)) is not None:
+                return text
+        return None
+
+    def repetition(self, node: Node) -> str:
+        """Return "count" or "for_each" if a block has instances with keys."""
+        for name in ("count", "for_each"):
+            if self.fact(node, name) is not None:
+                return name
+        return ""
+
     def __contains__(self, node: Node) -> bool:
         module, key = node
-        return (not module or module in self.installed) and key in self.module(module)
+        return module in self._called and (not key or key in self.module(module))
+
+    @cached_property
+    def _called(self) -> frozenset[str]:
+        return frozenset(self.modules)
 
     def closure(self, start: Iterable[Node], *, order: bool = False) -> set[Node]:
         """Return nodes with all that they need.
@@ -110,55 +153,62 @@ class Configuration:
         todo = [node for node in start if node not in known]
         known.update(todo)
         while todo:
-            for node in self.needs(todo.pop(), order=order):
+            for node, _ in self.edges(todo.pop(), order=order):
                 if node not in known:
                     known.add(node)
                     todo.append(node)
 
-    def needs(self, node: Node, *, order: bool = False) -> Iterator[Node]:
-        """Yield what a node needs directly."""
+    def edges(self, node: Node, *, order: bool = False) -> list[Edge]:
+        """Return what a node needs directly."""
         module, key = node
+        found = []
         if module:
             above, call = parent(module)
-            yield above, call
-            argument = (above, f"{call}({key.removeprefix('var.')})")
-            if key.startswith("var.") and argument in self:
-                yield argument
+            found.append(((above, call), ALL))
+            if key.startswith("var.") and (argument := (above, f"{call}({key[4:]})")) in self:
+                found.append((argument, ALL))
         for item in self.items(node):
             for reference in item.needs:
-                yield from self._named(module, reference, order=order)
+                found += self.resolve(module, reference, order=order)
             for reference in item.waits_for:
-                yield from self._named(module, reference, order=True)
+                # In depends_on, an instance of a module means the whole module.
+                found += [
+                    (other, ORDER) for other, _ in self.resolve(module, reference, order=True)
+                ]
             for name in item.providers:
-                yield from self.provider(module, name)
+                if (module, name) not in self._providers:
+                    self._providers[module, name] = [(n, ALL) for n in self.provider(module, name)]
+                found += self._providers[module, name]
+        return found
 
-    def _named(self, module: str, reference: str, *, order: bool) -> Iterator[Node]:
-        """Yield the nodes that a reference means. A name that `for` binds means none."""
-        if not reference.startswith("module."):
-            if (module, reference) in self:
-                yield module, reference
-            return
-        name, _, output = reference.removeprefix("module.").partition(".")
-        call = f"module.{name.removesuffix('[*]')}"
-        if (module, call) not in self:
-            return
-        yield module, call
-        inner = child(module, call)
-        if output and (inner, f"output.{output}") in self:
-            yield inner, f"output.{output}"
-        if not output:
-            yield from ((inner, key) for key in self.module(inner).keys("output"))
+    def resolve(self, module: str, reference: Reference, *, order: bool = False) -> list[Edge]:
+        """Return what a reference reads. A name that `for` binds reads nothing."""
+        node = (module, reference.key)
+        if reference.key not in self.module(module):
+            return []
+        if not reference.key.startswith("module."):
+            return [(node, self._attribute(node, reference) if is_object(node[1]) else ALL)]
+        inner, name = child(*node), self._attribute(node, reference)
+        is_plain = f"output.{name}" in self.module(inner)
+        outputs = [f"output.{name}"] if is_plain else self.module(inner).keys("output")
+        found = [(node, ALL), *(((inner, key), ALL) for key in outputs)]
         # Terraform cannot tell instances apart before it runs, so it waits for the whole module.
-        if order and (not output or name.endswith("[*]")):
-            yield from self.everything(inner)
+        if order and (not is_plain or reference.first in ("[]", "*")):
+            found += [(other, ORDER) for other in self.everything(inner)]
+        return found
 
-    def everything(self, module: str) -> Iterator[Node]:
-        """Yield all that Terraform finishes before a module is done, unused inputs included."""
-        folder = self.module(module)
-        for key in folder.keys(*_OBJECTS, "var", "local", "output", "module"):
-            yield module, key
-        for call in folder.keys("module"):
-            yield from self.everything(child(module, call))
+    def _attribute(self, node: Node, reference: Reference) -> str:
+        """Return the one attribute or output that a reference plainly reads, or ALL."""
+        repetition, name = self.repetition(node), reference.first
+        if name == "*" and repetition == "for_each":
+            return ALL
+        if repetition or name == "*":
+            name = reference.second
+        return ALL if name in ("", "[]", "[0]") else name
+
+    def everything(self, module: str) -> list[Node]:
+        """Return all that Terraform finishes before a module is done, unused inputs included."""
+        return self.nodes(*OBJECTS, "ephemeral", "var", "local", "output", "module", below=module)
 
     def provider(self, module: str, name: str) -> Iterator[Node]:
         """Yield the provider block that a name such as "aws.west" means, and what leads to it."""
@@ -180,10 +230,7 @@ class Configuration:
             default = (
                 "terraform.io/builtin/terraform" if local == "terraform" else f"hashicorp/{local}"
             )
-            written = [
-                item.texts.get("source") for item in self.items((module, f"required.{local}"))
-            ]
-            source = next(filter(None, written), default)
+            source = self.fact((module, f"required.{local}"), "source") or default
             self._sources[module, local] = without_default_host(source)
         return self._sources[module, local]
 
@@ -202,7 +249,7 @@ class Configuration:
         if found is None:
             return None
         module = ".".join(step for step in found[1].split(".") if step not in ("module", ""))
-        if module and module not in self.installed:
+        if module not in self._called:
             raise KeyError(address)
         name = self.local_name(module, without_default_host(found[2]))
         node = (module, f"provider.{name}.{found[3]}" if found[3] else f"provider.{name}")
@@ -211,46 +258,6 @@ class Configuration:
         if found[3] or module:
             raise KeyError(address)
         return None
-
-
-def is_object(key: str) -> bool:
-    """Tell whether a key is that of something that a state can have."""
-    return kind_of(key) in _OBJECTS
-
-
-def child(module: str, call: str) -> str:
-    """Return the module that a call makes."""
-    return f"{module}.{call.removeprefix('module.')}".removeprefix(".")
-
-
-def parent(module: str) -> tuple[str, str]:
-    """Return the module above a module, and the call there."""
-    above, _, name = module.rpartition(".")
-    return above, f"module.{name}"
-
-
-def show(node: Node) -> str:
-    """Return the address of a node, without instance keys."""
-    module, key = node
-    steps = [f"module.{name}" for name in module.split(".") if name]
-    return ".".join([*steps, *filter(None, [key])])
-
-
-def node_of(address: str, module: str = "") -> Node:
-    """Return the node that an address means, without its instance keys. A module has the key ""."""
-    names = [match[1] for match in _STEP.finditer(address)]
-    while names[:1] == ["module"]:
-        module, names = child(module, names[1]), names[2:]
-    if names[:1] == ["resource"]:
-        names = names[1:]
-    length = 3 if names[:1] in (["data"], ["ephemeral"]) else 2
-    return module, ".".join(names[:length])
-
-
-def covers(address: Node, node: Node) -> bool:
-    """Tell whether an address is that of a node, or of a module around it."""
-    module, key = address
-    return node == address if key else f"{node[0]}.".startswith(f"{module}.")
 
 
 def without_default_host(source: str) -> str:

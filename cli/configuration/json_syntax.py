@@ -1,167 +1,162 @@
-"""Read a configuration file in JSON (.tf.json) into items, and write it without some of them.
+"""Read a file in Terraform's JSON syntax, and write it again without some of its items.
 
-Expressions are texts in it, so any `a.b` in a text counts as a reference. That can only keep too
-much.
+A repeated key is one more block, and cut lines must stay. So the document is read as a tree of byte
+ranges. Any `a.b` in a string counts as a reference, which can only keep too much.
 """
 
 import re
-from collections.abc import Iterable, Iterator
-from decimal import Decimal
-from typing import Any, Final
+from collections.abc import Iterator, Sequence
+from collections.abc import Set as AbstractSet
+from dataclasses import dataclass, field
+from typing import Final
 
 import msgspec
 
-from cli.configuration.syntax import (
-    CALL_ARGUMENTS,
-    UNNAMED,
-    FullPlanNeededError,
-    Item,
-    Parsed,
-    item_key,
-    needs_of_block,
-    provider_name,
-    reference_at,
-    used_providers,
-)
+from cli.configuration.blocks import LABELS
+from cli.configuration.expressions import file_calls, may_name_configuration, reference_at
+from cli.configuration.items import Reference, UnreadableError
+from cli.configuration.syntax import Edit, PathUse, blank
 
-Json = Any
-Place = list[int | str]
-
-_DECODER: Final = msgspec.json.Decoder(float_hook=Decimal)
-_ENCODER: Final = msgspec.json.Encoder(decimal_format="number")
-_LABELS: Final = {"resource": 2, "data": 2, "ephemeral": 2, "action": 2} | dict.fromkeys(UNNAMED, 0)
-_DOTTED: Final = re.compile(rb"(?<![\w.-])[A-Za-z_][\w-]*\s*\.")
+_TOKEN: Final = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]|[^][{}\s,:"]+')
+_DOTTED: Final = re.compile(rb"(?<![\w\x80-\xff.])(?=[A-Za-z_\x80-\xff][\w\x80-\xff-]*\s*\.)")
+_PATH_MODULE: Final = re.compile(rb"(?<!\$)\$\{(path\.module)\}")
 
 
-def read_json(name: str, source: bytes) -> Parsed:
-    """Read a file in JSON."""
-    try:
-        document = _DECODER.decode(source)
-    except msgspec.DecodeError as exc:
-        raise FullPlanNeededError(f"{name} cannot be read") from exc
-    if not isinstance(document, dict):
-        raise FullPlanNeededError(f"{name} cannot be read")
-    return Parsed([item for kind in document for item in _items(name, document, kind)])
+@dataclass(slots=True)
+class _Value:
+    """A JSON value. In an object, `start` is where its key begins, and `inner` the value."""
+
+    key: str
+    start: int
+    inner: int
+    end: int
+    children: list["_Value"] = field(default_factory=list)
 
 
-def cut_json(source: bytes, removed: Iterable[Place], stubs: Iterable[str]) -> bytes:
-    """Return the document without some places. stubs: variables to declare instead."""
-    document = _DECODER.decode(source)
-    # The last ones first, since numbers count the elements of a list.
-    for place in sorted(removed, key=_order, reverse=True):
-        _remove(document, place)
-    for name in stubs:
-        variables = document["variable"] = _listed(document.get("variable"))
-        variables.append({name: {"default": None}})
-    return _ENCODER.encode(document)
+class JsonFile:
+    """A parsed file."""
 
+    def __init__(self, source: bytes) -> None:
+        """Parse it. Raises UnreadableError."""
+        self.source = source
+        try:
+            msgspec.json.decode(source.decode(), type=dict[str, msgspec.Raw])
+            tokens = _TOKEN.finditer(source)
+            self._root = _read(next(tokens), tokens)
+        except (ValueError, RecursionError) as exc:
+            offset = re.search(r"(?:byte|position) (\d+)\b", str(exc))
+            raise UnreadableError(int(offset[1]) if offset else 0) from exc
 
-def _order(place: Place) -> list[str]:
-    return [str(key).zfill(9) for key in place]
+    def elements(self, blocks: Sequence[str] = tuple(LABELS)) -> list["JsonElement"]:
+        """Return the top-level blocks and arguments."""
+        return JsonElement(self.source, "", [], self._root).members(blocks)
 
+    def path_uses(self) -> Iterator[PathUse]:
+        """Yield where `path.module` stands alone in an interpolation."""
+        return (("module", *match.span(1)) for match in _PATH_MODULE.finditer(self.source))
 
-def _remove(container: Json, place: Place) -> None:
-    """Remove a place, and what is empty without it: Terraform refuses `{"resource": {"x": {}}}`."""
-    key, *inner = place
-    if inner:
-        _remove(container[key], inner)
-    if not inner or not container[key]:
-        del container[key]
+    def without(self, starts: AbstractSet[int]) -> list[Edit]:
+        """Return the edits that remove the elements that begin at some offsets."""
+        root = self._root
+        edits = self._without(root, starts)
+        return [blank(self.source, root.inner + 1, root.end - 1)] if edits is None else edits
 
-
-def _items(file: str, document: Json, kind: str) -> Iterator[Item]:
-    if kind == "locals":
-        for place, values in _elements([kind], document[kind]):
-            for name, value in values.items():
-                needs = needs_of_block(_references(value), [], _ENCODER.encode(value))
-                yield Item(f"local.{name}", [*place, name], needs)
-    elif kind == "terraform":
-        for place, settings in _elements([kind], document[kind]):
-            yield from _settings(place, settings)
-    elif kind != "//":
-        for place, labels, body in _bodies([kind], document[kind], _LABELS.get(kind, 1)):
-            if kind == "module":
-                yield from _module_call(place, labels[0], body)
-                continue
-            texts = {name: value for name, value in body.items() if isinstance(value, str)}
-            waits_for, text = _references(body.get("depends_on")), _ENCODER.encode(body)
-            number = ".".join(map(str, place))
-            yield Item(
-                item_key(file, kind, labels, texts.get("alias", ""), number),
-                place,
-                needs_of_block(_references(body), waits_for, text),
-                waits_for,
-                used_providers(kind, labels, texts, text.decode()),
-                {name: text for name, text in texts.items() if name in ("from", "to")},
-            )
-
-
-def _settings(place: Place, settings: Json) -> Iterator[Item]:
-    for kind, value in settings.items():
-        for inner_place, inner in _elements([*place, kind], value):
-            if kind == "required_providers":
-                for name, entry in inner.items():
-                    known = entry if isinstance(entry, dict) else {}
-                    source = {"source": known["source"].lower()} if "source" in known else {}
-                    aliases = known.get("configuration_aliases", [])
-                    yield Item(
-                        f"required.{name}", [*inner_place, name], providers=aliases, texts=source
+    def _without(self, value: _Value, starts: AbstractSet[int]) -> list[Edit] | None:
+        """None: nothing is left of it. Terraform refuses `{"resource": {"x": {}}}`."""
+        if value.start in starts:
+            return None
+        edits, has_kept, position = [], False, value.inner + 1
+        for inner in value.children:
+            found = self._without(inner, starts)
+            if found is None or not has_kept:  # the comma before it goes, too
+                edits.append(
+                    blank(self.source, position, inner.end)
+                    if found is None
+                    else (
+                        position,
+                        inner.start,
+                        self.source[position : inner.start].replace(b",", b" "),
                     )
-            elif kind == "provider_meta":
-                for name, meta in inner.items():
-                    yield Item(f"meta.{name}", [*inner_place, name], _references(meta))
-            elif isinstance(inner, dict):
-                yield Item(f"terraform.{kind}", inner_place, _references(inner))
-                if kind == "encryption" and "state" in inner:
-                    yield Item("terraform.encryption.state", [])
+                )
+            edits += found or []
+            has_kept, position = has_kept or found is not None, inner.end
+        return edits if has_kept or not value.children else None
 
 
-def _module_call(place: Place, name: str, body: Json) -> Iterator[Item]:
-    key = f"module.{name}"
-    own = {
-        argument: value
-        for argument, value in body.items()
-        if argument in CALL_ARGUMENTS - {"depends_on", "providers"}
-    }
-    texts = {"source": body["source"]} if "source" in body else {}
-    yield Item(key, place, _references(own), _references(body.get("depends_on")), texts=texts)
-    for argument, value in body.items():
-        if argument not in CALL_ARGUMENTS:
-            needs = needs_of_block(_references(value), [], _ENCODER.encode(value))
-            yield Item(f"{key}({argument})", [*place, argument], needs)
-    for inside, outside in body.get("providers", {}).items():
-        yield Item(
-            f"{key}{{{inside}}}",
-            [*place, "providers", inside],
-            _references(outside),
-            providers=[provider_name(outside)],
-        )
+class JsonElement:
+    """See `blocks.Element`."""
+
+    def __init__(self, source: bytes, name: str, labels: list[str], value: _Value) -> None:
+        self._source, self._value = source, value
+        self.name, self.labels = name, labels
+        self.start, self.end = value.start, value.end
+
+    @property
+    def json(self) -> bytes:
+        return self._source[self._value.inner : self.end]
+
+    @property
+    def value(self) -> str:
+        return _unquoted(self.json).decode()
+
+    def members(self, blocks: Sequence[str] = ()) -> list["JsonElement"]:
+        return [
+            JsonElement(self._source, member.key, labels, body)
+            for part in self._listed(self._value)
+            for member in part.children
+            if member.key != "//"
+            for labels, body in (
+                self._bodies(member, LABELS.get(member.key, 0))
+                if member.key in blocks
+                else [([], member)]
+            )
+        ]
+
+    def text(self) -> bytes:
+        # The length keeps "1" apart from 1, and one string apart from two.
+        tokens = _TOKEN.findall(self._source, self.start, self.end)
+        return b"".join(b"%d;%s;" % (len(token), _unquoted(token)) for token in tokens)
+
+    def references(self) -> list[Reference]:
+        text = self.text()
+        found = (reference_at(text, match.start()) for match in _DOTTED.finditer(text))
+        return [reference for reference in found if reference]
+
+    def obstacle(self) -> str | None:
+        text = self.text()
+        if re.search(rb"\babspath\s*\(", text):
+            return "calls abspath() in a JSON file"
+        if any(may_name_configuration(pattern) for _, pattern in file_calls(text)):
+            return "reads a computed path in a JSON file"
+        return None
+
+    def _bodies(self, value: _Value, labels: int) -> Iterator[tuple[list[str], _Value]]:
+        """Yield each block with its labels. Every level may be a list, and null is no block."""
+        for part in self._listed(value):
+            if not self._source.startswith((b"{", b"null"), part.inner):
+                raise UnreadableError(part.inner)
+            if labels:
+                for inner in part.children:
+                    for others, body in self._bodies(inner, labels - 1):
+                        yield [inner.key, *others], body
+            elif self._source.startswith(b"{", part.inner):
+                yield [], part
+
+    def _listed(self, value: _Value) -> list[_Value]:
+        return value.children if self._source.startswith(b"[", value.inner) else [value]
 
 
-def _bodies(place: Place, value: Json, labels: int) -> Iterator[tuple[Place, list[str], Json]]:
-    """Yield each block of a kind with its labels. Every level may be a list."""
-    for here, inner in _elements(place, value):
-        if not labels:
-            yield here, [], {} if inner is None else inner
-            continue
-        for label, below in inner.items():
-            for found, others, body in _bodies([*here, label], below, labels - 1):
-                yield found, [label, *others], body
+def _read(first: re.Match[bytes], tokens: Iterator[re.Match[bytes]]) -> _Value:
+    value = _Value("", first.start(), first.start(), first.end())
+    if first[0] in (b"{", b"["):
+        while (token := next(tokens))[0] not in (b"}", b"]"):
+            inner = _read(next(tokens) if first[0] == b"{" else token, tokens)
+            if first[0] == b"{":
+                inner.key, inner.start = _unquoted(token[0]).decode(), token.start()
+            value.children.append(inner)
+        value.end = token.end()
+    return value
 
 
-def _elements(place: Place, value: Json) -> Iterator[tuple[Place, Json]]:
-    if isinstance(value, list):
-        for number, element in enumerate(value):
-            yield [*place, number], element
-    else:
-        yield place, value
-
-
-def _listed(value: Json) -> list[Json]:
-    return value if isinstance(value, list) else [value] if value else []
-
-
-def _references(value: Json) -> list[str]:
-    text = _ENCODER.encode(value)
-    found = (reference_at(text, match.start()) for match in _DOTTED.finditer(text))
-    return sorted({reference for reference in found if reference})
+def _unquoted(token: bytes) -> bytes:
+    return msgspec.json.decode(token, type=str).encode() if token.startswith(b'"') else token

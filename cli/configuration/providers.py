@@ -1,23 +1,21 @@
 """Let Terraform evaluate provider blocks: add a resource with the same arguments for each."""
 
-import re
 from dataclasses import dataclass
-from functools import reduce
-from operator import getitem
 from typing import Any, Final
 
 import msgspec
 
-from cli.configuration.folder import File
-from cli.configuration.graph import Configuration, Node, show
-from cli.configuration.syntax import Item, kind_of, read_arguments, span_of
+from cli.configuration.addresses import Node, show
+from cli.configuration.graph import Configuration
+from cli.configuration.items import kind_of
+from cli.configuration.json_syntax import JsonFile
+from cli.configuration.syntax import NativeFile, read_arguments
 
 Json = Any
 
 _ADDED: Final = "zz_kl_providers.tf.json"
 # Arguments for Terraform itself.
 _META: Final = frozenset({"alias", "version", "for_each", "//"})
-_OVERRIDE: Final = re.compile(r"(?:.*_)?override\.(?:tf|tofu)(?:\.json)?")
 
 
 @dataclass(frozen=True)
@@ -33,20 +31,11 @@ class ProviderBlock:
     problem: str | None
 
 
-def provider_nodes(configuration: Configuration) -> list[Node]:
-    """Return the provider blocks of all modules."""
-    return [
-        (module, key)
-        for module in configuration.modules
-        for key in configuration.module(module).keys("provider")
-    ]
-
-
 def add_resources(configuration: Configuration) -> dict[str, ProviderBlock]:
     """Write resources into a copy of a configuration. Return the provider blocks by their names."""
     blocks: dict[str, ProviderBlock] = {}
     added: dict[str, dict[str, Json]] = {}
-    for number, node in enumerate(provider_nodes(configuration)):
+    for number, node in enumerate(configuration.nodes("provider")):
         module, key = node
         written = _read_block(configuration, node)
         arguments = {name: value for name, value in written.items() if name not in _META}
@@ -67,21 +56,17 @@ def _read_block(configuration: Configuration, node: Node) -> dict[str, Json]:
     """Return the arguments of a block. Override files replace them one by one."""
     folder = configuration.module(node[0])
     arguments: dict[str, Json] = {}
-    for file in sorted(folder.files, key=lambda file: bool(_OVERRIDE.fullmatch(file.name))):
-        if node[1] in file.keys.get("provider", ()):
-            source = (folder.path / file.name).read_bytes()
-            for item in file.parsed.items:
-                if item.key == node[1]:
-                    arguments |= _read_item(file, item, source)
+    for file in folder.files_of(node[1]):
+        source = folder.sources[file.name]
+        for item in file.items("provider"):
+            if item.key == node[1] and file.is_json:
+                (block,) = (
+                    each for each in JsonFile(source).elements() if each.start == item.start
+                )
+                arguments |= msgspec.json.decode(block.json)
+            elif item.key == node[1]:
+                arguments |= read_arguments(*NativeFile(source[item.start : item.end]).elements())
     return arguments
-
-
-def _read_item(file: File, item: Item, source: bytes) -> dict[str, Json]:
-    if file.is_json:
-        found: dict[str, Json] = reduce(getitem, item.place, msgspec.json.decode(source))
-        return found
-    start, end = span_of(item)
-    return read_arguments(source[start:end])
 
 
 def _find_problem(
@@ -90,8 +75,6 @@ def _find_problem(
     if b'"dynamic":' in msgspec.json.encode(arguments):
         return "it has a dynamic block"
     for needed in configuration.closure([node]):
-        if kind_of(needed[1]) == "ephemeral" or any(
-            item.texts.get("ephemeral") == "true" for item in configuration.items(needed)
-        ):
+        if kind_of(needed[1]) == "ephemeral" or configuration.fact(needed, "ephemeral") == "true":
             return f"it needs {show(needed)}, which is ephemeral"
     return None

@@ -1,223 +1,167 @@
-"""Write a cut configuration into a folder where Terraform can plan it.
+"""Write a cut configuration into a scratch directory where Terraform can plan it.
 
 Each module call gets its own copy of the module, since two calls may need different parts of it.
-Everything else is a link to the real folder.
 """
 
 import os
-import shutil
-from collections.abc import Iterable, Iterator
+import re
+from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
-from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
+from cli.configuration.addresses import Node, child, show
 from cli.configuration.cut import Cut
-from cli.configuration.folder import File, levels_up
-from cli.configuration.graph import Configuration, Node, child
-from cli.configuration.json_syntax import cut_json
-from cli.configuration.syntax import FullPlanNeededError, kind_of, span_of
+from cli.configuration.data_files import matches
+from cli.configuration.folder import File
+from cli.configuration.graph import Configuration
+from cli.configuration.items import FallbackError, kind_of
+from cli.configuration.json_syntax import JsonFile
+from cli.configuration.mirror import Mirror
+from cli.configuration.syntax import Edit, blank, edited
 
-CONFIGURATION: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
-_MODULES: Final = ".terraform/cut"
-_OVERRIDE: Final = "zz_kl_override.tf"
-
-
-def write_scratch(
-    configuration: Configuration,
-    cut: Cut,
-    held: AbstractSet[Node],
-    scratch: Path,
-    record: bytes,
-    flags: str,
-) -> Path:
-    """Write a cut configuration below `scratch`, and return its root folder.
-
-    held: neighbours that must not change. record: what `init` would write about the backend. flags:
-    for Terraform. They may have paths.
-    """
-    files = [
-        file for module in configuration.modules for file in configuration.module(module).files
-    ]
-    above = max([levels_up(flags.encode()), *(file.levels_up for file in files)])
-    top, root = _link_folders(configuration, scratch, above)
-    data = root / ".terraform"
-    _link_data(configuration.data, data)
-    (data / "terraform.tfstate").write_bytes(record)
-
-    kept: dict[str, set[str]] = {"": set()}
-    for module, key in cut.keep:
-        kept.setdefault(module, set()).add(key)
-        if kind_of(key) == "module":
-            kept.setdefault(child(module, key), set())
-    overrides = _overrides(cut.create_first, held)
-    for module, keys in kept.items():
-        folder = root / _MODULES / module if module else root
-        folder.mkdir(parents=True, exist_ok=True)
-        moved = (str(scratch), str(top).rstrip("/"))
-        writer = _Writer(module, keys, configuration.directory(module), moved)
-        source = configuration.module(module)
-        for file in source.files:
-            (folder / file.name).write_bytes(writer.cut(file, source.path / file.name))
-        if module in overrides:
-            (folder / _OVERRIDE).write_text(overrides[module], encoding="utf-8")
-    if not configuration.installed:
-        return root
-    installed = [
-        {"Key": key, "Source": module.source, "Version": module.version, "Dir": f"{_MODULES}/{key}"}
-        for key, module in configuration.installed.items()
-        if key and key in kept
-    ]
-    manifest = {"Modules": [{"Key": "", "Source": "", "Dir": "."}, *installed]}
-    (data / "modules" / "modules.json").write_bytes(msgspec.json.encode(manifest))
-    return root
+_OVERRIDE: Final = "~kl_override.tf"  # the last one in Terraform's order
+_VERSIONS: Final = "~kl_versions.tf"
+_RELATIVE_CONFIGURATION: Final = rb'"/^[^/~].*\\.(tf|tofu)(\\.json)?$/"'
 
 
-def bring_back(root: Path, folder: Path) -> None:
-    """Move to the real folder what a data source has written, such as an archive."""
-    for entry in os.scandir(root):
-        is_ours = entry.is_symlink() or entry.name == ".terraform"
-        if is_ours or entry.name.endswith(CONFIGURATION):
-            continue
-        if entry.is_dir():
-            shutil.copytree(entry.path, folder / entry.name, dirs_exist_ok=True)
-        else:
-            shutil.move(entry.path, folder / entry.name)
+class Scratch:
+    """A cut configuration on disk. `data` is its TF_DATA_DIR."""
 
+    def __init__(
+        self, configuration: Configuration, cut: Cut, held: AbstractSet[Node], place: Path
+    ) -> None:
+        """Write it below `place`. held: resources that must not change. Raises FallbackError."""
+        self._configuration, self._keep = configuration, cut.keep
+        self.data, self._modules = place / "data", place / "modules"
+        self.mirror = Mirror(configuration.folder, place / "root", configuration.module("").sources)
+        # A program can tell a link from a directory, so it runs in the real directory.
+        self.redirected = {
+            node
+            for node in cut.keep
+            if node[1].startswith("data.external.")
+            and configuration.fact(node, "working_dir") is None
+        }
+        self._kept: dict[str, set[str]] = {"": set()}
+        for module, key in cut.keep:
+            self._kept.setdefault(module, set()).add(key)
+            if kind_of(key) == "module":
+                self._kept.setdefault(child(module, key), set())
+        for module in self._kept:
+            self._copy_of(module).mkdir(parents=True, exist_ok=True)
+            for file in configuration.module(module).files:
+                (self._copy_of(module) / file.name).write_bytes(self._cut(module, file))
+        self._write_overrides(cut.create_first, held)
+        self._write_data()
 
-def _link_folders(configuration: Configuration, scratch: Path, above: int) -> tuple[Path, Path]:
-    """Link to all files but the configuration, also in the folders above that a path may lead to.
+    def with_real_paths(self, output: bytes) -> bytes:
+        """Let Terraform's messages name the real files of modules."""
+        copies = re.escape(os.fsencode(self._modules))
 
-    Returns the highest folder that has links, and the root folder of the copy.
-    """
-    real = [configuration.folder, *configuration.folder.parents][: above + 1][::-1]
-    root = scratch
-    for folder, below in zip(real, [*real[1:], None], strict=True):
-        root.mkdir(parents=True, exist_ok=True)
-        own = {file.name for file in configuration.module("").files} if below is None else set()
-        for entry in _entries(folder):
-            is_configuration = below is None and (
-                entry.name in own
-                or entry.name.endswith(CONFIGURATION)
-                or entry.name.startswith(("terraform.tfstate", "errored.tfstate"))
-                or entry.name == ".terraform"
-            )
-            if not is_configuration and (below is None or entry.name != below.name):
-                (root / entry.name).symlink_to(entry.path)
-        if below is not None:
-            root /= below.name
-    return real[0], root
+        def real(match: re.Match[bytes]) -> bytes:
+            module = self._configuration.installed.get(os.fsdecode(match[1]))
+            return os.fsencode(f"{module.dir}/") if module else match[0]
 
+        return re.sub(copies + rb"/([^/\s]+)/", real, output)
 
-def _entries(folder: Path) -> list[os.DirEntry[str]]:
-    """Return what a folder has. Nothing can lead through one that this user cannot list."""
-    with suppress(PermissionError):
-        return list(os.scandir(folder))
-    return []
+    def _copy_of(self, module: str) -> Path:
+        return self._modules / module if module else self.mirror.root
 
-
-def _link_data(real: Path, data: Path) -> None:
-    """Link to the installed providers and modules."""
-    (data / "modules").mkdir(parents=True)
-    for folder, own in (
-        ("", ("modules", "terraform.tfstate", "kl")),
-        ("modules", ("modules.json",)),
-    ):
-        if (real / folder).is_dir():
-            for entry in os.scandir(real / folder):
-                if entry.name not in own:
-                    (data / folder / entry.name).symlink_to(entry.path)
-
-
-def _overrides(create_first: AbstractSet[Node], held: AbstractSet[Node]) -> dict[str, str]:
-    """Return an override file for each module."""
-    texts: dict[str, str] = {}
-    for module, key in sorted(create_first | held):
-        lines = ["create_before_destroy = true"] if (module, key) in create_first else []
-        lines += ["ignore_changes = all"] if (module, key) in held else []
-        kind, name = key.split(".")
-        body = "\n    ".join(lines)
-        texts[module] = texts.get(module, "") + (
-            f'resource "{kind}" "{name}" {{\n  lifecycle {{\n    {body}\n  }}\n}}\n'
-        )
-    return texts
-
-
-class _Writer:
-    """Writes the files of one module without what was cut."""
-
-    def __init__(self, module: str, kept: set[str], directory: str, moved: tuple[str, str]) -> None:
-        """moved: the beginning of absolute paths in the scratch folder, and of the real ones."""
-        self._is_root = not module
-        self._kept = kept
-        self._directory = msgspec.json.encode(directory)
-        self._back = b"), %s, %s)" % tuple(map(msgspec.json.encode, moved))
-
-    def cut(self, file: File, path: Path) -> bytes:
-        """Return the text of a file. Files that have nothing to keep are empty."""
-        keys = [key for of_kind in file.keys.values() for key in of_kind]
-        if self._kept.isdisjoint(keys) and "terraform" not in file.keys:
-            stubs = self._stubs(file.keys.get("var", ()))
-            if file.is_json:
-                return cut_json(b"{}", [], stubs)
-            return b"\n".join(map(_stub, stubs))
-        items, source = file.parsed, path.read_bytes()
-        cut = [
-            item
-            for item in items.items
-            if item.key not in self._kept and item.place and kind_of(item.key) != "terraform"
-        ]
-        stubs = self._stubs(item.key for item in cut)
+    def _cut(self, module: str, file: File) -> bytes:
+        """Return the text of a file without what was cut."""
+        source, kept = self._configuration.module(module).sources[file.name], self._kept[module]
+        kinds = [kind for kind, keys in file.keys.items() if not kept.isdisjoint(keys)]
+        edits = list(self._path_edits(module, file))
         if file.is_json:
-            # Nothing inside of what goes has to go by itself.
-            places = [item.place for item in cut]
-            outer = [place for place in places if not any(_is_inside(place, o) for o in places)]
-            if b"abspath(" in source:
-                raise FullPlanNeededError(f"{file.name} calls abspath()")
-            text = cut_json(source, outer, stubs)
-            return text if self._is_root else text.replace(b"path.module", self._escaped())
-        edits = list(self._edits(source, items.paths))
-        for item in cut:
-            start, end = span_of(item)
-            name = item.key.removeprefix("var.")
-            stub = _stub(name) if name in stubs else b""
-            edits.append((start, end, stub + b"\n" * source.count(b"\n", start, end)))
-        return _edited(source, edits)
+            starts = {item.start for item in file.items() if item.key not in kept}
+            text = edited(source, edits + JsonFile(source).without(starts)) if kinds else b"{}"
+            if module and re.search(rb"\bpath\s*\.\s*module\b", text):
+                raise FallbackError(f"{file.name} computes with path.module in a JSON file")
+            return text
+        if not kinds:
+            return b""
+        if kinds == ["var"]:  # true of most files, whose other items then need no decoding
+            ends = [end for i in file.items("var") if i.key in kept for end in (i.start, i.end)]
+            gaps = list(zip([0, *ends[1::2]], [*ends[::2], len(source)], strict=True))
+        else:
+            gaps = [(item.start, item.end) for item in file.items() if item.key not in kept]
+        # An insertion at the very end of a gap belongs to what is cut.
+        edits = [e for e in edits if not any(start < e[0] <= end for start, end in gaps)]
+        return edited(source, edits + [blank(source, *gap) for gap in gaps]).rstrip() + b"\n"
 
-    def _stubs(self, keys: Iterable[str]) -> list[str]:
-        """Return the variables to declare again. Without them, -var would be an error."""
-        names = [key.removeprefix("var.") for key in keys if key.startswith("var.")]
-        return names if self._is_root else []
-
-    def _edits(self, source: bytes, paths: list[tuple[int, int]]) -> Iterator[tuple[Any, ...]]:
-        """Let `path.module` and `abspath()` mean what they mean in the real folder."""
-        for start, end in paths:
-            if source[start:end].startswith(b"path"):
-                if not self._is_root:
-                    yield start, end, self._directory
-            else:
+    def _path_edits(self, module: str, file: File) -> Iterator[Edit]:
+        """Let paths mean what they mean in the real directory."""
+        real = _quoted(str(self._configuration.folder).replace("$", "$$") + "/$0")
+        # In file(abspath(x)) both end at the same byte, and abspath closes first.
+        for kind, start, end in sorted(file.path_uses):
+            if kind != "module":
                 yield start, start, b"replace("
-                yield end - 1, end, self._back
+            if kind == "abspath":
+                yield end, end, b', %s, "")' % _quoted(str(self.mirror.top))
+            elif kind == "file":  # a computed path may name a file that we have cut
+                yield end, end, b", %s, %s)" % (_RELATIVE_CONFIGURATION, real)
+            elif module:
+                text = _quoted(self._configuration.directory(module))
+                yield start, end, msgspec.json.encode(text.decode())[1:-1] if file.is_json else text
 
-    def _escaped(self) -> bytes:
-        return msgspec.json.encode(self._directory.decode())[1:-1]
+    def _write_overrides(self, create_first: AbstractSet[Node], held: AbstractSet[Node]) -> None:
+        configuration = self._configuration
+        texts: dict[tuple[str, str], list[str]] = {}
+        for node in sorted(create_first | held | self.redirected):
+            kind, name = node[1].split(".")[-2:]
+            lines = ["create_before_destroy = true"] if node in create_first else []
+            lines += ["ignore_changes = all"] if node in held else []
+            lines = ["lifecycle {", *lines, "}"]
+            if node in self.redirected:
+                lines = [f"working_dir = {_quoted(str(configuration.folder)).decode()}"]
+            block = [f'{kind_of(node[1])} "{kind}" "{name}" {{', *lines, "}"]
+            texts.setdefault((node[0], _OVERRIDE), []).extend(block)
+        # A module that is cut away still limits which release may write the state.
+        limits = {
+            version: module
+            for module in configuration.modules
+            if module not in self._kept
+            for item in configuration.items((module, "terraform.required_version"))
+            if (version := item.fact("version"))
+        }
+        files = configuration.module("").files
+        plain = [file.name for file in files if not file.is_json and "override" not in file.name]
+        for version, module in limits.items():
+            line = f'terraform {{ required_version = "{version}" }} # in {show((module, ""))}'
+            texts.setdefault(("", max(plain, default=_VERSIONS)), []).append(line)
+        for (module, name), lines in texts.items():
+            if not module and name not in plain:
+                self._require_unseen(name)
+            with (self._copy_of(module) / name).open("a", encoding="utf-8") as file:
+                file.write("\n".join([*lines, ""]))
+
+    def _require_unseen(self, name: str) -> None:
+        """Raise FallbackError if `fileset` could list a file that we add to the root module."""
+        configuration = self._configuration
+        for node in self._keep:
+            for function, pattern in (use for i in configuration.items(node) for use in i.files):
+                if function == "fileset" and matches(
+                    configuration, node[0], pattern, configuration.folder / name
+                ):
+                    raise FallbackError(f"{show(node)} may list the files of the root module")
+
+    def _write_data(self) -> None:
+        """Link to the installed providers, and say where the cut modules are."""
+        (self.data / "modules").mkdir(parents=True)
+        for entry in os.scandir(self._configuration.data):
+            if entry.name not in ("modules", "terraform.tfstate", "kl"):
+                (self.data / entry.name).symlink_to(entry.path)
+        installed = [
+            msgspec.structs.replace(module, dir=str(self._copy_of(key)) if key else ".")
+            for key, module in self._configuration.installed.items()
+            if key in self._kept
+        ]
+        if installed:
+            manifest = msgspec.json.encode({"Modules": installed})
+            (self.data / "modules" / "modules.json").write_bytes(manifest)
 
 
-def _stub(variable: str) -> bytes:
-    return b'variable "%s" { default = null }' % variable.encode()
-
-
-def _edited(source: bytes, edits: list[tuple[Any, ...]]) -> bytes:
-    """Replace ranges of a text. A range inside of one that is replaced does not count."""
-    pieces, position = [], 0
-    for start, end, new in sorted(edits):
-        if start >= position:
-            pieces += [source[position:start], new]
-            position = end
-    return b"".join([*pieces, source[position:]])
-
-
-def _is_inside(place: list[int | str], other: list[int | str]) -> bool:
-    return len(place) > len(other) and place[: len(other)] == other
+def _quoted(text: str) -> bytes:
+    return msgspec.json.encode(text).replace(b"${", b"$${").replace(b"%{", b"%%{")

@@ -1,205 +1,111 @@
-"""Plan a part of a configuration with the real program, over a slice of the state.
+"""The one planner of `-f`, `-target` and `-changed`.
 
-1. Find the scope, and cut the configuration to it and to its neighbours (`cli.configuration`).
-2. Ask the server for a slice with the same resources.
-3. Run `terraform plan` in a scratch folder.
-4. If something outside the scope has a change waiting, hold it as it is, and plan once more.
+1. A strategy chooses the first scope (`named`, `changed`).
+2. Terraform plans the cut configuration over a slice, or else the real directory (`rounds`).
+3. The strategy reads the plan. If it widens the scope or holds a dependency, Terraform plans again.
+
+A mistake in our analysis ends in an error or in the fallback, never in a different plan.
 """
 
 import os
 import re
-import shlex
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final, Protocol
 
-import click
-import msgspec
-from msgspec import Struct
-
-from cli.configuration.cut import Cut, Scope, cut, with_old_addresses
-from cli.configuration.graph import Node, node_of, show
-from cli.configuration.syntax import FullPlanNeededError
-from cli.output import shorten
-from cli.planning.project import Project, Run, tell
-from cli.planning.scope import Unconfigured, as_targets, find_scope, removal_hint
-from cli.planning.scratch_run import PlanFailedError, Scratch
+from cli.configuration.addresses import Node
+from cli.configuration.cut import Cut
+from cli.configuration.items import FallbackError, is_object
+from cli.output import count
+from cli.planning import flags as terraform_flags
+from cli.planning.hints import print_notice, print_output
+from cli.planning.project import Project
+from cli.planning.rounds import FALLBACK, NATIVE, Progress, Round, plan_cut, plan_directory
 from pyengine.errors import KilolockError
 
-_FLAG_VARIABLES: Final = ("TF_CLI_ARGS", "TF_CLI_ARGS_plan", "TF_CLI_ARGS_apply")
-_OF_APPLY: Final = ("-lock", "-input", "-parallelism", "-compact-warnings", "-no-color")
-# They would reach further than the scope, or take something out of it.
-_REFUSED: Final = {"target", "exclude", "destroy", "refresh-only", "out", "state"}
+_PROTOCOLS: Final = ("state-engine", "http")
+_VERSION_LINE: Final = re.compile(rb'(?m)^\{.*"type":"version".*\n')
 
 
-@dataclass(frozen=True)
-class Request:
-    """What the user asked for. flags: what Terraform gets, as -name=value."""
+class Strategy(Protocol):
+    """How a plan chooses its scope, and whether that grows."""
 
-    files: Sequence[str] = ()
-    targets: Sequence[str] = ()
-    flags: Sequence[str] = ()
+    flags: list[str]  # for Terraform
+    held: set[Node]  # dependencies that must not change
 
-    def __post_init__(self) -> None:
-        """Refuse flags that contradict a scope, also those in the variables of Terraform."""
-        given = {"the command": self.flags}
-        given |= {name: shlex.split(os.environ.get(name, "")) for name in _FLAG_VARIABLES}
-        for place, words in given.items():
-            names = {word.lstrip("-").partition("=")[0] for word in words if word[:1] == "-"}
-            for name in names & _REFUSED:
-                raise KilolockError(
-                    "invalid_request", f"to use -f or -target, remove -{name} from {place}"
-                )
+    def cut(self) -> Cut:
+        """Return the cut for the next round. Raises FallbackError."""
+        ...
 
+    def targets(self, *, native: bool) -> Sequence[str]:
+        """Return the addresses for Terraform's own -target in a lane."""
+        ...
 
-class Change(Struct, frozen=True):
-    """An object in Terraform's plan."""
-
-    class Actions(Struct, frozen=True):
-        """What happens to it."""
-
-        actions: list[str]
-
-        importing: dict[str, Any] | None = None
-
-    address: str
-    mode: str
-    change: Actions
-    previous_address: str | None = None
-
-    @property
-    def matters(self) -> bool:
-        """Tell whether it changes the cloud or the state. Reading a data source does not."""
-        stays = self.change.actions == ["no-op"] and not self.change.importing
-        return self.mode == "managed" and not (stays and self.previous_address is None)
+    def revise(self, last: Round) -> bool:
+        """Look at a plan. Return whether another round is needed."""
+        ...
 
 
-class _Plan(Struct, frozen=True):
-    resource_changes: list[Change] = []
+class Planner:
+    """Runs the rounds of one plan. `fallback` is the reason if it has left the native lane."""
+
+    def __init__(self, project: Project, *, quiet: bool = False) -> None:
+        """Raise `invalid_configuration` for an unknown protocol."""
+        self._project, self._quiet = project, quiet
+        self._has_printed = False
+        self.fallback = _find_obstacle(project)
+
+    def plan(self, strategy: Strategy) -> Round:
+        """Return the final round. Raises PlanFailedError."""
+        if not self._quiet and terraform_flags.values(strategy.flags, "-lock-timeout"):
+            self._project.print_locks()  # the plan may have to wait for them
+        while True:
+            last = self._round(strategy)
+            if not strategy.revise(last):
+                return last
+            self._project.end_run(last.run)
+
+    def _round(self, strategy: Strategy) -> Round:
+        progress: Progress = None if self._quiet else self._print_progress
+
+        def flags(*, native: bool) -> list[str]:
+            return strategy.flags + [f"-target={each}" for each in strategy.targets(native=native)]
+
+        if self.fallback is None:
+            try:
+                cut = strategy.cut()
+                size = count(sum(is_object(key) for _, key in cut.keep), "block")
+                self._announce(f"{NATIVE}: planning {size}, dependencies included")
+                return plan_cut(self._project, cut, strategy.held, flags(native=True), progress)
+            except FallbackError as reason:
+                self.fallback = str(reason)
+        strategy.held.clear()  # the real files stay as they are
+        words = flags(native=False)
+        what = "planning with -target" if words != strategy.flags else "running a full plan"
+        self._announce(f"{FALLBACK}: {what}, because {self.fallback}")
+        return plan_directory(self._project, words, progress)
+
+    def _announce(self, message: str) -> None:
+        if not self._quiet:
+            print_notice(message)
+
+    def _print_progress(self, lines: bytes) -> None:
+        """With -json, all rounds are one stream, which has one version."""
+        print_output(_VERSION_LINE.sub(b"", lines) if self._has_printed else lines)
+        self._has_printed = self._has_printed or bool(lines)
 
 
-@dataclass(frozen=True)
-class Planned:
-    """A plan of a scope.
-
-    output: what Terraform printed. held: neighbours that stay as they are, although they have a
-    change waiting. outputs: names of outputs that need one of them, and stay as they are, too.
-    flags: what `terraform apply` needs beside the plan.
-    """
-
-    run: Run
-    output: bytes
-    has_changes: bool
-    held: list[str]
-    outputs: list[str]
-    flags: list[str]
-
-
-def plan_scope(project: Project, request: Request) -> Planned:
-    """Plan what a request names, and show the plan.
-
-    Raises FullPlanNeededError if the scope cannot be cut out safely.
-    """
-    _require_slices(project)
-    program, flags = project.program, list(request.flags)
-    if any("[" in target for target in request.targets):
-        if request.files:
-            raise KilolockError("invalid_request", "-f cannot be combined with one instance")
-        flags += [f"-target={target}" for target in request.targets]
-    configuration = project.configuration
-    objects = list(configuration.objects())
-    unconfigured = _find_unconfigured(project, objects)
-    scope, left = find_scope(configuration, request.files, request.targets, unconfigured)
-    _require_replaced(scope, flags)
-    if any(flag.startswith("-lock-timeout=") for flag in flags):
-        project.tell_locks()  # the plan may have to wait for them
-    try:
-        planned = _plan(project, scope, flags)
-    except PlanFailedError as exc:
-        click.echo(exc.output, nl=False)
-        project.tell_locks()
-        raise click.exceptions.Exit(exc.code) from exc
-    click.echo(planned.output, nl=False)
-    named = len(scope.nodes.intersection(objects) | scope.removed)
-    summary = f"{program.name} planned {named} of {len(objects) + len(scope.removed)} blocks"
-    if planned.held:
-        summary += f"; not changed, although a change is pending: {shorten(planned.held)}"
-    if planned.outputs:
-        summary += f"; not planned: output {shorten(planned.outputs)}"
-    tell(summary)
-    if left and request.files:
-        tell(removal_hint(left))
-    return planned
-
-
-def _require_slices(project: Project) -> None:
-    """Raise FullPlanNeededError if the server cannot cut the state."""
-    if project.slice_name not in ("", "rest"):
-        raise FullPlanNeededError(f"this folder has only the slice {project.slice_name}")
-    encryption = os.environ.get("TF_ENCRYPTION", "") if project.program.is_tofu else ""
-    if re.search(r"\bstate\b", encryption):
-        raise FullPlanNeededError("TF_ENCRYPTION encrypts the state")
-
-
-def _require_replaced(scope: Scope, flags: Sequence[str]) -> None:
-    """Raise if something is to be replaced that is not in the scope."""
-    for flag in flags:
-        name, _, address = flag.partition("=")
-        if name == "-replace" and not scope.has(address):
-            raise KilolockError("invalid_request", f"to replace {address}, add -target={address}")
-
-
-def plan_outputs(project: Project, names: Sequence[str], flags: Sequence[str]) -> Planned:
-    """Plan some root outputs. Everything that they read stays as it is."""
-    nodes = frozenset(("", f"output.{name}") for name in names)
-    return _plan(project, Scope(nodes & set(project.configuration.outputs())), flags)
-
-
-def _find_unconfigured(project: Project, objects: Sequence[Node]) -> list[Unconfigured]:
-    """Ask which resources the state has and the configuration has not."""
-    known = with_old_addresses(project.configuration, objects)
-    try:
-        found = project.call(
-            "unconfigured_resources", addresses=list(map(show, known)), slice=project.slice_name
+def _find_obstacle(project: Project) -> str | None:
+    """Return why no scope of this directory can use the native lane."""
+    protocol = project.settings.protocol
+    setting = "KL_PROTOCOL" if os.environ.get("KL_PROTOCOL") else "protocol in .kl.toml"
+    if protocol not in _PROTOCOLS:
+        raise KilolockError(
+            "invalid_configuration", f"invalid {setting} {protocol!r}: use state-engine or http"
         )
-    except KilolockError as exc:
-        if exc.code == "state_not_found":
-            project.require_not_deleted()
-            return []
-        if exc.code == "unsupported_capability":
-            raise FullPlanNeededError("the state is encrypted") from exc
-        raise
-    return msgspec.convert(found, list[Unconfigured])
-
-
-def _plan(project: Project, scope: Scope, flags: Sequence[str]) -> Planned:
-    """Plan a scope. If neighbours have a change waiting, hold them and plan once more."""
-    held: set[Node] = set()
-    while True:
-        chosen = cut(project.configuration, scope, frozenset(held))
-        scratch = Scratch(project, chosen, flags, frozenset(held))
-        output, has_changes = scratch.plan()
-        plan = scratch.read_plan(_Plan) if has_changes else _Plan()
-        changes = [change for change in plan.resource_changes if change.matters]
-        waiting = {node_of(item.address) for item in changes if not scope.has(item.address)}
-        if not waiting:
-            names = [show(node) for node in sorted(held & chosen.keep)]
-            flags = _flags_of_apply(chosen, flags)
-            return Planned(scratch.run, output, has_changes, names, chosen.skipped_outputs, flags)
-        project.end_run(scratch.run)
-        if stuck := waiting & (held | scope.dependents):
-            raise _cannot_hold(sorted(map(show, stuck)))
-        held |= waiting
-
-
-def _flags_of_apply(chosen: Cut, flags: Sequence[str]) -> list[str]:
-    """Return the flags for `terraform apply PLAN`. Only some variables are not in the plan."""
-    words = (*_OF_APPLY, "-var") if chosen.needs_variables else _OF_APPLY
-    return [flag for flag in flags if flag.startswith(words)]
-
-
-def _cannot_hold(addresses: list[str]) -> KilolockError:
-    return KilolockError(
-        "invalid_request",
-        f"the scope needs a change of {shorten(addresses)}, too; add {as_targets(addresses)}",
-    )
+    if protocol == "http":
+        return f"{setting} is http"
+    if project.slice_name not in ("", "rest"):
+        return f"the backend address is the slice {project.slice_name}"
+    if project.program.is_tofu and re.search(r"\bstate\b", os.environ.get("TF_ENCRYPTION", "")):
+        return "TF_ENCRYPTION encrypts the state"
+    return None

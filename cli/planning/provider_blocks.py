@@ -8,24 +8,24 @@
 
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import reduce
 from operator import getitem
 from typing import Any, Final
 
-import click
 import msgspec
 from msgspec import Struct
 
-from cli.client import Client, use
+from cli.client import Client
 from cli.configuration.cut import Scope, cut
 from cli.configuration.graph import Configuration, without_default_host
-from cli.configuration.providers import ProviderBlock, add_resources, provider_nodes
-from cli.configuration.syntax import FullPlanNeededError
+from cli.configuration.items import FallbackError
+from cli.configuration.providers import ProviderBlock, add_resources
+from cli.planning import flags as terraform_flags
+from cli.planning.plan_file import marked
 from cli.planning.project import Project
-from cli.planning.scratch_run import Scratch
-from cli.planning.terraform import find_program
+from cli.planning.rounds import scratch_workplace
 from pyengine.codec import ProviderConfig
 from pyengine.errors import KilolockError
 from pyengine.provider.address import parse_config_address
@@ -41,12 +41,17 @@ _VARIABLE: Final = re.compile(r"\$\{\s*var\s*\.\s*([\w-]+)\s*\}")
 
 
 def store_blocks(
-    ctx: click.Context, state: str, flags: Sequence[str], search: SearchPath
+    project: Project,
+    use: Callable[[Any], Any],
+    state: str,
+    flags: Sequence[str],
+    search: SearchPath,
 ) -> dict[str, str | None]:
     """Store the provider blocks of the current folder, also those in modules.
 
-    flags: variables for Terraform. Returns the address of each block, with the reason if it cannot
-    be stored. Raises PlanFailedError.
+    use: runs a coroutine function with a client of the state. flags: variables for Terraform.
+    Returns the address of each block, with the reason if it cannot be stored. Raises
+    PlanFailedError.
     """
 
     async def find_sources(client: Client) -> dict[str, str]:
@@ -56,9 +61,7 @@ def store_blocks(
         sources = [source for item in required for source in item.provider.split('"')[1:2]]
         return {without_default_host(source): source for source in sources}
 
-    sources = use(ctx, find_sources)
-    blocks = _evaluate(Project(ctx, find_program(ctx)), flags, sources)
-    del ctx.obj["of_folder"]  # store them where a refresh looks for them
+    blocks = _evaluate(project, flags, use(find_sources))
 
     async def store(client: Client) -> dict[str, str | None]:
         session = Session(client)
@@ -81,7 +84,7 @@ def store_blocks(
             stored[block.address] = None
         return stored
 
-    return use(ctx, store)
+    return dict(use(store))
 
 
 class _Change(Struct, frozen=True):
@@ -125,11 +128,11 @@ class _Block(Struct, frozen=True):
         """
         if self.planned is None:
             raise _refusal(f"{self.written.problem}; {_BY_HAND}")
-        for steps in _marked(self.planned.after_unknown.get("input")):
+        for steps in marked(self.planned.after_unknown.get("input")):
             raise _refusal(f"{_show(steps)} is known only after an apply; {_BY_HAND}")
         config: dict[str, Json] = self.planned.after["input"]
-        marked = _marked(self.planned.after_sensitive.get("input"))
-        secrets = {steps for steps in marked if _find(config, steps) is not None}
+        sensitive = marked(self.planned.after_sensitive.get("input"))
+        secrets = {steps for steps in sensitive if _find(config, steps) is not None}
         secrets |= set(map(_steps, schema.check(msgspec.json.encode(config))))
         for steps in secrets:
             value, written = _find(config, steps), _find(self.written.arguments, steps)
@@ -149,7 +152,7 @@ def _evaluate(project: Project, flags: Sequence[str], sources: Mapping[str, str]
 
     sources: how the state names providers, by their names without a default registry.
     """
-    plan, written = _plan(project, [*_PLAN_FLAGS, *flags])
+    plan, written = _plan(project, [*terraform_flags.collect("plan", flags), *_PLAN_FLAGS])
     found = []
     for name, block in written.items():
         provider = plan.configuration.provider_config[block.key]
@@ -168,27 +171,17 @@ def _evaluate(project: Project, flags: Sequence[str], sources: Mapping[str, str]
 
 def _plan(project: Project, flags: Sequence[str]) -> tuple[_Plan, dict[str, ProviderBlock]]:
     """Plan a resource for each provider block. Return the blocks by the names of the resources."""
-    providers = frozenset(provider_nodes(project.configuration))
+    configuration = project.configuration
+    scope = Scope(frozenset(), also=frozenset(configuration.nodes("provider")))
     try:
-        chosen = cut(project.configuration, Scope(frozenset(), providers=providers))
-    except FullPlanNeededError as exc:
+        chosen = cut(configuration, project.statements, scope)
+        with scratch_workplace(project, chosen, set(), flags) as (workplace, scratch):
+            copy = Configuration(scratch.mirror.root, scratch.data, tofu=project.program.is_tofu)
+            blocks = add_resources(copy)
+            workplace.plan()
+            return msgspec.json.decode(workplace.show(), type=_Plan), blocks
+    except FallbackError as exc:
         raise _refusal(f"{exc}; store each provider block with -from-json") from exc
-    # A slice must have something to write. This is a new resource, and nobody applies it.
-    chosen.writes = ["terraform_data.kl_0"]
-    scratch = Scratch(project, chosen, flags)
-    root, is_tofu = scratch.root, project.program.is_tofu
-    blocks = add_resources(Configuration(root, root / ".terraform", tofu=is_tofu))
-    scratch.plan()
-    return scratch.read_plan(_Plan), blocks
-
-
-def _marked(marks: Json) -> Iterator[Steps]:
-    """Yield the places that a plan marks with `true`."""
-    if marks is True:
-        yield ()
-    elif isinstance(marks, dict | list):
-        for step, inner in marks.items() if isinstance(marks, dict) else enumerate(marks):
-            yield from ((step, *steps) for steps in _marked(inner))
 
 
 def _find(value: Json, steps: Steps) -> Json:

@@ -1,37 +1,19 @@
-"""Run the real terraform or tofu for the configuration in the current folder, with its flags."""
+"""Run the real terraform or tofu for the configuration in the current folder."""
 
 import os
 import shutil
 import signal
 import subprocess
+import tempfile
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
-import click
-
-from cli.options import Command
 from pyengine.errors import KilolockError
 
-F = TypeVar("F", bound=Callable[..., Any])
-
-# Flags that Terraform gets as they are, with the names of their values.
-_FLAGS: Final[Mapping[str, str | None]] = {
-    "var": "NAME=VALUE",
-    "var-file": "FILE",
-    "replace": "ADDRESS",
-    "refresh": "false",
-    "input": "false",
-    "lock": "false",
-    "lock-timeout": "DURATION",
-    "parallelism": "N",
-    "compact-warnings": None,
-    "no-color": None,
-    "destroy": None,
-    "refresh-only": None,
-}
-_FLAGS_KEY: Final = "kilolock.flags"
+_POLL_SECONDS: Final = 0.1
 
 
 @dataclass(frozen=True)
@@ -39,12 +21,14 @@ class Program:
     """The program, and where it runs.
 
     folder: the configuration. started_in: where `kl` was started; -chdir makes the difference.
+    variables: what its environment has beside ours; None removes one.
     """
 
     path: str
     is_tofu: bool
     folder: Path
     started_in: Path
+    variables: dict[str, str | None] = field(default_factory=dict, repr=False)
 
     @property
     def name(self) -> str:
@@ -61,15 +45,16 @@ class Program:
         words: Sequence[str],
         folder: Path | None = None,
         variables: Mapping[str, str | None] | None = None,
+        watch: "Callable[[subprocess.Popen[bytes]], None] | None" = None,
         **options: Any,  # noqa: ANN401 - those of Popen
     ) -> int:
         """Run a command for the configuration, or for its copy in another folder.
 
         Returns the exit code. Ctrl-C and SIGTERM are left to the program, which then ends in order.
-        If the terminal is closed, it goes on. variables: None removes one.
+        If the terminal is closed, it goes on. watch: called again and again while it runs.
         """
         folder = folder or self.folder
-        chosen = os.environ | (variables or {})
+        chosen = os.environ | self.variables | dict(variables or {})
         before = {
             signal.SIGHUP: signal.signal(signal.SIGHUP, signal.SIG_IGN),  # the program inherits it
             signal.SIGINT: signal.signal(signal.SIGINT, lambda *_: None),  # it gets its own
@@ -84,10 +69,28 @@ class Program:
             before[signal.SIGTERM] = signal.signal(
                 signal.SIGTERM, lambda number, _: process.send_signal(number)
             )
+            while watch and process.returncode is None:
+                with suppress(subprocess.TimeoutExpired):
+                    process.wait(_POLL_SECONDS)
+                watch(process)
             return process.wait()
         finally:
             for number, handler in before.items():
                 signal.signal(number, handler)
+
+    def output(
+        self,
+        words: Sequence[str],
+        folder: Path | None = None,
+        variables: Mapping[str, str | None] | None = None,
+    ) -> bytes:
+        """Return what a command prints. Raises `terraform_failed`."""
+        quiet = {**(variables or {}), "CHECKPOINT_DISABLE": "1", f"TF_CLI_ARGS_{words[0]}": None}
+        with tempfile.TemporaryFile() as file:
+            if self.run(words, folder, quiet, stdin=subprocess.DEVNULL, stdout=file):
+                raise KilolockError("terraform_failed", f"{self.name} {words[0]} failed")
+            file.seek(0)
+            return file.read()
 
 
 def data_folder(folder: Path) -> Path:
@@ -95,13 +98,13 @@ def data_folder(folder: Path) -> Path:
     return folder / os.environ.get("TF_DATA_DIR", ".terraform")
 
 
-def find_program(ctx: click.Context) -> Program:
+def find_program(started_in: Path) -> Program:
     """Return the program of the current folder: KL_IAC_BIN, tofu or terraform."""
     folder = Path.cwd()
     lock_file = folder / ".terraform.lock.hcl"
     is_tofu = any(folder.glob("*.tofu")) or any(folder.glob("*.tofu.json"))
     is_tofu = is_tofu or (
-        lock_file.is_file() and "registry.opentofu.org/" in lock_file.read_text(encoding="utf-8")
+        lock_file.is_file() and b"registry.opentofu.org/" in lock_file.read_bytes()
     )
     name = os.environ.get("KL_IAC_BIN") or ("tofu" if is_tofu else "terraform")
     path = shutil.which(name)
@@ -111,52 +114,4 @@ def find_program(ctx: click.Context) -> Program:
         )
     if os.environ.get("KL_IAC_BIN"):
         is_tofu = "tofu" in Path(path).name
-    started_in = Path(ctx.ensure_object(dict).get("started_in", folder))
     return Program(os.path.abspath(path), is_tofu, folder, started_in)  # noqa: PTH100 - not a link
-
-
-class TerraformCommand(Command):
-    """A command that hands flags on to Terraform in their order, since the last value wins."""
-
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Keep the flags as -name=value."""
-        given = list(args)
-        rest = super().parse_args(ctx, args)
-        values, _, order = self.make_parser(ctx).parse_args(given)
-        left = {name: list(given) for name, given in values.items() if isinstance(given, list)}
-        ctx.meta[_FLAGS_KEY] = [
-            f"-{name}={left[option.name].pop(0)}" if _FLAGS[name] else f"-{name}"
-            for option in order
-            if option.name and (name := option.name.replace("_", "-")) in _FLAGS
-        ]
-        return rest
-
-
-def terraform_flags(function: F) -> F:
-    """Add the flags that Terraform gets as they are."""
-    return _add_flags(function, *_FLAGS)
-
-
-def variable_flags(function: F) -> F:
-    """Add only those for variables."""
-    return _add_flags(function, "var", "var-file")
-
-
-def _add_flags(function: F, *names: str) -> F:
-    for name in reversed(names):
-        value = _FLAGS[name]
-        function = click.option(
-            f"-{name}",
-            multiple=value is not None,
-            is_flag=value is None,
-            metavar=value,
-            help="As in Terraform.",
-            expose_value=False,
-        )(function)
-    return function
-
-
-def flags_of(ctx: click.Context) -> list[str]:
-    """Return the flags for Terraform, as -name=value."""
-    flags: list[str] = ctx.meta[_FLAGS_KEY]
-    return flags

@@ -248,7 +248,7 @@ resource "terraform_data" "new" { input = 1 }}}
     done = apply_scope(terraform, "-target=terraform_data.other")
     assert "terraform_data.old" not in done.err
     done = kl(terraform).attempt("apply", "-target=terraform_data.old", "-auto-approve")
-    assert "neither in the configuration nor in the state" in done.err
+    assert "has moved; use -target=terraform_data.new" in done.err
     assert inputs(backend) == {"old": 1, "a": 1, "b": [1, 1], "other": 2}
 
 
@@ -287,7 +287,6 @@ resource "terraform_data" "vm" { input = {{terraform_data.subnet.id=>"none"}} }
         (["-target=terraform_data.typo"], "terraform_data.typo"),
         (["-f", "typo.tf"], "typo.tf"),
         (["-f", "notes.txt"], "notes.txt"),
-        (["-f", "locals.tf"], "terraform_data.a"),  # the block that uses them
     ],
 )
 def test_a_scope_without_resources_is_an_error(
@@ -358,11 +357,11 @@ resource "terraform_data" "a" { input = var.needed }
 resource "terraform_data" "b" { input = var.unused }
 """
     )
-    assert terraform.attempt("plan", "-var=needed=1").exit_code == 1
-    for words in (["-var=needed=1"], ["-var=needed=1", "-var=unused=2"]):
-        _, scoped = _plan(terraform, "-target=terraform_data.a", *words)
-        assert scoped.changes["terraform_data.a"]["after"]["input"] == "1"
-        assert scoped.pending() == {"terraform_data.a"}
+    words = ("-target=terraform_data.a", "-var=needed=1")
+    assert '"unused" is not set' in kl(terraform).attempt("plan", *words).out
+    _, scoped = _plan(terraform, *words, "-var=unused=2")
+    assert scoped.changes["terraform_data.a"]["after"]["input"] == "1"
+    assert scoped.pending() == {"terraform_data.a"}
 
 
 def test_providers_that_the_scope_does_not_use(terraform: Terraform) -> None:

@@ -39,26 +39,6 @@ def test_files_and_variables_with_flags(terraform: Terraform, backend: Backend) 
     assert inputs(backend) == {"a": "a b 2", "b": 1}
 
 
-@pytest.mark.parametrize(
-    ("name", "text"),
-    [
-        ("main.tf", 'locals { text = filemd5("main.tf") }'),
-        ("paths.tf.json", '{"locals": {"text": "${abspath(path.module)}"}}'),
-    ],
-)
-def test_a_full_plan_is_shown_and_never_saved(terraform: Terraform, name: str, text: str) -> None:
-    main = 'resource "terraform_data" "a" { input = local.text }\n'
-    terraform.write(main, "a.tf")
-    terraform.write(text, name)
-    terraform.write('resource "terraform_data" "b" {}', "b.tf")
-    assert "2 to add" in kl(terraform)("plan", A)
-    for words in (("plan", "-out=saved"), ("apply", "-auto-approve")):
-        done = kl(terraform).attempt(*words, A)
-        assert done.exit_code == 1
-        assert "because" in done.err
-    assert not (terraform.folder / "saved").exists()
-
-
 @pytest.mark.slow
 def test_other_text_than_utf_8(terraform: Terraform, backend: Backend) -> None:
     edited(terraform, MAIN)
@@ -153,7 +133,7 @@ def test_recovery_overwrites_nothing(terraform: Terraform, backend: Backend) -> 
         (terraform.folder / "go").touch()
         assert running.finish().exit_code == 1
     done = program.attempt("recover")
-    assert "somebody has changed this part" in done.err
+    assert "another run has changed this scope" in done.err
     part = (terraform.folder / "errored.tfstate").read_bytes()
     assert backend.post(part, source="import", force="true").status_code == 409
     (found,) = backend.get().json()["resources"]

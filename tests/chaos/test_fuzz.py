@@ -14,8 +14,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from cli.configuration.folder import _parse
-from cli.configuration.syntax import FullPlanNeededError
+from cli.configuration.folder import read_file
 from pyengine import statefile
 from pyengine.codec import Codec, CodecError, DynamicValue
 from pyengine.errors import KilolockError
@@ -78,8 +77,8 @@ def _damaged(draw: st.DrawFn, samples: list[bytes]) -> bytes:
     ("read", "samples"),
     [
         (statefile.split, DOCUMENTS),
-        (partial(_parse, "main.tf"), NATIVE),
-        (partial(_parse, "main.tf.json"), JSON),
+        (partial(read_file, "main.tf"), NATIVE),
+        (partial(read_file, "main.tf.json"), JSON),
         (_decode, ANSWERS),
     ],
 )
@@ -89,7 +88,7 @@ def test_damage_is_read_or_refused(
     @given(text=_damaged(samples))
     @settings(max_examples=examples, deadline=None, suppress_health_check=list(HealthCheck))
     def attempt(text: bytes) -> None:
-        with suppress(KilolockError, FullPlanNeededError):
+        with suppress(KilolockError):
             read(text)
 
     attempt()

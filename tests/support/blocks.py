@@ -69,6 +69,7 @@ class Block:
     replaced_with: "Block | None" = None
     provider: str = ""
     secret: bool = False
+    is_imported: bool = False
 
     @property
     def address(self) -> str:
@@ -101,7 +102,8 @@ class Block:
             case "module":
                 return _module_text(self)
             case _:
-                return _resource_text(self)
+                statement = braces("import", f"to = {self.address}", 'id = "known"')
+                return _resource_text(self) + (statement if self.is_imported else "")
 
 
 @dataclass(frozen=True)

@@ -15,17 +15,34 @@ _ELSEWHERE = {
     "outputs": {"word": {"value": "far", "type": "string"}},
     "resources": [],
 }
+_LETTERS = "aaaö名"
+_ANYWHERE = ("5e9", 'file("a.txt")', "abspath(path.module)")
+_IN_THE_ROOT = (
+    "local.once",
+    "local.twice",
+    'templatefile(format("%s/b.tpl", var.beside), {})',
+    'fileset(var.beside, "many/*.yaml")',
+)
+_REPEATED_KEYS = '{"locals": {"once": 1}, "locals": {"twice": "${local.once + 1}"}}'
 
 
 class Configuration:
     """Modules whose blocks use each other at random. The same seed gives the same files."""
 
-    def __init__(self, seed: int, *, opentofu: bool = False) -> None:
-        """Make it, if wanted with what only the language of OpenTofu has."""
+    def __init__(self, seed: int, *, opentofu: bool = False, sparse: bool = False) -> None:
+        """Make it, if wanted with what only the language of OpenTofu has.
+
+        sparse: with few references, so that a block that is wrongly left out is no dependency.
+        """
         self._random = random.Random(seed)
         self._opentofu = opentofu
         self._secrets = self._chance(0.3)
         self._modules: list[Module] = []
+        self._most_uses = 1 if sparse else 3
+        # Written outside the root module, or loaded by Terraform itself.
+        self._texts_beside = dict.fromkeys(("a.txt", "b.tpl", "many/1.yaml"), "first")
+        self._values: dict[str, str] = {}
+        self._far = "far"
         for number in range(self._random.randint(1, 3)):
             calls = self._random.choice([0, 1]) if self._modules else 0
             size = self._random.randint(2, 4)
@@ -39,7 +56,17 @@ class Configuration:
 
     def write(self, folder: Path) -> None:
         """Write the files, and what `init` would write about the modules. Keep backend.tf."""
-        (folder / "elsewhere.json").write_text(json.dumps(_ELSEWHERE), encoding="utf-8")
+        beside = f"../{folder.name}-beside"
+        values = self._values | {"beside": beside}
+        files = {f"{beside}/{name}": text for name, text in self._texts_beside.items()} | {
+            "a.txt": self._texts_beside["a.txt"],
+            "elsewhere.json": json.dumps(_ELSEWHERE).replace("far", self._far),
+            "terraform.tfvars": "".join(f'{name} = "{text}"\n' for name, text in values.items()),
+            "repeated.tf.json": _REPEATED_KEYS,
+        }
+        for name, text in files.items():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (folder / name).write_text(text, encoding="utf-8")
         for module in [*self._modules, self._root]:
             place = folder / module.folder
             place.mkdir(parents=True, exist_ok=True)
@@ -64,12 +91,14 @@ class Configuration:
         module = Module(folder)
         for number in range(self._random.randint(1, 3)):
             secret = self._secrets and self._chance(0.5)
-            module.blocks.append(Block("variable", f"a{number}", self._word(), secret=secret))
+            module.blocks.append(
+                Block("variable", f"{pick(_LETTERS)}{number}", self._word(), secret=secret)
+            )
         kinds = ["resource"] * resources + ["module"] * calls
         kinds += ["local"] * self._random.randint(0, 3) + ["data"] * pick([0, 0, 1])
         self._random.shuffle(kinds)
         for number, kind in enumerate(kinds):
-            module.blocks.append(self._block(module, kind, f"{kind[0]}{number}"))
+            module.blocks.append(self._block(module, kind, f"{kind[0]}{pick(_LETTERS)}{number}"))
         pool = module.of("resource", "module", "local", "data")
         for number in range(self._random.randint(1, 4)):
             uses = [self._use(pick(pool)) for _ in range(self._random.randint(1, 2))]
@@ -123,7 +152,12 @@ class Configuration:
 
     def _uses(self, module: Module, most: int) -> list[Use]:
         pool = module.of("variable", "local", "data", "resource", "module")
-        return [self._use(self._random.choice(pool)) for _ in range(self._random.randint(0, most))]
+        count = self._random.randint(0, min(most, self._most_uses))
+        uses = [self._use(self._random.choice(pool)) for _ in range(count)]
+        if self._chance(0.12):
+            texts = _ANYWHERE + (_IN_THE_ROOT if module.folder == "." else ())
+            uses.append(Use(Block("local", "none", ""), self._random.choice(texts)))
+        return uses
 
     def _use(self, block: Block) -> Use:
         pick = self._random.choice
@@ -154,6 +188,12 @@ class Configuration:
         for block in module.blocks:
             name = self._file_name(block.file)
             texts[name] = texts.get(name, "") + block.text()
+        texts["versions.tf"] = braces("terraform", 'required_version = ">= 1.5"')
+        if module.folder == ".":
+            texts["versions.tf"] += 'variable "beside" {}\n'
+        for block in module.of("resource")[:1]:
+            test = braces("assert", f"condition = can({block.address})", 'error_message = "No."')
+            texts[self._file_name(block.file)] += braces('check "first"', test)
         if module.statements:
             texts["statements.tf"] = "".join(module.statements)
         if self._opentofu:
@@ -172,6 +212,8 @@ class Configuration:
             self._add: 2,
             self._rename: 3,
             self._remove: 4,
+            self._change_input: 4,
+            self._import: 1,
         }
         while True:
             module = self._random.choice([self._root, self._root, *self._modules])
@@ -183,6 +225,23 @@ class Configuration:
 
     def _change_word(self, _: Module, block: Block) -> bool:
         block.word = self._word()
+        return True
+
+    def _change_input(self, _module: Module, _block: Block) -> bool:
+        name = self._random.choice([*self._texts_beside, "many/2.yaml", "variable", "remote"])
+        if name == "variable":
+            self._values[self._random.choice(self._root.of("variable")).name] = self._word()
+        elif name == "remote":
+            self._far = self._word()
+        else:
+            self._texts_beside[name] = self._word()
+        return True
+
+    def _import(self, module: Module, block: Block) -> bool:
+        if module is not self._root:
+            return False
+        self._add(module, block)
+        module.blocks[-1].is_imported = True
         return True
 
     def _change_repeat(self, _: Module, block: Block) -> bool:
@@ -198,7 +257,7 @@ class Configuration:
         return bool(block.arguments.pop("triggers_replace", None))
 
     def _add(self, module: Module, _: Block) -> bool:
-        added = Block("resource", f"new{len(module.blocks)}", self._word(), self._uses(module, 1))
+        added = Block("resource", f"new_{self._word()}", self._word(), self._uses(module, 1))
         added.file = self._random.randrange(4)
         module.blocks.append(added)
         return True
@@ -216,7 +275,9 @@ class Configuration:
         if block.kind not in ("resource", "module") or block in needed:
             return False
         module.blocks.remove(block)
-        if self._chance(0.3):
+        if self._chance(0.4):
+            if self._chance(0.5):
+                self._rename(module, block)
             forget = braces("lifecycle", "destroy = false")
             module.statements.append(braces("removed", f"from = {block.address}", forget))
         return True

@@ -13,6 +13,7 @@ class Proxy(ThreadingHTTPServer):
 
     lose: list[str]
     target: str
+    unavailable: str | None = None  # a path that gets status 503
 
     @property
     def url(self) -> str:
@@ -48,6 +49,11 @@ class _Handler(BaseHTTPRequestHandler):
 
     def _forward(self) -> None:
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        if self.path == self.server.unavailable:
+            self.send_response(503)
+            self.send_header("Retry-After", "0")
+            self.end_headers()
+            return
         connection = http.client.HTTPConnection(self.server.target)
         try:
             connection.request(self.command, self.path, body, dict(self.headers))

@@ -5,8 +5,12 @@ import re
 import shlex
 import sys
 from dataclasses import dataclass
+from itertools import product
 from pathlib import Path
 
+import pytest
+
+from tests.support.cloud import find_mirror
 from tests.support.documents import Json
 from tests.support.service import Backend
 from tests.support.terraform import Done, Terraform
@@ -66,14 +70,75 @@ class Plan:
 
 def edited(terraform: Terraform, text: str) -> Plan:
     """Apply a configuration, edit it, and plan all of it. `constructs` describes the text."""
-    write_version(terraform, text, 1)
-    terraform.apply()
-    write_version(terraform, text, 2)
+    applied(terraform, text)
     return full_plan(terraform)
 
 
+def applied(terraform, text):
+    """Apply a configuration, and edit it."""
+    write_version(terraform, text, 1)
+    terraform.apply()
+    write_version(terraform, text, 2)
+
+
+def install_providers(terraform, *names):
+    """Let `init` of either binary find real providers."""
+    mirror = find_mirror(*(f"hashicorp/{name}" for name in names))
+    if mirror is None:
+        pytest.skip(f"KL_TEST_PROVIDER_MIRROR does not have all of {names}")
+    both = terraform.folder.parent / f"{terraform.folder.name}-providers"
+    for host, name in product(("registry.terraform.io", "registry.opentofu.org"), names):
+        source = mirror / "registry.terraform.io"
+        for binary in (source / "hashicorp" / name).glob("*/*/terraform-provider-*"):
+            link = both / host / binary.relative_to(source)
+            link.parent.mkdir(parents=True, exist_ok=True)
+            link.unlink(missing_ok=True)
+            link.symlink_to(binary)
+    terraform.find_providers_in(both)
+
+
+def effects(plan):
+    """Return all changes of a plan with their values, marks and reasons."""
+    entries = plan.changes | {f"output.{name}": change for name, change in plan.outputs.items()}
+    return {
+        name: change
+        for name, change in entries.items()
+        if change.get("action_reason") != "read_because_check_nested"
+        and (
+            change["actions"] != ["no-op"]
+            or change.get("previous_address")
+            or "importing" in change
+        )
+    }
+
+
+def run(terraform, line, code=0):
+    """Run `kl` with the words of a line, and check its exit code."""
+    done = kl(terraform).attempt(*shlex.split(re.sub(r"\bT\.", "terraform_data.", line)))
+    assert done.exit_code == code, f"kl {line}\n{done.err}{done.out}"
+    assert "Traceback" not in done.err, done.err
+    return done
+
+
+def commit(terraform):
+    """Commit the configuration files, and return the commit."""
+    git = Terraform(
+        terraform.folder, ("git", "-c", "user.name=t", "-c", "user.email=t@example.com")
+    )
+    git("init", "-q")
+    git("add", "*.tf")
+    git("commit", "-qm", "Edit")
+    return git("rev-parse", "HEAD").strip()
+
+
 def files_of(text: str, side: int) -> dict[str, str]:
-    """Return the files by name, as they are before (1) or after (2) the edits."""
+    """Return the files by name, as they are before (1) or after (2) the edits.
+
+    `R "a"` is short for `resource "terraform_data" "a"`, and `T.a` for `terraform_data.a`.
+    """
+    text = re.sub(
+        r'\bR "', 'resource "terraform_data" "', re.sub(r"\bT\.", "terraform_data.", text)
+    )
     name, *parts = _FILE.split(f"-- main.tf --\n{text}")[1:]
     files = zip([name, *parts[1::2]], parts[::2], strict=True)
     return {name: _EDIT.sub(lambda edit: edit[side], content) for name, content in files}
@@ -86,7 +151,10 @@ def write_version(terraform: Terraform, text: str, side: int) -> None:
             terraform.write(version, name)
         else:
             (terraform.folder / name).unlink(missing_ok=True)
-    if 'module "' in text:
+    needs_provider = re.search(r'"(archive_file|external|local_file|tls_\w+|time_\w+)"', text)
+    if needs_provider and side == 1:
+        install_providers(terraform, "archive", "external", "local", "tls", "time")
+    if 'module "' in text or (needs_provider and side == 1):
         terraform("init")
 
 
@@ -145,6 +213,12 @@ def named(text: str, addresses: set[str]) -> set[str]:
     }
 
 
+def needed(text, addresses):
+    """Return the addresses that a message names, except in its list of dependents."""
+    lines = [line for line in text.splitlines() if not line.startswith("kl:   ")]
+    return named("\n".join(lines), addresses)
+
+
 def plan_scope(terraform: Terraform, full: Plan, *targets: str) -> tuple[set[str], Plan]:
     """Plan a scope with `kl`, and with the neighbours that have a change waiting.
 
@@ -154,8 +228,10 @@ def plan_scope(terraform: Terraform, full: Plan, *targets: str) -> tuple[set[str
     while True:
         scope = full.below(chosen)
         words = [f"-target={target}" for target in sorted(chosen)]
-        done = kl(terraform).attempt("plan", "-refresh=false", "-out=kl.plan", *words)
-        waiting = named(done.err, full.pending() - scope)
+        done = kl(terraform).attempt(
+            "plan", "-refresh=false", "-out=kl.plan", "-allow-incomplete", *words
+        )
+        waiting = needed(done.err, full.pending() - scope)
         if done.exit_code == 0:
             plan = saved_plan(terraform, "kl.plan")
             assert plan.pending() <= scope, f"{words}: changes outside the scope: {done}"

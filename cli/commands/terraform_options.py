@@ -1,0 +1,127 @@
+"""The options that kl hands on to Terraform, and the root module that a command works in."""
+
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+import click
+
+from cli.options import Command, actor_option, settings_of
+from cli.planning.terraform import Program, find_program
+from pyengine.errors import KilolockError
+from pyengine.settings import Settings, load, split_state_url
+
+if TYPE_CHECKING:
+    from cli.planning.project import Project
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+# Flags that Terraform gets as they are, with the names of their values.
+_FLAGS: Final[Mapping[str, str | None]] = {
+    "var": "NAME=VALUE",
+    "var-file": "FILE",
+    "replace": "ADDRESS",
+    "refresh": "false",
+    "input": "false",
+    "lock": "false",
+    "lock-timeout": "DURATION",
+    "parallelism": "N",
+    "compact-warnings": None,
+    "no-color": None,
+    "json": None,
+    "destroy": None,
+    "refresh-only": None,
+}
+_FLAGS_KEY: Final = "kilolock.flags"
+
+
+class TerraformCommand(Command):
+    """A command that hands flags on to Terraform in their order, since the last value wins."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Keep the flags as -name=value."""
+        given = list(args)
+        rest = super().parse_args(ctx, args)
+        values, _, order = self.make_parser(ctx).parse_args(given)
+        left = {name: list(given) for name, given in values.items() if isinstance(given, list)}
+        ctx.meta[_FLAGS_KEY] = [
+            f"-{name}={left[option.name].pop(0)}" if _FLAGS[name] else f"-{name}"
+            for option in order
+            if option.name and (name := option.name.replace("_", "-")) in _FLAGS
+        ]
+        return rest
+
+
+def terraform_flags(function: F) -> F:
+    """Add the flags that Terraform gets as they are."""
+    return actor_option(_add_flags(function, *_FLAGS))
+
+
+def variable_flags(function: F) -> F:
+    """Add only those for variables."""
+    return _add_flags(function, "var", "var-file")
+
+
+def _add_flags(function: F, *names: str) -> F:
+    for name in reversed(names):
+        value = _FLAGS[name]
+        function = click.option(
+            f"-{name}",
+            multiple=value is not None,
+            is_flag=value is None,
+            metavar=value,
+            help="As in Terraform.",
+            expose_value=False,
+        )(function)
+    return function
+
+
+def flags_of(ctx: click.Context) -> list[str]:
+    """Return the flags for Terraform, as -name=value."""
+    flags: list[str] = ctx.meta[_FLAGS_KEY]
+    return flags
+
+
+def program_of(ctx: click.Context) -> Program:
+    """Return the binary of the current directory, with KL_TOKEN if its server is trusted."""
+    program = find_program(Path(ctx.ensure_object(dict).get("started_in", Path.cwd())))
+    settings = _backend_settings(ctx)
+    if settings.token and settings.token_is_trusted:
+        program.variables["TF_HTTP_PASSWORD"] = settings.token
+        program.variables["TF_HTTP_USERNAME"] = settings.username or "kl"
+    return program
+
+
+def project_of(ctx: click.Context) -> "Project":
+    """Return the root module in the current directory. Its runs end with the command."""
+    from cli.planning.project import Project
+
+    project = Project(program_of(ctx), _backend_settings(ctx))
+    ctx.call_on_close(project.close)
+    return project
+
+
+def refuse_other_state(ctx: click.Context) -> None:
+    """Raise if -state-url or KL_STATE_URL contradicts the backend, which Terraform would use."""
+    from cli.planning.project import slice_in
+
+    named, backend = settings_of(ctx), _backend_settings(ctx).state_url
+    setting = {"flag": "-state-url", "env": "KL_STATE_URL"}.get(named.sources.get("state_url", ""))
+    if not (setting and named.state_url and backend):
+        return
+    (server, state), (own_server, own_state) = map(split_state_url, (named.state_url, backend))
+    if (
+        server.rpartition("@")[2].split("//")[-1] != own_server.rpartition("@")[2].split("//")[-1]
+        or state not in ("", own_state)
+        or slice_in(named.state_url) not in ("", slice_in(backend))
+    ):
+        raise KilolockError(
+            "invalid_configuration",
+            f"{setting} contradicts this directory's backend, which is the state {own_state} on"
+            f" {own_server.rpartition('@')[2]}; remove {setting}, or change the backend",
+        )
+
+
+def _backend_settings(ctx: click.Context) -> Settings:
+    given = ctx.ensure_object(dict)
+    return load({name: given.get(name) for name in ("state_url", "actor")}, of_folder=True)

@@ -1,0 +1,129 @@
+"""Addresses in a configuration and on the command line.
+
+A node is a module and the key of an item in it. Modules have the names that Terraform gives them in
+modules.json: "" is the root, and "net.inner" is module.net.module.inner.
+"""
+
+import re
+import unicodedata
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec import Struct
+
+from pyengine.errors import KilolockError
+
+Node = tuple[str, str]
+
+_NAME: Final = r"(?![\d-])(?:[\w-]|[^\x00-\x7f])+"
+_STRING: Final = r'"(?:[^"\\\n]|\\(?:[nrt"\\]|u[\da-fA-F]{4}|U00(?:0[\da-fA-F]|10)[\da-fA-F]{4}))*"'
+_STEP: Final = re.compile(rf"\.\s*({_NAME})\s*(?:\[\s*([0-9]+|{_STRING})\s*\]\s*)?")
+_INNERMOST_KEY: Final = re.compile(r'\[(?:"(?:[^"\\]|\\.)*"|[^]["])*\]')
+_ESCAPE: Final = re.compile(r"\\(?:u.{4}|U.{8}|.)")
+
+
+class Target(Struct, frozen=True):
+    """The address of a module, a resource or an instance of one. steps: names with their keys."""
+
+    text: str
+    steps: tuple[tuple[str, int | str | None], ...]
+
+    @property
+    def node(self) -> Node:
+        """Return the block or the module, whatever the keys."""
+        return node_of(self.text)
+
+    @property
+    def has_key(self) -> bool:
+        """Tell whether it selects instances."""
+        return any(key is not None for _, key in self.steps)
+
+    def covers(self, address: str) -> bool:
+        """Tell whether an object is selected. A name without a key selects all instances."""
+        if not covers(self.node, node_of(address)):
+            return False
+        steps = zip(self.steps, parse_target(address).steps, strict=False)
+        return all(wanted in (None, key) for (_, wanted), (_, key) in steps)
+
+
+def parse_target(text: str, flag: str = "-target") -> Target:
+    """Read an address as strictly as Terraform does. Raises `invalid_request`."""
+    found = list(_STEP.finditer(f".{text}"))
+    steps = [(match[1], _key(match[2])) for match in found]
+    depth = 0
+    while steps[depth : depth + 1] == [("module", None)] and len(steps) > depth + 1:
+        depth += 2
+    if len(steps) == depth + 3 and steps[depth] == ("resource", None):
+        del steps[depth]
+    rest = steps[depth:]
+    length = 3 if rest and rest[0][0] in ("data", "ephemeral") else 2
+    if (
+        "".join(match[0] for match in found) != f".{text}"
+        or len(rest) not in (0, length)
+        or any(key is not None for _, key in rest[:-1])
+        or re.search(r"(?<!\$)\$\{|(?<!%)%\{", text)
+    ):
+        raise KilolockError(
+            "invalid_request",
+            f"invalid {flag} {text!r}: use an address such as module.network, aws_vpc.main or"
+            """ 'aws_subnet.private["a"]', with single quotes for the shell""",
+        )
+    return Target(text, tuple(steps))
+
+
+def _key(text: str | None) -> int | str | None:
+    if text is None:
+        return None
+    if text.isdecimal():
+        return int(text)
+    plain = _ESCAPE.sub(lambda match: match[0].encode().decode("unicode_escape"), text[1:-1])
+    return unicodedata.normalize("NFC", plain)
+
+
+def node_of(address: str, module: str = "") -> Node:
+    """Return the node of a valid address, without its instance keys. A module has the key ""."""
+    found = int("[" in address)
+    while found:  # the key in an import block can be any expression
+        address, found = _INNERMOST_KEY.subn("", address)
+    names = [name for name in "".join(address.split()).split(".") if not name.isdecimal()]
+    while len(names) > 1 and names[0] == "module":
+        module, names = child(module, names[1]), names[2:]
+    if names[:1] == ["resource"]:
+        names = names[1:]
+    return module, ".".join(names)
+
+
+def show(node: Node) -> str:
+    """Return the address of a node, without instance keys."""
+    module, key = node
+    if not module:
+        return key
+    return f"module.{module.replace('.', '.module.')}.{key}".removesuffix(".")
+
+
+def covers(address: Node, node: Node) -> bool:
+    """Tell whether an address is a node, or a module around it."""
+    module, key = address
+    return node == address if key else f"{node[0]}.".startswith(f"{module}.")
+
+
+def child(module: str, call: str) -> str:
+    """Return the module that a call makes."""
+    return f"{module}.{call.removeprefix('module.')}".removeprefix(".")
+
+
+def parent(module: str) -> Node:
+    """Return the call of a module."""
+    above, _, name = module.rpartition(".")
+    return above, f"module.{name}"
+
+
+def enclosing(module: str) -> Iterator[str]:
+    """Yield a module and those around it, outermost first, without the root."""
+    names = module.split(".") if module else []
+    return (".".join(names[:length]) for length in range(1, len(names) + 1))
+
+
+def is_root_output(node: Node) -> bool:
+    """Tell whether a node is an output that the state stores."""
+    return not node[0] and node[1].startswith("output.")

@@ -1,0 +1,199 @@
+"""Turn the blocks of a file into items. `syntax` and `json_syntax` supply the elements."""
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from hashlib import blake2b
+from typing import Final, Protocol, Self
+
+from cli.configuration import expressions
+from cli.configuration.items import STATEMENTS, Item, Reference, UnreadableError, kind_of
+
+# The number of labels of each kind of block.
+LABELS: Final = {
+    **dict.fromkeys(("resource", "data", "ephemeral", "action"), 2),
+    **dict.fromkeys(("variable", "output", "module", "provider", "check", "provider_meta"), 1),
+    **dict.fromkeys(("locals", "terraform", *STATEMENTS), 0),
+}
+# These belong to a module call itself, not to a variable of the module.
+_CALL_ARGUMENTS: Final = ("source", "version", "count", "for_each", "depends_on", "lifecycle")
+_PREFIXES: Final = {"variable": "var.", "resource": ""}
+_ENDS: Final = {"moved": ("from", "to"), "import": ("to",), "removed": ("from",)}
+_TEXTS: Final = {"variable": ("ephemeral", "const", "sensitive", "description"), **_ENDS}
+# Arguments whose presence is a fact.
+_PRESENT: Final = frozenset({"count", "for_each", "default", "working_dir"})
+
+
+class Element(Protocol):
+    """A block, an argument, or an entry of an object."""
+
+    name: str
+    start: int
+    end: int
+
+    @property
+    def labels(self) -> list[str]:
+        """Return the labels of a block."""
+        ...
+
+    @property
+    def value(self) -> str:
+        """Return the text of an argument's value, without the quotes of a string."""
+        ...
+
+    def members(self, blocks: Sequence[str] = ()) -> list[Self]:
+        """Return what is inside. blocks: the names of blocks, which JSON cannot tell by itself."""
+        ...
+
+    def text(self) -> bytes:
+        """Return the text without comments and layout."""
+        ...
+
+    def references(self) -> list[Reference]:
+        """Return what its expressions name."""
+        ...
+
+    def obstacle(self) -> str | None:
+        """Return why it would mean something else in a copy, as the end of a sentence."""
+        ...
+
+
+def items_of(file: str, block: Element) -> Iterator[Item]:
+    """Yield the items of a top-level element. Raises UnreadableError."""
+    kind, labels = block.name, block.labels
+    if kind not in LABELS or kind == "provider_meta":
+        yield _item("terraform.unknown", block)
+    elif len(labels) != LABELS[kind] or not all(map(_is_name, labels)):
+        raise UnreadableError(block.start)
+    elif kind == "locals":
+        yield from (_item(f"local.{local.name}", local) for local in block.members())
+    elif kind == "terraform":
+        yield from _settings(block)
+    elif kind == "module":
+        yield from _module_call(f"module.{labels[0]}", block)
+    else:
+        yield _block(file, block, labels)
+
+
+def _is_name(label: str) -> bool:
+    return label.replace("-", "_").isidentifier()
+
+
+def _block(file: str, block: Element, labels: list[str]) -> Item:
+    kind = block.name
+    members = block.members(("data",) if kind == "check" else ("lifecycle",))
+    named = {member.name: member for member in members}
+    if kind == "provider" and "alias" in named:
+        labels = [*labels, named["alias"].value]
+    key = _PREFIXES.get(kind, f"{kind}.") + (".".join(labels) or f"{file}:{block.start}")
+    if any(end not in named for end in _ENDS.get(kind, ())) or (
+        kind == "resource" and kind_of(key) != kind
+    ):
+        raise UnreadableError(block.start)
+    facts: dict[str, str] = {
+        name: named[name].value for name in _TEXTS.get(kind, ()) if name in named
+    }
+    providers = [".".join(labels)] if kind == "provider" else _own_provider(labels, members)
+    if kind == "check" and "data" in named:
+        data = named["data"]
+        facts["data"] = ".".join(["data", *data.labels])
+        providers = _own_provider(data.labels, data.members())
+    if (links := named.get("exclude_symlink_directories")) and links.value != "false":
+        facts["uncuttable"] = "excludes symlinked directories"
+    return _item(key, block, members, providers, facts)
+
+
+def _own_provider(labels: list[str], members: Sequence[Element]) -> list[str]:
+    named = [expressions.provider_name(each.value) for each in members if each.name == "provider"]
+    return named or ([labels[0].partition("_")[0]] if len(labels) == 2 else [])
+
+
+def _settings(block: Element) -> Iterator[Item]:
+    """Yield the items of a `terraform` block. Only those of providers can be cut."""
+    for setting in block.members(("required_providers", "provider_meta", "encryption")):
+        if setting.name == "required_providers":
+            for provider in setting.members():
+                entry = {member.name: member.value for member in provider.members()}
+                aliases = re.findall(r"[\w-]+\.[\w-]+", entry.get("configuration_aliases", ""))
+                source = {"source": entry["source"].lower()} if "source" in entry else {}
+                yield _item(f"required.{provider.name}", provider, None, aliases, source)
+        elif setting.name == "provider_meta":
+            yield _item(f"meta.{'.'.join(setting.labels)}", setting)
+        else:
+            facts = {"version": setting.value} if setting.name == "required_version" else {}
+            if setting.name == "encryption":
+                facts = {inner.name: "" for inner in setting.members()}
+            yield _item(f"terraform.{setting.name}", setting, facts=facts)
+
+
+def _module_call(key: str, block: Element) -> Iterator[Item]:
+    """Yield a module call, its arguments, and the provider configurations that it passes on."""
+    members = block.members(("_", "lifecycle"))
+    yield _item(key, block, [member for member in members if member.name in _CALL_ARGUMENTS])
+    for member in members:
+        if member.name == "providers":
+            for entry in member.members():
+                outside = expressions.provider_name(entry.value)
+                yield _item(f"{key}{{{entry.name}}}", entry, None, [outside])
+        elif member.name not in _CALL_ARGUMENTS:
+            # A block named _ has arguments whose names would mean something else.
+            for argument in member.members() if member.name == "_" else [member]:
+                yield _item(f"{key}({argument.name})", argument)
+
+
+def _item(
+    key: str,
+    element: Element,
+    members: Sequence[Element] | None = None,
+    providers: Iterable[str] = (),
+    facts: dict[str, str] | None = None,
+) -> Item:
+    """Describe an element. members: of a block, as far as they belong to this item."""
+    parts = [element] if members is None else members
+    facts = facts or {}
+    needs: list[Reference] = element.references() if members is None else []
+    waits_for: list[Reference] = []
+    triggers: list[Reference] = []
+    for member in members or ():
+        (waits_for if member.name == "depends_on" else needs).extend(member.references())
+        if member.name in _PRESENT:
+            facts[member.name] = ""
+        for rule in member.members() if member.name == "lifecycle" else ():
+            if rule.name == "replace_triggered_by":
+                triggers += rule.references()
+            elif rule.name in ("create_before_destroy", "enabled"):
+                facts[rule.name] = rule.value.strip("${} ()")
+    text = b"\n".join([part.text() for part in parts])
+    files: tuple[tuple[str, str], ...] = ()
+    if expressions.NOTABLE.search(text):
+        files = tuple(expressions.file_calls(text))
+        providers = [*providers, *expressions.provider_functions(text)]
+        facts |= _findings(text, files, parts)
+    return Item(
+        key,
+        element.start,
+        element.end,
+        blake2b(text, digest_size=16).digest(),
+        tuple(dict.fromkeys(needs)),
+        tuple(providers),
+        tuple(facts.items()),
+        tuple(waits_for),
+        tuple(triggers),
+        files,
+    )
+
+
+def _findings(
+    text: bytes, files: Iterable[tuple[str, str]], parts: Iterable[Element]
+) -> Iterator[tuple[str, str]]:
+    if impure := expressions.IMPURE_CALL.search(text):
+        yield "impure", impure[1].decode()
+    if expressions.LOCATION.search(text):
+        yield "location", ""
+    if b"precondition" in text or b"postcondition" in text:
+        yield "condition", ""
+    for function, pattern in files:
+        if function not in ("fileset", "fileexists") and pattern.endswith(
+            expressions.CONFIGURATION
+        ):
+            yield "uncuttable", "reads the text of configuration files"
+    yield from (("uncuttable", reason) for part in parts if (reason := part.obstacle()))

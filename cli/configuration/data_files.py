@@ -1,0 +1,96 @@
+"""Which items may read a file that is not configuration: a template, YAML, a function's code."""
+
+import os
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from cli.configuration.addresses import Node
+from cli.configuration.expressions import ANY, FILE_CALL, MODULE, PATH, path_pattern
+from cli.configuration.graph import Configuration
+from cli.configuration.items import kind_of
+from cli.configuration.variables import Variables
+
+# Names of arguments through which a provider finds files.
+PATH_NAME: Final = re.compile(
+    r"(?:^|_)(?:dir|directory|folder|path|context|chart|source|file|filename)s?$"
+)
+_STRING: Final = re.compile(rb'(?:([\w-]+)"?\s*[=:]\s*)?(%s)' % PATH)
+
+
+def file_readers(configuration: Configuration, variables: Variables, path: Path) -> set[Node]:
+    """Return the items that may read a file, or that name it or a directory around it."""
+    around = [path, *(p for p in path.parents if not configuration.folder.is_relative_to(p))]
+    found = set()
+    for node, text, calls in _items(configuration, variables):
+        module = node[0]
+        patterns = [
+            ANY if function == "templatefile" and _includes(configuration, module, each) else each
+            for function, each in calls
+        ]
+        if any(matches(configuration, module, pattern, path) for pattern in patterns) or any(
+            matches(configuration, module, pattern, place)
+            for pattern in _named_paths(node[1], text)
+            for place in around
+        ):
+            found.add(node)
+    return found
+
+
+def literal_path(configuration: Configuration, module: str, pattern: str) -> Path:
+    """Return the absolute form of a pattern."""
+    text = pattern.replace(MODULE, configuration.directory(module))
+    if text.startswith("~/"):
+        text = f"{Path.home()}{text[1:]}"
+    return Path(os.path.normpath(configuration.folder / text))
+
+
+def matches(configuration: Configuration, module: str, pattern: str, path: Path) -> bool:
+    """Tell whether a path pattern in a module can mean an absolute path."""
+    if ANY not in pattern:
+        return os.path.realpath(literal_path(configuration, module, pattern)) == str(path.resolve())
+    head, _, rest = pattern.partition(ANY)
+    if ".." in rest or MODULE in rest:
+        head, rest = "", re.split(rf"\.\.|{MODULE}", rest)[-1]
+    start = ""
+    if head.strip(f"./{MODULE}"):  # otherwise the computed part may lead anywhere
+        directory, _, name = head.rpartition("/")
+        start = f"{os.path.realpath(literal_path(configuration, module, directory))}/{name}"
+    expression = ".*".join(map(re.escape, [start, *rest.rstrip("/").split(ANY)]))
+    return any(re.fullmatch(expression, str(each)) for each in (path, path.resolve()))
+
+
+def _items(
+    configuration: Configuration, variables: Variables
+) -> Iterator[tuple[Node, bytes, tuple[tuple[str, str], ...]]]:
+    for module in configuration.modules:
+        folder = configuration.module(module)
+        for file in folder.files:
+            for item in file.items():
+                text = folder.sources[file.name][item.start : item.end]
+                # The text of a call has its source and its arguments.
+                yield (module, item.key), b"" if kind_of(item.key) == "module" else text, item.files
+    for name, texts in variables.texts.items():
+        if ("", f"var.{name}") in configuration:
+            yield ("", f"var.{name}"), texts[-1], ()
+
+
+def _includes(configuration: Configuration, module: str, pattern: str) -> bool:
+    """Tell whether a template reads further files."""
+    with suppress(OSError, ValueError):
+        return bool(FILE_CALL.search(literal_path(configuration, module, pattern).read_bytes()))
+    return False
+
+
+def _named_paths(key: str, text: bytes) -> Iterator[str]:
+    """Yield the patterns of the strings that look like paths."""
+    for name, expression in _STRING.findall(text):
+        pattern = path_pattern(expression)
+        is_path = PATH_NAME.search(name.decode()) or PATH_NAME.search(key.partition(".")[2])
+        if re.search(r"[^\W_]", pattern):
+            if is_path or "/" in pattern or ("." in pattern and ANY not in pattern):
+                yield pattern
+        elif is_path and pattern[:1] in (MODULE, ".") and (ANY in pattern or name == b"source_dir"):
+            yield f"{pattern}{ANY}"

@@ -1,0 +1,98 @@
+"""Find what the text of an expression reads: other items, files, the clock."""
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from cli.configuration.items import Reference
+
+CONFIGURATION: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
+# In a path pattern: any text, and the directory of the module.
+ANY: Final = "\0"
+MODULE: Final = "\1"
+
+FILE_CALL: Final = re.compile(rb"\b(file(?:exists|set|md5|base64\w*|sha\d+)?|templatefile)\s*\(\s*")
+IMPURE_CALL: Final = re.compile(
+    rb"\b(timestamp|plantimestamp|uuid|bcrypt|templatestring|provider\s*::[\w\s:-]+?)\s*\("
+)
+LOCATION: Final = re.compile(rb"\b(?:abspath|pathexpand)\s*\(|\bpath\s*\.\s*cwd\b")
+# Without one of these words, none of the three matches. Most blocks have none.
+NOTABLE: Final = re.compile(rb"file|path|time|uuid|bcrypt|template|::|condition")
+# A quoted template whose interpolations have no braces, or a path variable.
+PATH: Final = rb'"(?:[^"\\$%\n]|\$\{[^{}]*\})*"|path\.(?:module|root)\b'
+
+_NAME: Final = rb"[\w\x80-\xff-]+"
+_STEP: Final = rb"""(?:\s*(
+    \.\s*(?:%s|\*) | \[(?:[^]["<]|"[^"$%%\\]*"|\[[^]["<]*\])*\]
+))?""" % (_NAME,)
+_REFERENCE: Final = re.compile(
+    rb"(?:(data|ephemeral|action|resource)\s*\.\s*)?(%s)\s*\.\s*(%s)%s%s"
+    % (_NAME, _NAME, _STEP, _STEP),
+    re.VERBOSE,
+)
+# Names that mean something only where they stand.
+_BOUND: Final = frozenset({b"each", b"count", b"self", b"path", b"terraform", b"tofu"})
+_PATH_ARGUMENT: Final = re.compile(rb"(?:(%s)|[\w.-]+)\s*[,)]\s*" % PATH)
+_GLOB: Final = re.compile(r"\*+/?|\?|\[.*\]|\{.*\}")
+_PROVIDER_FUNCTION: Final = re.compile(rb"provider\s*::\s*([\w-]+)\s*::(?:\s*([\w-]+)\s*::)?")
+
+
+def reference_at(text: bytes, start: int) -> Reference | None:
+    """Return what the expression at `start` names."""
+    match = _REFERENCE.match(text, start)
+    if match is None:
+        return None
+    mode, kind, name, first, second = match.groups()
+    if not mode and kind in _BOUND:
+        return None
+    names = (kind, name) if mode in (None, b"resource") else (mode, kind, name)
+    return Reference(b".".join(names).decode(errors="replace"), _step(first), _step(second))
+
+
+def _step(text: bytes | None) -> str:
+    if not text:
+        return ""
+    inner = text[1:].removesuffix(b"]").strip()
+    if inner == b"*":
+        return "*"
+    if inner.isdigit() or (text[:1] == b"[" and re.fullmatch(rb'"[^"]*"', inner)):
+        return "[0]"
+    return "[]" if text[:1] == b"[" else inner.decode(errors="replace")
+
+
+def file_calls(text: bytes) -> Iterator[tuple[str, str]]:
+    """Yield each call of a file function with the pattern of what it reads."""
+    for call in FILE_CALL.finditer(text):
+        first = _PATH_ARGUMENT.match(text, call.end())
+        pattern = path_pattern(first[1]) if first and first[1] else ANY
+        if call[1] == b"fileset":
+            second = first and _PATH_ARGUMENT.match(text, first.end())
+            glob = path_pattern(second[1]) if second and second[1] else ANY
+            pattern += "/" + _GLOB.sub(ANY, glob)
+        yield call[1].decode(), pattern
+
+
+def path_pattern(expression: bytes) -> str:
+    """Return the text of a `PATH`, with `MODULE` and `ANY` in place of its interpolations."""
+    text = expression.decode(errors="replace")
+    text = text[1:-1] if text.startswith('"') else f"${{{text}}}"
+    known = {"path.module": MODULE, "path.root": "."}
+    return re.sub(r"\$\{\s*([^{}]*?)\s*\}", lambda match: known.get(match[1], ANY), text)
+
+
+def may_name_configuration(pattern: str) -> bool:
+    """Tell whether a computed path can end as the name of a configuration file does."""
+    tail = pattern.rpartition(ANY)[2]
+    return ANY in pattern and any(ending.endswith(tail) for ending in CONFIGURATION)
+
+
+def provider_functions(text: bytes) -> list[str]:
+    """Return the provider configurations whose functions are called."""
+    found = _PROVIDER_FUNCTION.findall(text)
+    return [b".".join(filter(None, names)).decode() for names in found]
+
+
+def provider_name(text: str) -> str:
+    """Return name and alias of a provider reference, without OpenTofu's key: null.by["eu"]."""
+    found = re.match(r'[\s"${]*([\w-]+)(?:\s*\.\s*([\w-]+))?', text)
+    return ".".join(filter(None, found.groups())) if found else text

@@ -1,0 +1,224 @@
+"""Hash everything in the files and variables that decides the plan of a unit.
+
+A unit is a resource, a data source, a root output, or an item that none of them uses, so that its
+errors appear. One whose inputs cannot be listed is volatile: every plan has it.
+"""
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from fnmatch import translate
+from functools import cache
+from hashlib import blake2b
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from cli.configuration.addresses import Node, child, enclosing, parent, show
+from cli.configuration.data_files import literal_path
+from cli.configuration.expressions import ANY, FILE_CALL, IMPURE_CALL, LOCATION
+from cli.configuration.folder import stamp
+from cli.configuration.graph import ORDER, Configuration, Edge
+from cli.configuration.items import STATEMENTS, Item, kind_of
+from cli.configuration.statements import Statements
+from cli.configuration.variables import Variables
+
+# Data sources that only compute. They count as locals.
+_PURE: Final = (
+    "data.aws_iam_policy_document.",
+    "data.google_iam_policy.",
+    "data.cloudinit_config.",
+)
+# Resource types whose plan reads a clock, a local file or a server.
+_ALWAYS_PLANNED: Final = (
+    *("tls_*_cert", "time_rotating", "acme_*", "aws_acm_certificate", "vault_pki_secret_backend_*"),
+    *("gitlab_*_access_token", "helm_release", "kube*_manifest", "kustomization_resource"),
+    *("archive_file", "docker_image", "docker_registry_image", "ko_build", "shell_script"),
+    *("google_storage_bucket_object", "databricks_*file", "databricks_notebook"),
+)
+_encode: Final = msgspec.msgpack.Encoder().encode
+
+
+class Fingerprint(Struct, frozen=True, gc=False):
+    """reads: attributes of resources and data sources. volatile: the reason, if it is."""
+
+    digest: bytes
+    reads: tuple[Edge, ...]
+    volatile: str | None
+
+
+class Fingerprints:
+    """The units of a configuration."""
+
+    def __init__(
+        self,
+        configuration: Configuration,
+        statements: Statements,
+        variables: Variables,
+        surroundings: "Surroundings",
+    ) -> None:
+        self._configuration, self._statements = configuration, statements
+        self._variables, self._surroundings = variables, surroundings
+        patterns = map(translate, (*_ALWAYS_PLANNED, *surroundings.always_plan))
+        self._is_listed = cache(re.compile("|".join(patterns)).match)
+        self._own = cache(self._read_own)
+        self._chain = cache(self._read_chain)
+        self._source = cache(self._describe_source)
+        self._pin = cache(self._read_pin)
+        self._used: set[Node] = set()
+        self._files: dict[Path, tuple[object, set[Node]]] = {}  # stamp and readers
+        settings = [
+            node for node in configuration.root("terraform") if node[1] != "terraform.backend"
+        ]
+        self._common = _hash(surroundings.common, [self._chain(node).digest for node in settings])
+
+    def units(self) -> Iterator[tuple[Node, Fingerprint]]:
+        """Yield each unit with its fingerprint."""
+        configuration = self._configuration
+        for node in (*configuration.objects, *configuration.root("output")):
+            yield node, self.of(node)
+        others = ("ephemeral", "var", "local", "output", "module", "argument", "passed", "provider")
+        unused = set(configuration.nodes(*others, *STATEMENTS, "required")) - self._used
+        for node in sorted(unused.difference(configuration.root("output", "var"))):
+            yield node, self.of(node)
+
+    def of(self, unit: Node) -> Fingerprint:
+        """Return the fingerprint of one unit."""
+        own, through = self._read_own(unit)
+        if self._statements.ends and kind_of(unit[1]) == "resource":
+            through = [*through, *self._statements.about(self._statements.connected([unit]))]
+        return _combine(self._common + own.digest, [own, *map(self._chain, through)])
+
+    def readers_of_written_files(self) -> set[Node]:
+        """Return the items that read a file which was written since it was hashed."""
+        return {
+            node
+            for path, (before, nodes) in self._files.items()
+            if stamp(path) != before
+            for node in nodes
+        }
+
+    def waits_deeply(self, node: Node) -> bool:
+        """Tell whether any change upstream of a data source defers it, not only a direct one."""
+        configuration = self._configuration
+        around = [node, *map(parent, enclosing(node[0]))]
+        return configuration.fact(node, "condition") is not None or any(
+            item.waits_for for each in around for item in configuration.items(each)
+        )
+
+    def _read_chain(self, start: Node) -> Fingerprint:
+        """Follow locals, variables, outputs and providers as far as the nearest objects."""
+        found, todo = {start}, [start]
+        while todo:
+            new = set(self._own(todo.pop())[1]) - found
+            found |= new
+            todo += new
+        self._used |= found
+        return _combine(b"", [self._own(node)[0] for node in sorted(found)])
+
+    def _read_own(self, node: Node) -> tuple[Fingerprint, list[Node]]:
+        """Return the fingerprint of an item alone, and the items through which it reads."""
+        configuration, (module, key) = self._configuration, node
+        kind, edges = kind_of(key), configuration.edges(node)
+        facts: list[object] = [module, kind if kind in STATEMENTS else key, edges]
+        reads, through, volatile = [], [], self._volatile_kind(node, kind)
+        for edge in edges:
+            if edge[1] != ORDER and (source := self._source(edge[0])):
+                reads.append(edge)
+                facts.append(source)
+            elif edge[1] != ORDER:
+                through.append(edge[0])
+        for item in configuration.items(node):
+            facts += (item.digest, self._pin(module, item.providers))
+            if item.facts or item.files:
+                volatile = self._add_calls(node, item, facts) or volatile
+        if module:
+            facts.append(configuration.installed[module])
+        elif kind == "var":
+            facts.append(self._variables.texts.get(key[4:]))
+        if kind in STATEMENTS:
+            facts.append([end in configuration for end in self._statements.ends[node].values()])
+        elif kind == "argument":  # without its variable, it is an error
+            call, _, name = key[:-1].partition("(")
+            facts.append((child(module, call), f"var.{name}") in configuration)
+        return Fingerprint(_hash(facts), tuple(reads), volatile), through
+
+    def _volatile_kind(self, node: Node, kind: str) -> str | None:
+        if kind == "resource" and self._is_listed(node[1].partition(".")[0]):
+            return "its type reads the clock, a file or a server, or is in always_plan"
+        if kind == "data" and self._source(node):
+            return "it is a data source"
+        return f"{show(node)} is ephemeral" if kind == "ephemeral" else None
+
+    def _describe_source(self, node: Node) -> object:
+        """Return what shapes the value of an object beside its state. None for any other item."""
+        configuration, kind = self._configuration, kind_of(node[1])
+        if kind not in ("resource", "data") or (
+            node[1].startswith(_PURE)
+            and not self.waits_deeply(node)
+            and not self._is_listed(node[1].split(".")[1])
+        ):
+            return None
+        pins = [self._pin(node[0], item.providers) for item in configuration.items(node)]
+        return configuration.repetition(node), configuration.fact(node, "enabled"), pins
+
+    def _read_pin(self, module: str, providers: tuple[str, ...]) -> bytes:
+        sources = [self._configuration.source(module, name.partition(".")[0]) for name in providers]
+        pins = self._surroundings.providers
+        return _hash([(name, pins.get(name) or pins.get(f"hashicorp/{name}")) for name in sources])
+
+    def _add_calls(self, node: Node, item: Item, facts: list[object]) -> str | None:
+        """Add the files and the location that an item reads. Return why that is not enough."""
+        if function := item.fact("impure"):
+            return f"{show(node)} calls {function}()"
+        if item.fact("location") is not None:
+            facts.append(self._surroundings.location)
+        for function, pattern in item.files:
+            if ANY in pattern or function == "fileset":
+                return f"{show(node)} reads a computed path"
+            path = literal_path(self._configuration, node[0], pattern)
+            self._files.setdefault(path, (stamp(path), set()))[1].add(node)
+            if not path.exists():
+                facts.append(None)
+                continue
+            if not path.is_file():
+                return f"{show(node)} reads something that is not a regular file"
+            content = b"" if function == "fileexists" else path.read_bytes()
+            calls = (FILE_CALL, IMPURE_CALL, LOCATION) if function == "templatefile" else ()
+            if any(call.search(content) for call in calls):
+                return f"the template of {show(node)} reads files or the clock"
+            facts.append(blake2b(content).digest())
+        return None
+
+
+class Surroundings(Struct, frozen=True):
+    """What decides a plan outside the configuration.
+
+    common: for every unit. location: for those with absolute paths. providers: what the lock file
+    says, by source. always_plan: the user's patterns of resource types.
+    """
+
+    common: object
+    location: object
+    providers: Mapping[str, object]
+    always_plan: Sequence[str]
+
+
+def with_values(digest: bytes, values: Iterable[bytes]) -> bytes:
+    """Return the digest of a unit together with the values of the data sources that it reads."""
+    return _hash(digest, list(values))
+
+
+def _combine(prefix: bytes, parts: list[Fingerprint]) -> Fingerprint:
+    digests, reads, volatile = [], set[Edge](), None
+    for part in parts:
+        digests.append(part.digest)
+        reads.update(part.reads)
+        volatile = volatile or part.volatile
+    digests.sort()
+    return Fingerprint(_hash(prefix, digests), tuple(sorted(reads)), volatile)
+
+
+def _hash(*values: object) -> bytes:
+    return blake2b(_encode(values), digest_size=16).digest()

@@ -1,0 +1,59 @@
+"""The graph in the other direction: what reads a node."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+
+from cli.configuration.addresses import Node, child, covers, enclosing, parent
+from cli.configuration.folder import File
+from cli.configuration.graph import ORDER, Configuration, Edge
+from cli.configuration.items import STATEMENTS, kind_of
+
+
+class Readers:
+    """Reverses the edges of only those files that can refer to the nodes that are asked for."""
+
+    def __init__(self, configuration: Configuration) -> None:
+        self.configuration = configuration
+        self._edges: defaultdict[Node, list[Edge]] = defaultdict(list)
+        self._reversed: set[tuple[str, str]] = set()  # module and file
+
+    def of(self, node: Node) -> list[Edge]:
+        """Return the nodes that need a node directly, each with what it needs."""
+        for module, file in self._candidates(node):
+            if (module, file.name) not in self._reversed:
+                self._reversed.add((module, file.name))
+                for reader in ((module, key) for key in file.all_keys):
+                    for other, attribute in self.configuration.edges(reader):
+                        if other != reader:
+                            self._edges[other].append((reader, attribute))
+        return self._edges[node]
+
+    def reach(self, start: Iterable[Node], *, through_resources: bool = False) -> Iterator[Node]:
+        """Yield all that reads the values of some nodes, as far as the nearest resources."""
+        todo = list(start)
+        found = set(todo)
+        while todo:
+            for reader, attribute in self.of(todo.pop()):
+                if attribute != ORDER and reader not in found:
+                    found.add(reader)
+                    yield reader
+                    kind = kind_of(reader[1])
+                    if kind not in STATEMENTS and (through_resources or kind != "resource"):
+                        todo.append(reader)
+
+    def _candidates(self, node: Node) -> Iterator[tuple[str, File]]:
+        configuration, (module, key) = self.configuration, node
+        kind = kind_of(key)
+        for place, name in (node, *map(parent, enclosing(module))):
+            yield from (
+                (place, file) for file in configuration.module(place).mentions.get(name, ())
+            )
+        inside: list[str] = []
+        if kind in ("module", "argument"):
+            inside = [child(module, key.partition("(")[0])]
+        elif kind in ("provider", "required", "meta", "passed"):
+            inside = [
+                m for m in configuration.modules if not module or covers((module, ""), (m, ""))
+            ]
+        for place in inside:
+            yield from ((place, file) for file in configuration.module(place).files)

@@ -1,0 +1,60 @@
+"""The `moved`, `import` and `removed` blocks, and the addresses that they connect."""
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from cli.configuration.addresses import Node, enclosing, node_of
+from cli.configuration.graph import Configuration
+from cli.configuration.items import STATEMENTS
+
+_DEEPEST: Final = 16  # modules; one that moves into itself has no last address
+
+
+class Statements:
+    """All statements of a configuration."""
+
+    def __init__(self, configuration: Configuration) -> None:
+        # The addresses in each statement, by "from" and "to".
+        self.ends: dict[Node, dict[str, Node]] = {}
+        self._naming: dict[Node, list[tuple[Node, str]]] = {}
+        for statement in configuration.nodes(*STATEMENTS):
+            ends = self.ends[statement] = {}
+            for side in ("from", "to"):
+                if text := configuration.fact(statement, side):
+                    ends[side] = node_of(text.removeprefix("${").removesuffix("}"), statement[0])
+                    self._naming.setdefault(ends[side], []).append((statement, side))
+
+    def earlier(self, nodes: Iterable[Node]) -> set[Node]:
+        """Add the addresses at which the state may still have the objects of some nodes."""
+        return self._follow(nodes, {"to": "from"})
+
+    def later(self, nodes: Iterable[Node]) -> set[Node]:
+        """Add the addresses to which the objects of some nodes move."""
+        return self._follow(nodes, {"from": "to"})
+
+    def connected(self, nodes: Iterable[Node]) -> set[Node]:
+        """Add all addresses that a chain of moves leads to, in either direction."""
+        return self._follow(nodes, {"from": "to", "to": "from"})
+
+    def about(self, nodes: Iterable[Node]) -> set[Node]:
+        """Return the statements that name some nodes, or a module around them."""
+        return {statement for node in nodes for statement, _ in self._covering(node)}
+
+    def _follow(self, nodes: Iterable[Node], sides: dict[str, str]) -> set[Node]:
+        found = set(nodes)
+        todo = list(found) if self.ends else []
+        while todo:
+            module, key = node = todo.pop()
+            for statement, side in self._covering(node):
+                ends = self.ends[statement]
+                if there := ends.get(sides.get(side, "")):
+                    if not there[1]:
+                        there = (there[0] + module.removeprefix(ends[side][0]), key)
+                    if there not in found and there[0].count(".") < _DEEPEST:
+                        found.add(there)
+                        todo.append(there)
+        return found
+
+    def _covering(self, node: Node) -> Iterator[tuple[Node, str]]:
+        for address in (node, *((module, "") for module in enclosing(node[0]))):
+            yield from self._naming.get(address, ())

@@ -1,0 +1,88 @@
+"""The row of a scoped apply in kl.apply_runs."""
+
+import asyncio
+import os
+import pwd
+import signal
+import socket
+import subprocess
+import threading
+import uuid
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from typing import Final
+
+from cli.client import decode
+from cli.http_client import open_http
+from cli.planning.hints import print_notice
+from cli.planning.project import Project
+from cli.planning.saved_plan import Manifest
+from pyengine.errors import KilolockError
+
+_POLL_SECONDS: Final = 1
+
+
+def begin(project: Project, manifest: Manifest, *, locks: bool = True) -> str:
+    """Record an apply, and return its ID. locks: whether Terraform will lock the state."""
+    apply_id, settings = str(uuid.uuid4()), project.settings
+    project.call(
+        "begin_scoped_apply",
+        apply_id=apply_id,
+        lane=manifest.lane,
+        slice=manifest.slice,
+        actor=settings.actor if "actor" in settings.sources else _who(),
+        who=_who() if locks else None,
+        blocks=manifest.blocks,
+        resources_planned=manifest.changes,
+        git_commit=manifest.commit,
+        info={"fallback_reason": manifest.reason} if manifest.reason else {},
+    )
+    return apply_id
+
+
+def finish(
+    project: Project, apply_id: str, status: str, error: str | None = None, *, unlock: bool = False
+) -> None:
+    """Record the outcome. unlock: Terraform may have died with its lock."""
+    project.call(
+        "finish_scoped_apply", apply_id=apply_id, status=status, error=error, unlock=unlock
+    )
+
+
+@contextmanager
+def watching(
+    project: Project, apply_id: str
+) -> Iterator[Callable[[subprocess.Popen[bytes]], None]]:
+    """Yield a function for `Program.run` that interrupts Terraform once if the run is aborted."""
+    done = threading.Event()
+    reasons: list[str] = []
+
+    async def poll() -> None:
+        async with open_http(replace(project.settings, retry_max=0)) as server:
+            while not done.wait(_POLL_SECONDS):
+                with suppress(KilolockError):  # Terraform outlives an outage, too
+                    run = decode(await server.call("apply_run_status", {"apply_id": apply_id}))
+                    if run["status"] == "aborted":
+                        reasons.append(run["error_summary"] or "no reason given")
+                        return
+
+    def interrupt(process: subprocess.Popen[bytes]) -> None:
+        if reasons:  # a second interrupt would stop Terraform without saving
+            process.send_signal(signal.SIGINT)
+            print_notice(f"the run was aborted ({reasons.pop()}); stopping Terraform gracefully")
+
+    threading.Thread(target=lambda: asyncio.run(poll()), daemon=True).start()
+    try:
+        yield interrupt
+    finally:
+        done.set()
+
+
+def _who() -> str:
+    """Return the name that Terraform puts into its lock."""
+    try:
+        user = pwd.getpwuid(os.getuid()).pw_name
+    except KeyError:
+        user = os.environ.get("USER", "")
+    return f"{user}@{socket.gethostname()}"

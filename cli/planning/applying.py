@@ -1,0 +1,165 @@
+"""Apply a plan with the real binary.
+
+Terraform applies it in the real directory, so provisioners and relative paths work as always. It
+locks, saves and unlocks by itself, and goes on if `kl` is killed.
+"""
+
+import os
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from cli.configuration.cut import Scope
+from cli.output import kl_command, shorten
+from cli.planning import apply_run
+from cli.planning import flags as terraform_flags
+from cli.planning.hints import print_notice
+from cli.planning.named import NamedScope
+from cli.planning.orphans import Orphans
+from cli.planning.planner import Planner
+from cli.planning.project import RETRIES, Project
+from cli.planning.rounds import NATIVE, PlanFailedError
+from cli.planning.runs import ERRORED, Run
+from cli.planning.saved_plan import Manifest
+from pyengine.errors import EXIT_FAILED, KilolockError
+
+_ROUNDS: Final = 5
+
+
+def apply_saved(project: Project, name: str, manifest: Manifest, flags: Sequence[str]) -> int:
+    """Apply a saved plan. Return the exit code."""
+    is_native = manifest.lane == NATIVE
+    if manifest.state not in (None, project.state) or not (
+        is_native or manifest.slice == project.slice_name
+    ):
+        raise KilolockError(
+            "invalid_request", f"{name} was planned for another backend than this directory's"
+        )
+    project.lock_folder()
+    if is_native and not project.call("list_slices", slice=manifest.slice):
+        raise KilolockError(
+            "invalid_request", f"{name} was applied already, or is over 30 days old; plan again"
+        )
+    place = project.program.data / "kl" / manifest.slice
+    require_saved(project)
+    run = project.start_run(Run(place)) if is_native else project.new_run()
+    return apply_plan(project, run, project.program.folder / name, manifest, flags)
+
+
+def apply_plan(
+    project: Project, run: Run, plan: Path, manifest: Manifest, flags: Sequence[str]
+) -> int:
+    """Apply a plan file as a row of kl.apply_runs. Return the exit code."""
+    project.lock_folder()
+    require_saved(project)
+    is_saved, name = plan != run.plan, project.program.name
+    locks = terraform_flags.is_on(flags, "-lock", default=True)
+    try:
+        apply_id = apply_run.begin(
+            project, manifest, locks=locks and bool(project.backend_address("lock_address"))
+        )
+    except KilolockError:
+        project.end_run(run, keep_slice=is_saved)
+        raise
+    run.apply_id.write_text(apply_id, encoding="ascii")
+    print_notice(f"{manifest.lane}: applying as run {apply_id}")
+    with apply_run.watching(project, apply_id) as watch:
+        code = _run(project, plan, manifest, flags, watch=watch)
+    if _is_unsaved(project, run):
+        return EXIT_FAILED
+    if code < 0:
+        print_notice(
+            f"{name} was killed; what it created in the last 20 seconds may be missing in the state"
+        )
+    try:
+        if code == 0:
+            outputs = _skipped_outputs(project, run, manifest).union(manifest.outputs)
+            _compute_outputs(project, apply_id, outputs, manifest, flags)
+        error = f"{name} exited with status {code}" if code else None
+        apply_run.finish(
+            project, apply_id, "failed" if code else "committed", error, unlock=code < 0
+        )
+        if code > 0:
+            project.print_locks()  # a colleague may have been faster
+        # If the state was locked, a saved plan is still good.
+        project.end_run(run, keep_slice=is_saved and code > 0)
+    except KilolockError as exc:  # the state is saved, and the exit code is about that
+        project.abandon(run)
+        run.apply_id.write_text(f"{apply_id} {'failed' if code else 'committed'}", encoding="ascii")
+        recover = kl_command("recover")
+        print_notice(f"cannot record the end of the run: {exc.message}; later, run: {recover}")
+    return EXIT_FAILED if code else 0
+
+
+def require_saved(project: Project) -> None:
+    """Raise if an earlier apply has left something that is not in the state."""
+    if (project.program.folder / ERRORED).exists():
+        raise KilolockError(
+            "invalid_request",
+            f"{ERRORED} has what an earlier apply could not save; first run:"
+            f" {kl_command('recover')}",
+        )
+
+
+def _run(
+    project: Project,
+    plan: Path,
+    manifest: Manifest,
+    flags: Sequence[str],
+    **options: Any,  # noqa: ANN401
+) -> int:
+    """Run `terraform apply`. If `kl` is killed, the directory stays locked until that ends."""
+    words = terraform_flags.of_apply(flags, variables=manifest.needs_variables)
+    return project.program.run(
+        ["apply", *words, str(plan)],
+        variables={"TF_HTTP_RETRY_MAX": os.environ.get("TF_HTTP_RETRY_MAX", str(RETRIES))},
+        pass_fds=[project.lock_folder()],
+        **options,
+    )
+
+
+def _is_unsaved(project: Project, run: Run) -> bool:
+    """Leave the run to `kl recover` if Terraform could not save."""
+    if not (project.program.folder / ERRORED).exists():
+        return False
+    project.abandon(run)
+    recover = kl_command("recover")
+    print_notice(f"the state could not be saved; when the server is there, run: {recover}")
+    return True
+
+
+def _skipped_outputs(project: Project, run: Run, manifest: Manifest) -> set[str]:
+    """Return the outputs that the server left out, because what they read had changed."""
+    slices = project.call("list_slices", slice=run.name) if manifest.lane == NATIVE else []
+    return {name for made in slices for name in made["skipped"]}
+
+
+def _compute_outputs(
+    project: Project, apply_id: str, names: set[str], manifest: Manifest, flags: Sequence[str]
+) -> None:
+    """Write outputs that were left out. Everything that they read stays as it is."""
+    flags = ["-lock-timeout=60s", "-refresh=false", *terraform_flags.without(flags, "-replace")]
+    # Without the variables of a saved plan, their defaults would give wrong values.
+    can_plan = terraform_flags.values(flags, "-var", "-var-file") or not manifest.had_variables
+    for _ in range(_ROUNDS if can_plan else 0):
+        if not names:
+            return
+        nodes = frozenset(("", f"output.{name}") for name in names)
+        try:
+            gone = nodes.difference(project.configuration.root("output"))
+            named = NamedScope(project, Orphans(project), Scope(nodes - gone, gone), flags)
+            last = Planner(project, quiet=True).plan(named)
+        except (KilolockError, PlanFailedError):  # they read something that cannot be held
+            break
+        if not last.cut:
+            break
+        if last.has_changes:
+            project.call("continue_scoped_apply", apply_id=apply_id, slice=last.run.name)
+            silence = dict.fromkeys(("stdout", "stderr"), subprocess.DEVNULL)
+            if _run(project, last.run.plan, manifest, flags, **silence):
+                _is_unsaved(project, last.run)
+                break
+        names = _skipped_outputs(project, last.run, manifest)
+    if names:
+        print_notice(f"not up to date until the next apply: output {shorten(sorted(names))}")

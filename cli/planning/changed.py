@@ -1,0 +1,197 @@
+"""The strategy of `-changed`: plan the units without a receipt, and what their changes affect.
+
+The result has the same resource and output changes as `terraform plan -refresh=false`.
+"""
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from cli.configuration.addresses import Node, is_root_output, parse_target, show
+from cli.configuration.cut import Cut, Scope, cut
+from cli.configuration.items import FallbackError, is_object, kind_of
+from cli.configuration.variables import Variables
+from cli.planning import flags as terraform_flags
+from cli.planning.dependents import find_hits
+from cli.planning.hints import print_notice
+from cli.planning.orphans import Orphans
+from cli.planning.project import Project, addresses
+from cli.planning.receipts import Receipts, find_doubt
+from cli.planning.rounds import Round
+from pyengine.errors import KilolockError
+
+_CHEAP: Final = 300  # instances that cost less than one more round
+_LARGE: Final = 1000  # blocks; beyond that, cutting away less than half is not worth a slice
+_MOST_ROUNDS: Final = 6
+
+
+class Outline(Struct, frozen=True):
+    """The result of kl.state_outline."""
+
+    version_no: int
+    may_write: bool
+    has_receipts: bool
+    outputs: list[str]
+    instances: dict[str, int]
+    deleted: list[str]
+
+
+class ChangedScope:
+    """See `planner.Strategy`. `reasons` says why each unit is in the scope."""
+
+    def __init__(
+        self, project: Project, variables: Variables, flags: Sequence[str], *, will_apply: bool
+    ) -> None:
+        """Choose the first scope. will_apply: the final round is saved or applied."""
+        if terraform_flags.is_on(flags, "-refresh"):
+            raise KilolockError(
+                "invalid_request", "-changed does not refresh; run kl refresh first, or a full plan"
+            )
+        self.project, self._variables, self._will_apply = project, variables, will_apply
+        self.flags = [*flags, "-refresh=false"]
+        self.held: set[Node] = set()
+        self.reasons: dict[Node, str] = {}
+        self.outline = self._read_outline()
+        self.orphans = Orphans(project)
+        self._rounds = 0
+        if not self.outline.may_write:
+            self.flags.insert(0, "-lock=false")  # a lock needs state:write
+        self._full = self.orphans.unknown or find_doubt(project, variables)
+        self._receipts = None if self._full else Receipts(project, variables)
+        if self._receipts:
+            self._choose(self._receipts)
+
+    def _choose(self, receipts: Receipts) -> None:
+        missing = receipts.missing() if self.outline.version_no else None
+        if missing is None or (missing and not self.outline.has_receipts):
+            self._full = "this is the first plan, or all receipts have expired"
+            return
+        self.reasons = missing | {n: f"always planned: {r}" for n, r in receipts.volatile.items()}
+        for address in terraform_flags.values(self.flags, "-replace"):
+            self._add([parse_target(address, "-replace").node], "-replace names it")
+        # A reader of a data source has a receipt for its values, so it seldom needs a second round.
+        start = [n for n in self.reasons if n in missing or kind_of(n[1]) != "data"]
+        cone, cost = [], 0
+        for node in self.project.readers.reach(start, through_resources=True):
+            cone.append(node)
+            cost += self.outline.instances.get(show(node), 1) if is_object(node[1]) else 0
+            if cost > _CHEAP:
+                nearest = self.project.readers.reach(start)
+                cone = [node for node in nearest if not is_object(node[1])]
+                break
+        self._add(cone, "it reads something that may change")
+
+    def cut(self) -> Cut:
+        """Cut to the units that have a reason, and to all that only the state has."""
+        configuration, orphans = self.project.configuration, self.orphans
+        size = sum(is_object(key) for _, key in self.reasons)
+        if self._full or not self._receipts:
+            raise FallbackError(self._full)
+        if size > max(_LARGE, len(configuration.objects) // 2):
+            raise FallbackError("most blocks must be planned")
+        if self._rounds >= _MOST_ROUNDS:
+            raise FallbackError("the scope keeps changing")
+        outputs = {("", address) for address in self.outline.outputs}
+        removed = orphans.all | outputs.difference(configuration.root("output"))
+        data = {node for node in self.reasons if kind_of(node[1]) == "data"}
+        waiting = filter(self._receipts.fingerprints.waits_deeply, data)
+        # What used a deleted resource decides the order of its destruction.
+        users = {node for node in orphans.dependents(orphans.deleted) if node in configuration}
+        also = orphans.providers(removed) | users | configuration.closure(waiting, order=True)
+        scope = Scope(frozenset(self.reasons), frozenset(removed), frozenset(also))
+        return cut(configuration, self.project.statements, scope)
+
+    def targets(self, *, native: bool) -> list[str]:  # noqa: ARG002
+        """Return none: the fallback is the full plan."""
+        return []
+
+    def revise(self, last: Round) -> bool:
+        """Add what the plan affects and did not have. If there is nothing, store the receipts."""
+        self._rounds += 1
+        receipts = self._receipts
+        if receipts is None:
+            return False
+        before, self.outline = self.outline, self._read_outline()
+        has_moved = before.version_no != self.outline.version_no
+        if last.cut:
+            more = self._affected(receipts, last)
+            if self.outline.version_no:
+                unproven = receipts.missing_for_data(last.plan.state)
+                more |= dict.fromkeys(unproven, "a data source that it reads has new values")
+            known = self.orphans.all
+            if has_moved:
+                more |= receipts.missing()
+                self.orphans = Orphans(self.project)
+            more = {node: reason for node, reason in more.items() if node not in last.cut.keep}
+            self.reasons |= more
+            cone = self.project.readers.reach(more, through_resources=True)
+            self._add(cone, "it reads something that may change")
+            if more or self.orphans.all - known or self.outline.outputs != before.outputs:
+                return True
+            if self._will_apply and last.has_changes and not self._narrow(last, last.cut):
+                return True
+        if has_moved:
+            print_notice("no receipts were stored, because the state changed during the plan")
+        else:
+            self.record(last)
+        return False
+
+    def record(self, last: Round) -> None:
+        """Store receipts for the planned units that neither change nor read something that does."""
+        receipts, configuration = self._receipts, self.project.configuration
+        if not (receipts and self.outline.may_write and self.outline.version_no):
+            return
+        folders = {configuration.module(module) for module in configuration.modules}
+        if self._variables.was_edited() or any(folder.was_edited() for folder in folders):
+            print_notice("no receipts were stored, because a file changed during the plan")
+            return
+        unsettled = self.project.statements.connected(change.node for change in last.plan.changes)
+        unsettled.update(self._affected(receipts, last))
+        planned = last.cut.keep if last.cut else receipts.digests.keys()
+        receipts.record(planned - unsettled, last.plan.state, self.outline.version_no)
+
+    def has_state_changed(self) -> bool:
+        """Tell whether the state was written since the last round."""
+        return self._read_outline().version_no != self.outline.version_no
+
+    def _affected(self, receipts: Receipts, last: Round) -> dict[Node, str]:
+        """Return the units whose receipts say nothing about this plan."""
+        readers = self.project.readers
+        # Readers have receipts for the values of these data sources, but not of computing ones.
+        read = {node for node in receipts.volatile if kind_of(node[1]) == "data"}
+        hits = find_hits(readers, last.plan.changes, read)
+        found = {node: f"it {hit.reason}" for node, hit in hits.items()}
+        for node in [node for node in found if node[1].startswith("import.")]:
+            found[self.project.statements.ends[node]["to"]] = found[node]
+        written = receipts.fingerprints.readers_of_written_files()
+        for node in (*written, *readers.reach(written)):
+            found[node] = "a file that it reads was written during the plan"
+        return {node: reason for node, reason in found.items() if node in receipts.digests}
+
+    def _narrow(self, last: Round, chosen: Cut) -> bool:
+        """Let the apply reserve only what changes. False: the slice has changed meanwhile."""
+        configuration, statements = self.project.configuration, self.project.statements
+        writes = statements.connected(change.node for change in last.plan.changes)
+        blocks = [node for node in writes if node in configuration and not is_root_output(node)]
+        needed = configuration.closure([*blocks, *self.orphans.providers(writes)])
+        reads = {node for node in needed if is_object(node[1])}
+        writes.update(filter(last.plan.state.is_new, reads))
+        everything = chosen.writes | chosen.reads | chosen.seen
+        return bool(
+            self.project.call(
+                "narrow_slice",
+                slice=last.run.name,
+                writes=addresses(writes & everything),
+                reads=addresses(reads & everything - writes),
+            )
+        )
+
+    def _add(self, nodes: Iterable[Node], reason: str) -> None:
+        units = self._receipts.digests if self._receipts else {}
+        self.reasons = {node: reason for node in nodes if node in units} | self.reasons
+
+    def _read_outline(self) -> Outline:
+        found = self.project.call("state_outline", slice=self.project.slice_name)
+        return msgspec.convert(found, Outline)

@@ -1,0 +1,94 @@
+"""What `-changed` tells the user beside the plan, and its `-verify`."""
+
+from cli.configuration.addresses import Node, is_root_output, show
+from cli.configuration.items import is_object
+from cli.output import count, kl_command, shorten
+from cli.planning import git
+from cli.planning.changed import ChangedScope
+from cli.planning.hints import names, print_notice
+from cli.planning.project import addresses
+from cli.planning.rounds import Round
+from cli.planning.verification import compare, print_differences
+from pyengine.errors import KilolockError
+
+
+def print_report(changed: ChangedScope, last: Round, *, explain: bool) -> None:
+    """Print the summary and the warnings. explain: also why each block was planned."""
+    project, deleted = changed.project, changed.orphans.deleted
+    objects = project.configuration.objects
+    planned = sum(is_object(key) for _, key in last.cut.keep) if last.cut else len(objects)
+    if explain and last.cut:
+        reasons = changed.reasons | dict.fromkeys(deleted, "its block was deleted")
+        for node in sorted(last.cut.keep | deleted):
+            if is_object(node[1]) or is_root_output(node):
+                print_notice(f"  {show(node)}: {reasons.get(node, 'a planned block needs it')}")
+    print_notice(
+        f"{project.program.name} planned {planned + len(deleted)} of {len(objects) + len(deleted)}"
+        f" blocks ({last.lane})"
+    )
+    if last.cut and (checks := project.configuration.nodes("check")):
+        print_notice(f"check blocks were not evaluated: {names(checks)}")
+    if not changed.outline.may_write:
+        print_notice("this token cannot write, so the plan took no lock and stored no receipts")
+    if gone := changed.outline.deleted:
+        accept = kl_command("refresh", "-accept-deletions")
+        print_notice(
+            f"a refresh did not find {shorten(gone)}, but could not confirm the deletion; this plan"
+            f" assumes that they exist. If they are gone, run: {accept}"
+        )
+    _warn_of_reverts(changed, last)
+
+
+def find_objection(changed: ChangedScope, last: Round) -> str | None:
+    """Return why saving or applying a plan needs the user's explicit choice."""
+    configuration = changed.project.configuration
+    removed: set[Node] = {
+        change.node
+        for change in last.plan.managed
+        if change.destroys
+        and change.node not in configuration
+        and not changed.orphans.is_announced(change.node)
+    }
+    if not removed:
+        return None
+    return (
+        f"this plan destroys {count(len(removed), 'resource')} without a block (deleted here, or"
+        f" added by a colleague whose change you lack): {names(removed)}; add -allow-removed or a"
+        " removed block"
+    )
+
+
+def verify(changed: ChangedScope, last: Round) -> bool:
+    """Compare with the full plan, and drop contradicted receipts. Return whether they agree."""
+    project = changed.project
+    full, differences = compare(project, last, changed.flags) if last.cut else (last, [])
+    if differences and changed.has_state_changed():
+        raise KilolockError("changed_meanwhile", "the state changed between the two plans; retry")
+    if full is not last:
+        changed.record(full)
+    if not differences:
+        print_notice("verify: the plan equals the full plan")
+        return True
+    print_differences("MISMATCH", differences)
+    if changed.outline.may_write:
+        project.call("drop_receipts", addresses=addresses({d.change.node for d in differences}))
+    outcome = "were dropped" if changed.outline.may_write else "stay, since this token cannot write"
+    print_notice(
+        f"verify: the plans disagree; the contradicted receipts {outcome}. If a resource type reads"
+        " the clock or local files, add it to always_plan in .kl.toml"
+    )
+    return False
+
+
+def _warn_of_reverts(changed: ChangedScope, last: Round) -> None:
+    folder = changed.project.program.folder
+    blocks = addresses({change.node for change in last.plan.changes})
+    if not blocks or not changed.outline.version_no:
+        return
+    for run in changed.project.call("last_applies", blocks=blocks):
+        if not git.contains(folder, run["git_commit"]):
+            print_notice(
+                f"warning: {run['actor']} last applied {shorten(run['blocks'])} from commit"
+                f" {run['git_commit'][:12]}, which this checkout does not contain; this plan may"
+                " revert that change"
+            )

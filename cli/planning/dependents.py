@@ -1,0 +1,97 @@
+"""Find the blocks that a plan affects: those that read an attribute that it changes."""
+
+from collections import defaultdict
+from collections.abc import Callable, Container, Iterable, Mapping
+from dataclasses import dataclass
+
+from cli.configuration.addresses import Node, child, show
+from cli.configuration.graph import ALL, ORDER
+from cli.configuration.items import kind_of
+from cli.configuration.readers import Readers
+from cli.planning.plan_file import Change
+
+
+@dataclass(frozen=True)
+class Hit:
+    """Why a node is affected. breaks: leaving it out can leave it broken, or lose a trigger."""
+
+    reason: str
+    breaks: bool = False
+
+
+def find_hits(
+    readers: Readers,
+    changes: Iterable[Change],
+    evaluated: Container[Node],
+    refreshed: Mapping[Node, set[str]] | None = None,
+) -> dict[Node, Hit]:
+    """Return the items whose values a plan may change, as far as the nearest resources.
+
+    evaluated: what the plan has. It says by itself whether those data sources are deferred.
+    refreshed: attributes that Terraform has read with other values than the stored ones.
+    """
+    changed: defaultdict[Node, set[str]] = defaultdict(set)
+    for change in changes:
+        changed[change.node] |= change.attributes
+    hits: dict[Node, Hit] = {}
+
+    def passes(node: Node) -> bool:
+        return kind_of(node[1]) != "data" or node not in evaluated
+
+    for source, attributes in (dict(refreshed or {}) | changed).items():
+        wanted = attributes | (refreshed or {}).get(source, set())
+        is_pending = source in changed and kind_of(source[1]) == "resource"
+        for reader, attribute in readers.of(source) if wanted or is_pending else ():
+            if attribute != ORDER and (ALL in wanted or attribute in (ALL, *wanted)):
+                name = show(source) + ("" if attribute == ALL else f".{attribute}")
+                _spread(readers, hits, reader, Hit(f"reads {name}, which changes"), passes)
+            elif is_pending:
+                # Terraform defers a data source while something that it names has any change.
+                hit = Hit(f"needs a data source that waits for {show(source)}")
+                for data in _deferred(readers, reader, attribute):
+                    _spread(readers, hits, data, hit, passes)
+    return hits
+
+
+def find_broken(readers: Readers, changes: Iterable[Change]) -> dict[Node, Hit]:
+    """Return the resources that need what a plan destroys, or whose replacement it triggers."""
+    configuration = readers.configuration
+    hits: dict[Node, Hit] = {}
+    kinds = {
+        (c.node, c.actions, c.attributes): c for c in changes if c.is_managed and not c.deposed
+    }
+    for change in kinds.values():
+        source, name = change.node, show(change.node)
+        for reader, _ in readers.of(source):
+            if change.destroys:
+                fate = "replaced" if len(change.actions) > 1 else "destroyed"
+                hit = Hit(f"depends on {name}, which is {fate}", breaks=True)
+                _spread(readers, hits, reader, hit, lambda _: True)
+            elif change.actions == ("update",) and any(
+                other == source
+                and (ALL in change.attributes or attribute in (ALL, *change.attributes))
+                for item in configuration.items(reader)
+                for trigger in item.triggers
+                for other, attribute in configuration.resolve(reader[0], trigger)
+            ):
+                hits[reader] = Hit(f"has replace_triggered_by on {name}", breaks=True)
+    return {node: hit for node, hit in hits.items() if kind_of(node[1]) == "resource"}
+
+
+def _deferred(readers: Readers, reader: Node, attribute: str) -> list[Node]:
+    """Return the data sources that wait because of one edge."""
+    if kind_of(reader[1]) == "module" and attribute == ORDER:
+        return readers.configuration.nodes("data", below=child(*reader))
+    return [reader] if kind_of(reader[1]) == "data" else []
+
+
+def _spread(
+    readers: Readers, hits: dict[Node, Hit], start: Node, hit: Hit, passes: Callable[[Node], bool]
+) -> None:
+    todo = [start]
+    while todo:
+        node = todo.pop()
+        if node not in hits:
+            hits[node] = hit
+            if kind_of(node[1]) != "resource" and passes(node):
+                todo += [other for other, use in readers.of(node) if hit.breaks or use != ORDER]

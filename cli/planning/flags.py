@@ -1,0 +1,76 @@
+"""Terraform's flags for a scoped run, from the command line and from TF_CLI_ARGS."""
+
+import os
+import shlex
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from pyengine.errors import KilolockError
+
+VARIABLES: Final = ("TF_CLI_ARGS", "TF_CLI_ARGS_plan", "TF_CLI_ARGS_apply")
+_WITH_VALUE: Final = ("-var", "-var-file", "-replace", "-lock-timeout", "-parallelism")
+_OF_APPLY: Final = (
+    *("-lock", "-lock-timeout", "-input", "-parallelism", "-compact-warnings", "-no-color"),
+    *("-json", "-concise", "-show-sensitive", "-consolidate-warnings", "-consolidate-errors"),
+)
+# They would reach further than the scope, or take something out of it.
+_REFUSED: Final = (
+    *("-target", "-target-file", "-exclude", "-exclude-file", "-destroy", "-refresh-only"),
+    *("-out", "-state", "-invoke", "-generate-config-out"),
+)
+_FALSE: Final = ("0", "f", "false")
+
+
+def collect(command: str, given: Sequence[str]) -> list[str]:
+    """Return all flags of "plan" or "apply" as -name=value, in the order that Terraform gives them.
+
+    Raises `invalid_request` for one that contradicts a scope.
+    """
+    places = {name: _read(name) for name in (f"TF_CLI_ARGS_{command}", "TF_CLI_ARGS")}
+    found = []
+    for place, flags in (places | {"the command": iter(given)}).items():
+        for flag in flags:
+            if (name := flag.partition("=")[0]) in _REFUSED:
+                raise KilolockError(
+                    "invalid_request", f"to use -f, -target or -changed, remove {name} from {place}"
+                )
+            found.append(flag)
+    return found
+
+
+def values(flags: Sequence[str], *names: str) -> list[str]:
+    """Return the values of some flags. A switch has an empty one."""
+    return [value for name, _, value in (flag.partition("=") for flag in flags) if name in names]
+
+
+def is_on(flags: Sequence[str], name: str, *, default: bool = False) -> bool:
+    """Return the last value of a switch."""
+    given = values(flags, name)
+    return given[-1].lower() not in _FALSE if given else default
+
+
+def without(flags: Sequence[str], *names: str) -> list[str]:
+    """Return all other flags."""
+    return [flag for flag in flags if flag.partition("=")[0] not in names]
+
+
+def of_apply(flags: Sequence[str], *, variables: bool) -> list[str]:
+    """Return the flags for `terraform apply PLAN`. variables: the plan lacks some values."""
+    names = (*_OF_APPLY, "-var", "-var-file") if variables else _OF_APPLY
+    return [flag for flag in flags if flag.partition("=")[0] in names]
+
+
+def allows_input(flags: Sequence[str]) -> bool:
+    """Tell whether Terraform would prompt for a variable."""
+    is_off = os.environ.get("TF_INPUT", "").lower() in _FALSE or is_on(flags, "-json")
+    return not is_off and is_on(flags, "-input", default=True)
+
+
+def _read(variable: str) -> Iterator[str]:
+    try:
+        words = iter(shlex.split(os.environ.get(variable, "")))
+    except ValueError as exc:
+        raise KilolockError("invalid_configuration", f"cannot read {variable}: {exc}") from exc
+    for word in words:
+        flag = word[1:] if word.startswith("--") else word
+        yield f"{flag}={next(words, '')}" if flag in _WITH_VALUE else flag

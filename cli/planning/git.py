@@ -1,0 +1,38 @@
+"""What git knows of a checkout. Without git or a repository, it knows nothing."""
+
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+
+def current_commit(folder: Path) -> str | None:
+    """Return the commit that is checked out."""
+    found = _git(folder, "rev-parse", "--verify", "HEAD")
+    return found.decode().strip() if found else None
+
+
+def contains(folder: Path, commit: str) -> bool:
+    """Tell whether a commit is in the history of the checkout."""
+    return bool(re.fullmatch(r"[0-9a-f]{7,64}", commit)) and (
+        _git(folder, "merge-base", "--is-ancestor", commit, "HEAD") is not None
+    )
+
+
+def last_content(path: Path) -> bytes | None:
+    """Return what a deleted file had, whether or not its deletion is committed."""
+    last = (_git(path.parent, "rev-list", "-1", "HEAD", "--", path.name) or b"").decode().strip()
+    for commit in (last, f"{last}^") if last else ():
+        if (content := _git(path.parent, "show", f"{commit}:./{path.name}")) is not None:
+            return content
+    return None
+
+
+def _git(folder: Path, *words: str) -> bytes | None:
+    binary = shutil.which("git")
+    if binary is None:
+        return None
+    done = subprocess.run(
+        [binary, "-C", folder, *words], check=False, capture_output=True, stdin=subprocess.DEVNULL
+    )
+    return None if done.returncode else done.stdout

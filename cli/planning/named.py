@@ -1,0 +1,162 @@
+"""The strategy of `-f` and `-target`: only what the user named may change."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from cli.configuration.addresses import Node, enclosing, is_root_output, parent, parse_target, show
+from cli.configuration.cut import Cut, Scope, cut
+from cli.configuration.items import FallbackError, is_object, kind_of
+from cli.planning import flags as terraform_flags
+from cli.planning.dependents import Hit, find_broken, find_hits
+from cli.planning.hints import as_targets, names
+from cli.planning.orphans import Orphans
+from cli.planning.plan_file import Change
+from cli.planning.project import Project
+from cli.planning.rounds import Round
+from pyengine.errors import KilolockError
+
+
+class NamedScope:
+    """See `planner.Strategy`.
+
+    After the last round, `dependents` has the affected blocks outside the scope, and `outside` the
+    changes that a fallback plan has beyond it.
+    """
+
+    def __init__(
+        self,
+        project: Project,
+        orphans: Orphans,
+        scope: Scope,
+        flags: Sequence[str],
+        inputs: Iterable[Node] = (),
+        *,
+        with_dependents: bool = False,
+    ) -> None:
+        """inputs: locals, variables and the like that may have been edited, too."""
+        self.project, self.orphans, self.scope, self.flags = project, orphans, scope, list(flags)
+        self._with_dependents = with_dependents
+        self.held: set[Node] = set()
+        self.dependents: dict[Node, Hit] = {}
+        self.outside: list[Change] = []
+        self._input_readers: dict[Node, Hit] = {}
+        for source in sorted(inputs):
+            hit = Hit(f"reads {show(source)}, which may have been edited")
+            self._input_readers |= dict.fromkeys(project.readers.reach([source]), hit)
+        if with_dependents:
+            self.scope = scope.plus(set(filter(_is_block, self._input_readers)))
+        for address in terraform_flags.values(flags, "-replace"):
+            if not self.scope.has(parse_target(address, "-replace").text):
+                target = as_targets([parse_target(address).node])
+                raise KilolockError("invalid_request", f"to replace {address}, add {target}")
+
+    def cut(self) -> Cut:
+        """Cut to the scope, with the outputs that read it."""
+        if self.orphans.unknown:
+            raise FallbackError(self.orphans.unknown)
+        configuration = self.project.configuration
+        also = self.orphans.providers(self.scope.removed) | self._updated_first()
+        scope = replace(self.scope, also=frozenset(also))
+        outputs = configuration.root("output")
+        return cut(configuration, self.project.statements, scope, self.held, outputs)
+
+    def targets(self, *, native: bool) -> list[str]:
+        """Return addresses that cover the scope. A cut needs them only for instances."""
+        scope, configuration = self.scope, self.project.configuration
+        if native and not scope.partial:
+            return []
+        # Terraform updates an output if all that it reads is targeted.
+        nodes = scope.nodes | configuration.closure(filter(is_root_output, scope.nodes))
+        blocks = {node for node in nodes | scope.removed if is_object(node[1])} - scope.partial
+        found = {self._targetable(node) for node in self.project.statements.connected(blocks)}
+        if not found and not scope.targets:
+            raise KilolockError(
+                "invalid_request",
+                "the scope has no resource that -target could name; run a full plan",
+            )
+        return [*(target.text for target in scope.targets), *sorted(found)]
+
+    def _targetable(self, node: Node) -> str:
+        """Terraform finds a block in a repeated module only by a key, or with the whole module."""
+        configuration = self.project.configuration
+        for call in map(parent, enclosing(node[0])):
+            if call not in configuration or configuration.repetition(call):
+                return show(call)
+        return show(node)
+
+    def revise(self, last: Round) -> bool:
+        """Hold dependencies that have a pending change, and add dependents if that is wanted."""
+        self.outside = [change for change in last.plan.managed if not self._may_change(change)]
+        self.dependents = self._find_dependents(last)
+        pending = {change.node for change in self.outside}
+        more = set(self.dependents) if self._with_dependents else set()
+        if last.cut and pending:
+            more &= pending  # the others may be affected only by what is about to be held
+            if not more:
+                self._hold(last.cut, pending)
+                return True
+        self.scope = self.scope.plus(more)
+        self.held -= more
+        return bool(more)
+
+    def _may_change(self, change: Change) -> bool:
+        moves_orphan = change.moved_from and change.node not in self.project.configuration
+        return self.scope.has(change.address) or bool(
+            moves_orphan and self.scope.has(change.moved_from or "")
+        )
+
+    def _hold(self, last: Cut, pending: set[Node]) -> None:
+        """Raise if `ignore_changes` cannot keep a dependency as it is: another plan is useless."""
+        configuration = self.project.configuration
+        needed = last.needed | configuration.closure(self.scope.nodes)
+        needed = self.project.statements.connected(needed | self.scope.removed)
+        stuck = pending & (self.held | self._updated_first() | self.scope.partial)
+        stuck |= {change.node for change in self.outside if not _can_be_held(change)} & needed
+        if stuck:
+            raise KilolockError("invalid_request", self.needs_change(stuck))
+        self.held |= pending
+
+    def needs_change(self, nodes: set[Node]) -> str:
+        """Say what to add. A module is added whole, since half of a new instance is of no use."""
+        configuration = self.project.configuration
+        wanted = [
+            (module.partition(".")[0], "")
+            if module and (module, key) in configuration
+            else (module, key)
+            for module, key in nodes
+        ]
+        return f"the scope needs a change of {names(nodes)}, too; add {as_targets(wanted)}"
+
+    def _updated_first(self) -> set[Node]:
+        """Return what must stop using a removed object before that is destroyed."""
+        found = self.orphans.dependents(self.scope.removed, created_first=True)
+        return {node for node in found if node in self.project.configuration}
+
+    def _find_dependents(self, last: Round) -> dict[Node, Hit]:
+        readers, plan, scope = self.project.readers, last.plan, self.scope
+        changes = [each for each in plan.changes if not each.is_managed or self._may_change(each)]
+        evaluated = last.cut.keep if last.cut and not scope.partial else plan.evaluated
+        refreshed = {node: plan.state.refreshed(node) for node in scope.nodes}
+        hits = self._input_readers | find_hits(readers, changes, evaluated, refreshed)
+        # Terraform has planned these, and found nothing to do.
+        settled = evaluated - self.held - {change.node for change in self.outside}
+        hits = {node: hit for node, hit in hits.items() if node not in settled}
+        hits |= find_broken(readers, changes)
+        for node in {change.node for change in changes if change.destroys}:
+            hit = Hit(f"still uses {show(node)}, which is destroyed", breaks=True)
+            before = self.project.statements.earlier([node]) & scope.removed
+            hits |= dict.fromkeys(self.orphans.dependents(before), hit)
+        return {
+            node: hit
+            for node, hit in hits.items()
+            if _is_block(node) and node not in scope.nodes and node in readers.configuration
+        }
+
+
+def _is_block(node: Node) -> bool:
+    return is_object(node[1]) or is_root_output(node) or kind_of(node[1]) == "check"
+
+
+def _can_be_held(change: Change) -> bool:
+    edits = change.actions == ("update",) or len(change.actions) > 1
+    return edits and not (change.moved_from or change.is_import or change.is_tainted)

@@ -1,0 +1,80 @@
+"""Orphans: resources that the state has and the configuration has not."""
+
+from collections.abc import Iterable
+
+import msgspec
+from msgspec import Struct
+
+from cli.configuration.addresses import Node, node_of, show
+from cli.configuration.items import FallbackError, kind_of
+from cli.planning.project import Project
+from pyengine.errors import KilolockError
+
+
+class _Orphan(Struct, frozen=True):
+    address: str
+    providers: list[str]
+    create_before_destroy: bool
+    dependents: list[str]
+
+
+class Orphans:
+    """What kl.unconfigured_resources finds. `unknown` is the reason if it cannot be known."""
+
+    def __init__(self, project: Project) -> None:
+        """Ask the server. Raises `state_not_found` if the state was deleted."""
+        self._configuration, self._statements = project.configuration, project.statements
+        self.unknown: str | None = None
+        known = [show(node) for node in self._configuration.objects]
+        rows = []
+        try:
+            rows = project.call("unconfigured_resources", addresses=known, slice=project.slice_name)
+        except KilolockError as exc:
+            if exc.code == "state_not_found":
+                project.call("require_not_deleted")  # a plan would create everything again
+            elif exc.code == "unsupported_capability":
+                self.unknown = "the state is encrypted"
+            else:
+                raise
+        if self._configuration.unreadable:
+            rows, self.unknown = [], f"{self._configuration.unreadable[0]} cannot be read"
+        self._found = {node_of(row.address): row for row in msgspec.convert(rows, list[_Orphan])}
+        self.all = set(self._found)
+        # Those that no `moved` block leads to a block of the configuration.
+        self.deleted = {node for node in self.all if not self.destinations(node)}
+
+    def destinations(self, node: Node) -> set[Node]:
+        """Return the blocks to which the objects at an address move."""
+        return {other for other in self._statements.later([node]) if other in self._configuration}
+
+    def is_announced(self, node: Node) -> bool:
+        """Tell whether a `removed` block says what happens to it."""
+        about = self._statements.about(self._statements.later([node]))
+        return any(kind_of(key) == "removed" for _, key in about)
+
+    def dependents(self, nodes: Iterable[Node], *, created_first: bool = False) -> set[Node]:
+        """Return what used some orphans when it was last applied, by its present address.
+
+        created_first: only of orphans with `create_before_destroy`, which are destroyed last.
+        """
+        return {
+            place
+            for node in nodes
+            if node in self._found
+            and (self._found[node].create_before_destroy or not created_first)
+            for dependent in map(node_of, self._found[node].dependents)
+            for place in self.destinations(dependent) or [dependent]
+        }
+
+    def providers(self, nodes: Iterable[Node]) -> set[Node]:
+        """Return the provider blocks that destroy some orphans. Raises FallbackError."""
+        found = set()
+        for node in self.all.intersection(nodes):
+            for address in self._found[node].providers:
+                try:
+                    block = self._configuration.provider_of_state(address)
+                except KeyError:
+                    reason = f"the provider configuration of {show(node)} does not exist any more"
+                    raise FallbackError(reason) from None
+                found |= {block} if block else set()
+        return found

@@ -1,0 +1,118 @@
+"""The state inside a plan file: objects and data sources as Terraform has just read them."""
+
+from collections.abc import Iterator
+from hashlib import blake2b
+from typing import Any, Final, Self
+
+import msgspec
+from msgspec import Raw, Struct
+
+from cli.configuration.addresses import Node, node_of
+from cli.configuration.graph import ALL
+
+_ATTRIBUTES: Final = msgspec.json.Decoder(dict[str, Raw])
+
+
+class _Instance(Struct, frozen=True):
+    index_key: int | str | None = None
+    deposed: str = ""
+    attributes: Raw = Raw(b"{}")
+    sensitive_attributes: list[Any] | None = None
+
+
+class _Resource(Struct, frozen=True):
+    mode: str
+    type: str
+    name: str
+    instances: list[_Instance]
+    module: str = ""
+
+
+class _Document(Struct, frozen=True):
+    version: int
+    resources: list[_Resource] = []
+
+
+_Blocks = dict[Node, dict[str, _Instance]]
+
+
+class PriorState:
+    """The objects after Terraform's refresh, and as they were stored before it."""
+
+    def __init__(self, fresh: _Blocks, stored: _Blocks, *, has_types: bool) -> None:
+        self._fresh, self._stored, self._has_types = fresh, stored, has_types
+
+    @classmethod
+    def from_documents(cls, fresh: bytes, stored: bytes) -> Self:
+        """Read the two state documents of a plan file."""
+        return cls(_blocks(fresh), _blocks(stored), has_types=True)
+
+    @classmethod
+    def from_shown(cls, shown: dict[str, Any]) -> Self:
+        """Read the output of `show -json`, which lacks the stored data sources."""
+        fresh: _Blocks = {}
+        modules = [shown.get("prior_state", {}).get("values", {}).get("root_module", {})]
+        for module in modules:
+            modules += module.get("child_modules", ())
+            for each in module.get("resources", ()):
+                fresh.setdefault(node_of(each["address"]), {})[each["address"]] = _Instance(
+                    attributes=Raw(msgspec.json.encode(each.get("values", {}))),
+                    sensitive_attributes=[each.get("sensitive_values")],
+                )
+        drifted = {node_of(each["address"]) for each in shown.get("resource_drift", ())}
+        same = [node for node in fresh.keys() - drifted if not node[1].startswith("data.")]
+        return cls(fresh, {node: fresh[node] for node in same}, has_types=False)
+
+    def is_new(self, node: Node) -> bool:
+        """Tell whether Terraform has read a block that the state did not have."""
+        return node in self._fresh and node not in self._stored
+
+    def refreshed(self, node: Node) -> set[str]:
+        """Return the attributes of a block that differ from the stored ones, or ALL."""
+        fresh, stored = self._fresh.get(node, {}), self._stored.get(node, {})
+        if fresh.keys() != stored.keys():
+            return {ALL}
+        found = set()
+        for key in fresh:
+            if fresh[key].attributes != stored[key].attributes:
+                new, old = (_ATTRIBUTES.decode(side[key].attributes) for side in (fresh, stored))
+                found |= {name for name in new | old if new.get(name) != old.get(name)}
+        return found
+
+    def digest(self, node: Node, attribute: str) -> bytes:
+        """Return a hash of one attribute, or of ALL, in all instances of a block."""
+        values = [
+            (
+                key,
+                sorted(map(repr, instance.sensitive_attributes or ())),
+                _ATTRIBUTES.decode(instance.attributes).get(attribute, instance.attributes),
+            )
+            for key, instance in sorted(self._fresh.get(node, {}).items())
+        ]
+        return blake2b(msgspec.json.encode(values), digest_size=16).digest()
+
+    def values(self, node: Node) -> Iterator[dict[str, Any]]:
+        """Yield the attributes of each instance of a block. Fractions are strings."""
+        for instance in self._fresh.get(node, {}).values():
+            yield msgspec.json.Decoder(float_hook=str).decode(instance.attributes)
+
+    def dynamic_attributes(self, node: Node) -> set[str]:
+        """Return the attributes of a block that may be of any type."""
+        return {
+            name
+            for values in self.values(node)
+            for name, value in values.items()
+            if (isinstance(value, dict) and value.keys() == {"value", "type"})
+            or (isinstance(value, dict | list) and not self._has_types)
+        }
+
+
+def _blocks(document: bytes) -> _Blocks:
+    found: _Blocks = {}
+    for each in msgspec.json.decode(document, type=_Document).resources:
+        prefix = "" if each.mode == "managed" else f"{each.mode}."
+        node = (each.module and node_of(each.module)[0], f"{prefix}{each.type}.{each.name}")
+        for instance in each.instances:
+            key = repr((each.module, instance.index_key, instance.deposed))
+            found.setdefault(node, {})[key] = instance
+    return found

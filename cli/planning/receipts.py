@@ -1,0 +1,138 @@
+"""Receipts: Terraform planned a unit with these inputs and this state, and found nothing to do.
+
+The client hashes the inputs. The server keeps the receipts, and compares them with the state.
+"""
+
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cache
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from cli.configuration.addresses import Node, is_root_output, show
+from cli.configuration.fingerprints import Fingerprint, Fingerprints, Surroundings, with_values
+from cli.configuration.graph import without_default_host
+from cli.configuration.items import kind_of
+from cli.configuration.variables import Variables
+from cli.planning.prior_state import PriorState
+from cli.planning.project import Project, addresses
+from pyengine.provider.cli_config import read_cli_config
+from pyengine.provider.lockfile import read_lock_file
+
+_RULES: Final = 1  # raise it when the meaning of a receipt changes
+_BATCH: Final = 20_000  # digests or addresses in one request
+# Variables through which providers get defaults that show in plans.
+_ENVIRONMENT: Final = re.compile(
+    r"AWS_(DEFAULT_)?(REGION|PROFILE)$|TF_AWS_|(GOOGLE|GCLOUD|CLOUDSDK)_\w*(PROJECT|REGION|ZONE)$"
+    r"|ARM_(SUBSCRIPTION_ID|TENANT_ID|ENVIRONMENT)$|KUBE_(CTX|HOST)|GITHUB_OWNER$"
+)
+_REASONS: Final = {
+    "input": "its text or an input changed, or it has no receipt",
+    "state": "its state changed",
+    "reads": "something that it reads changed in the state",
+}
+
+
+class Receipts:
+    """The units of a configuration. `volatile` has the reasons of those without receipts."""
+
+    def __init__(self, project: Project, variables: Variables) -> None:
+        self._project = project
+        self.fingerprints = Fingerprints(
+            project.configuration, project.statements, variables, _surroundings(project)
+        )
+        self.digests: dict[Node, bytes] = {}
+        self.volatile: dict[Node, str] = {}
+        self._data_readers: dict[Node, Fingerprint] = {}
+        for node, found in self.fingerprints.units():
+            if found.volatile:
+                self.volatile[node] = found.volatile
+                continue
+            self.digests[node] = found.digest
+            if any(key.startswith("data.") for (_, key), _ in found.reads):
+                self._data_readers[node] = found
+
+    def missing(self) -> dict[Node, str]:
+        """Return the units without a receipt for the current state, each with the reason."""
+        return self._unmatched(self.digests)
+
+    def missing_for_data(self, state: PriorState) -> Iterable[Node]:
+        """Return the units without a receipt for the values that data sources have now."""
+        return self._unmatched(self._with_data(state))
+
+    def record(self, units: Iterable[Node], state: PriorState, version_no: int) -> None:
+        """Store the receipts of some units, if the state is still at a version."""
+        batch, size = [], 0
+        for receipt in self._describe(units, state):
+            batch.append(receipt)
+            size += 1 + len(receipt["reads"])
+            if size >= _BATCH:
+                self._project.call("record_receipts", version_no=version_no, receipts=batch)
+                batch, size = [], 0
+        if batch:
+            self._project.call("record_receipts", version_no=version_no, receipts=batch)
+
+    def _describe(self, units: Iterable[Node], state: PriorState) -> Iterator[dict[str, Any]]:
+        with_data = self._with_data(state)
+        for node in filter(self.digests.__contains__, units):
+            is_stored = kind_of(node[1]) == "resource" or is_root_output(node)
+            own = addresses(self._project.statements.connected([node])) if is_stored else []
+            reads = [f"{address} " for address in own] + [
+                f"{show(other)} {attribute}"
+                for other, attribute in self.fingerprints.of(node).reads
+                if not other[1].startswith("data.")
+            ]
+            for digest in filter(None, (self.digests[node], with_data.get(node))):
+                yield {"address": show(node), "digest": digest.hex(), "reads": reads}
+
+    def _with_data(self, state: PriorState) -> dict[Node, bytes]:
+        value = cache(state.digest)
+        return {
+            node: with_values(
+                found.digest,
+                (value(*read) for read in found.reads if read[0][1].startswith("data.")),
+            )
+            for node, found in self._data_readers.items()
+        }
+
+    def _unmatched(self, digests: Mapping[Node, bytes]) -> dict[Node, str]:
+        nodes, found = list(digests), {}
+        for start in range(0, len(nodes), _BATCH):
+            batch = [digests[node].hex() for node in nodes[start : start + _BATCH]]
+            for row in self._project.call("unmatched_receipts", digests=batch):
+                found[nodes[start + row["no"] - 1]] = _REASONS[row["reason"]]
+        return found
+
+
+def find_doubt(project: Project, variables: Variables) -> str | None:
+    """Return why receipts could prove nothing here."""
+    if variables.unreadable:
+        return f"{next(iter(variables.unreadable.values()))} cannot be read"
+    has_providers = any(
+        not key.startswith("terraform_") for _, key in project.configuration.objects
+    )
+    if os.environ.get("TF_REATTACH_PROVIDERS") or (
+        has_providers and read_cli_config(os.environ, str(Path.home())).overrides
+    ):
+        return "a provider under development has no version"
+    return None
+
+
+def _surroundings(project: Project) -> Surroundings:
+    program = project.program
+    shown = program.output(["version", "-json"])
+    version = msgspec.json.decode(shown)["terraform_version"]
+    environment = sorted(item for item in os.environ.items() if _ENVIRONMENT.match(item[0]))
+    providers: dict[str, list[object]] = {}
+    for source, locked in sorted((read_lock_file(program.folder) or {}).items()):
+        pin = (source, locked.version, sorted(locked.hashes))
+        providers.setdefault(without_default_host(source), []).append(pin)
+    return Surroundings(
+        (_RULES, program.is_tofu, version, project.slice_name, environment),
+        (str(program.folder), str(program.started_in), os.environ.get("PWD"), str(Path.home())),
+        providers,
+        project.settings.always_plan,
+    )

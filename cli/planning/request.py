@@ -1,0 +1,117 @@
+"""From what the user asked for to a finished plan: choose the strategy, plan, and report."""
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from cli.configuration.addresses import Target
+from cli.configuration.variables import Variables
+from cli.planning import flags as terraform_flags
+from cli.planning import report
+from cli.planning.hints import print_notice, print_output
+from cli.planning.named import NamedScope
+from cli.planning.orphans import Orphans
+from cli.planning.planner import Planner, Strategy
+from cli.planning.project import Project
+from cli.planning.rounds import PlanFailedError, Round
+from cli.planning.selection import Selection
+from cli.planning.verification import verify_named
+
+# Asks for the value of a variable: name, description, whether it is secret. None: no answer.
+Prompt = Callable[[str, str, bool], str | None]
+
+
+@dataclass(frozen=True)
+class Request:
+    """The options of `kl plan` and `kl apply`. flags: what Terraform gets, as -name=value."""
+
+    command: str
+    files: Sequence[str]
+    targets: Sequence[Target]
+    flags: Sequence[str]
+    changed: bool = False
+    explain: bool = False
+    with_dependents: bool = False
+    allow_incomplete: bool = False
+    allow_removed: bool = False
+    will_apply: bool = False
+
+
+@dataclass(frozen=True)
+class Planned:
+    """A plan that was shown. objection: why it must not be saved or applied as it is."""
+
+    last: Round
+    objection: str | None
+    verify: Callable[[], bool]
+
+
+def plan_request(project: Project, planner: Planner, request: Request, prompt: Prompt) -> Planned:
+    """Plan, and print the result. Raises PlanFailedError after printing Terraform's errors."""
+    variables = Variables(project.program.folder, request.flags)
+    if terraform_flags.allows_input(request.flags) and not variables.unreadable:
+        _ask_for_missing(project, variables, prompt)
+    if request.changed:
+        from cli.planning import changed_report
+        from cli.planning.changed import ChangedScope
+
+        changed = ChangedScope(project, variables, request.flags, will_apply=request.will_apply)
+        last = _plan(project, planner, changed)
+        objection = None if request.allow_removed else changed_report.find_objection(changed, last)
+        _print_plan(request, last, objection)
+        changed_report.print_report(changed, last, explain=request.explain)
+        return Planned(last, objection, partial(changed_report.verify, changed, last))
+
+    orphans = Orphans(project)
+    selection = Selection(project, variables, orphans)
+    scope = selection.select(request.files, request.targets)
+    named = NamedScope(
+        project,
+        orphans,
+        scope,
+        request.flags,
+        selection.inputs,
+        with_dependents=request.with_dependents,
+    )
+    try:
+        last = _plan(project, planner, named)
+    except PlanFailedError:
+        if named.held:
+            print_notice(f"the plan fails with dependencies held; {named.needs_change(named.held)}")
+        raise
+    objection = report.find_objection(named, last, allow_incomplete=request.allow_incomplete)
+    _print_plan(request, last, objection)
+    report.print_report(named, last, of_files=bool(request.files))
+    return Planned(last, objection, partial(verify_named, named, last))
+
+
+def _plan(project: Project, planner: Planner, strategy: Strategy) -> Round:
+    try:
+        last = planner.plan(strategy)
+    except PlanFailedError as exc:
+        print_output(exc.output)
+        project.print_locks()
+        raise
+    return last
+
+
+def _print_plan(request: Request, last: Round, objection: str | None) -> None:
+    output = last.output
+    if request.command == "apply" and not objection:  # with -json, the apply lists them itself
+        output = re.sub(rb'(?m)^\{.*"type":"planned_change".*\n', b"", output)
+    print_output(output)
+
+
+def _ask_for_missing(project: Project, variables: Variables, prompt: Prompt) -> None:
+    """Ask once for what Terraform would ask in every round."""
+    configuration = project.configuration
+    for node in sorted(configuration.root("var")):
+        name = node[1].removeprefix("var.")
+        if name not in variables.texts and configuration.fact(node, "default") is None:
+            is_secret = configuration.fact(node, "sensitive") == "true"
+            value = prompt(name, configuration.fact(node, "description") or "", is_secret)
+            if value is None:
+                return
+            variables.assign(name, value)
+            project.program.variables[f"TF_VAR_{name}"] = value

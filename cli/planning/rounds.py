@@ -1,0 +1,171 @@
+"""One run of `terraform plan`: for a cut configuration over a slice, or in the real directory."""
+
+import re
+import subprocess
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Set as AbstractSet
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import BinaryIO, Final
+
+from cli.configuration.addresses import Node
+from cli.configuration.cut import Cut
+from cli.configuration.items import FallbackError
+from cli.configuration.scratch import Scratch
+from cli.planning import flags as terraform_flags
+from cli.planning import scratch_checks
+from cli.planning.plan_file import Plan, read_plan
+from cli.planning.project import Project
+from cli.planning.runs import Run
+
+NATIVE: Final = "native-slice"
+FALLBACK: Final = "full-trunk-fallback"
+# The exit code of `terraform plan -detailed-exitcode`.
+CHANGES: Final = 2
+
+Progress = Callable[[bytes], None] | None
+
+_PROGRESS: Final = re.compile(
+    rb": (?:Refreshing state|Reading|Still reading|Preparing import|Opening|Closing)\.\.\."
+    rb"|: (?:Read|Opening|Closing) complete after|Acquiring state lock\."
+    rb'|"type":"(?:version|(?:refresh|apply|ephemeral_op)_\w+|state_lock_acquire)"'
+)
+
+
+class PlanFailedError(Exception):
+    """Terraform could not plan."""
+
+    def __init__(self, output: bytes) -> None:
+        super().__init__(output)
+        self.output = output
+
+
+@dataclass(frozen=True)
+class Round:
+    """A finished plan. output: what Terraform printed after its progress. cut: of a native one."""
+
+    run: Run
+    output: bytes
+    has_changes: bool
+    plan: Plan
+    cut: Cut | None = None
+
+    @property
+    def lane(self) -> str:
+        """Return the name of the lane."""
+        return NATIVE if self.cut else FALLBACK
+
+
+def plan_directory(project: Project, flags: Sequence[str], progress: Progress = None) -> Round:
+    """Plan the real directory against its own backend address. Raises PlanFailedError."""
+    workplace = Workplace(project, project.new_run(), flags)
+    return Round(workplace.run, *workplace.plan(progress), workplace.read())
+
+
+def plan_cut(
+    project: Project, cut: Cut, held: AbstractSet[Node], flags: Sequence[str], progress: Progress
+) -> Round:
+    """Plan a cut configuration over a slice. Raises FallbackError and PlanFailedError."""
+    with scratch_workplace(project, cut, held, flags) as (workplace, scratch):
+        scratch_checks.before_plan(project.configuration, cut, scratch)
+        scratch.mirror.seal()
+        # A program in the real directory and Terraform in the mirror must see each other's files.
+        for _ in range(2):
+            try:
+                output, has_changes = workplace.plan(progress)
+            except PlanFailedError as exc:
+                if not (scratch.mirror.synchronize() and scratch.redirected) or (
+                    b"Interrupt received" in exc.output
+                ):
+                    raise
+            else:
+                if not (scratch.mirror.synchronize() and scratch.redirected):
+                    plan = workplace.read()
+                    scratch_checks.after_plan(cut, scratch, plan)
+                    return Round(workplace.run, output, has_changes, plan, cut)
+        raise FallbackError("an external program creates new files in every plan")
+
+
+@contextmanager
+def scratch_workplace(
+    project: Project, cut: Cut, held: AbstractSet[Node], flags: Sequence[str]
+) -> Iterator[tuple["Workplace", Scratch]]:
+    """Write a cut configuration, and make its slice. The files last for the block."""
+    # Outside the checkout: whatever walks through that must not find links to everything.
+    with tempfile.TemporaryDirectory(prefix="kl-") as place:
+        scratch = Scratch(project.configuration, cut, held & cut.keep, Path(place).resolve())
+        run = project.new_run(cut)
+        (scratch.data / "terraform.tfstate").write_bytes(project.record(run))
+        yield Workplace(project, run, flags, scratch), scratch
+
+
+class Workplace:
+    """Terraform in the real directory or in a scratch one."""
+
+    def __init__(
+        self, project: Project, run: Run, flags: Sequence[str], scratch: Scratch | None = None
+    ) -> None:
+        self.run, self._project, self._scratch = run, project, scratch
+        self._flags = terraform_flags.without(flags, "-auto-approve", "-detailed-exitcode")
+        self._root = scratch.mirror.root if scratch else None
+        self._variables = {"TF_IN_AUTOMATION": "1"}  # without hints about the plan file
+        if scratch:
+            self._variables["TF_DATA_DIR"] = str(scratch.data)
+
+    def plan(self, progress: Progress = None) -> tuple[bytes, bool]:
+        """Run `terraform plan`. Return what it printed, and whether there are changes."""
+        words = [
+            "plan",
+            f"-out={self.run.plan}",
+            *self._flags,
+            "-input=false",
+            "-detailed-exitcode",
+        ]
+        # Not a pipe: if kl is killed, Terraform must still be able to release its lock.
+        printed = self.run.folder / "output"
+        with printed.open("wb") as file, printed.open("rb") as unread:
+            code = self._project.program.run(
+                words,
+                self._root,
+                self._variables,
+                progress and (lambda _: _pass_progress(unread, progress)),
+                stdin=subprocess.DEVNULL,
+                stdout=file,
+                stderr=None if terraform_flags.is_on(words, "-json") else subprocess.STDOUT,
+                pass_fds=[self._project.lock_of(self.run)],
+            )
+            output = (
+                self._scratch.with_real_paths(unread.read()) if self._scratch else unread.read()
+            )
+        if code not in (0, CHANGES) or not self.run.plan.exists():  # a crash exits with 2, too
+            raise PlanFailedError(output)
+        return output, code == CHANGES
+
+    def read(self) -> Plan:
+        """Return the changes of the plan."""
+        return read_plan(self.run.plan, self.show, tofu=self._project.program.is_tofu)
+
+    def show(self) -> bytes:
+        """Return the plan as `terraform show -json` describes it."""
+        program = self._project.program
+        # OpenTofu reads the configuration once more, and Terraform refuses variables here.
+        variables = [flag for flag in self._flags if program.is_tofu and flag.startswith("-var")]
+        words = ["show", "-json", *variables, str(self.run.plan)]
+        return program.output(words, self._root, self._variables)
+
+
+def _pass_progress(unread: BinaryIO, progress: Callable[[bytes], None]) -> None:
+    """Pass on all that ends in a line of progress. The rest may be a plan that is not final."""
+    start, text = unread.tell(), unread.read(1 << 22)
+    length = passed = 0
+    for line in text.splitlines(keepends=True):
+        length += len(line)
+        if re.search(rb"perform the following actions|Changes to Outputs|planned_change", line):
+            break
+        if line.endswith(b"\n") and _PROGRESS.search(line):
+            passed = length
+    unread.seek(start + passed)
+    with suppress(OSError):  # a closed terminal must not take the scratch directory from Terraform
+        progress(text[:passed])

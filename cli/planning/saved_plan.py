@@ -1,0 +1,91 @@
+"""What `kl apply` must know of a plan. A saved plan has it in an entry that Terraform ignores."""
+
+import re
+import shutil
+import zipfile
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from msgspec import Raw, Struct
+
+from cli.configuration.addresses import is_root_output
+from cli.planning import flags as terraform_flags
+from cli.planning import git
+from cli.planning.project import Project, addresses
+from cli.planning.rounds import NATIVE, Round
+
+_ENTRY: Final = "kilolock.json"
+
+
+class Manifest(Struct, frozen=True):
+    """The lane and the contents of a plan.
+
+    slice: the one in its backend address. changes: how many objects change. blocks: where. outputs:
+    those to compute after the apply. had_variables: flags or prompts gave values.
+    needs_variables: the plan file lacks the values of some.
+    """
+
+    lane: str
+    slice: str
+    state: str | None = None
+    reason: str | None = None
+    commit: str | None = None
+    changes: int | None = None
+    blocks: list[str] = []
+    outputs: list[str] = []
+    had_variables: bool = False
+    needs_variables: bool = True
+
+
+def describe(project: Project, last: Round, flags: Sequence[str], reason: str | None) -> Manifest:
+    """Return the manifest of a final round. reason: of the fallback."""
+    configuration = project.configuration
+    return Manifest(
+        last.lane,
+        last.run.name if last.cut else project.slice_name,
+        project.state,
+        reason,
+        git.current_commit(project.program.folder),
+        len(last.plan.managed),
+        addresses({c.node for c in last.plan.changes if c.is_managed or is_root_output(c.node)}),
+        last.cut.skipped_outputs if last.cut else [],
+        bool(terraform_flags.values(flags, "-var", "-var-file")),
+        # OpenTofu evaluates the backend, encryption and module sources before it opens the plan.
+        project.program.is_tofu
+        or any(
+            configuration.fact(node, name) == "true"
+            for node in configuration.root("var")
+            for name in ("ephemeral", "const")
+        ),
+    )
+
+
+def save(plan: Path, manifest: Manifest, destination: Path) -> None:
+    """Move a plan file to where the user wants it."""
+    if zipfile.is_zipfile(plan):
+        with zipfile.ZipFile(plan, "a") as parts:
+            parts.writestr(_ENTRY, msgspec.json.encode(manifest))
+    else:  # OpenTofu has encrypted it, and the envelope is JSON
+        envelope = msgspec.json.decode(plan.read_bytes(), type=dict[str, Raw])
+        public = msgspec.structs.replace(manifest, blocks=[], reason=None)
+        plan.write_bytes(msgspec.json.encode({**envelope, _ENTRY: public}))
+    plan.chmod(0o600)  # it has secrets
+    shutil.move(plan, destination)
+
+
+def read_manifest(plan: Path) -> Manifest | None:
+    """Return the manifest of a saved plan, or None if plain Terraform made it."""
+    with suppress(zipfile.BadZipFile, KeyError, msgspec.DecodeError):
+        if not zipfile.is_zipfile(plan):
+            envelope = msgspec.json.decode(plan.read_bytes(), type=dict[str, Raw])
+            return msgspec.json.decode(envelope[_ENTRY], type=Manifest)
+        with zipfile.ZipFile(plan) as parts:
+            if _ENTRY in parts.namelist():
+                return msgspec.json.decode(parts.read(_ENTRY), type=Manifest)
+            # Release 0.1.0 wrote none. The backend address is plain text in the plan.
+            if found := re.search(rb"[?&]slice=(run-[0-9a-f-]{36})", parts.read("tfplan")):
+                return Manifest(NATIVE, found[1].decode())
+    return None

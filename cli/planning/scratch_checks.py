@@ -1,0 +1,78 @@
+"""Prove that a plan could not tell the scratch directory from the real one, or fall back."""
+
+import os
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cli.configuration.addresses import Node, show
+from cli.configuration.cut import Cut
+from cli.configuration.data_files import PATH_NAME
+from cli.configuration.graph import ALL, Configuration
+from cli.configuration.items import FallbackError
+from cli.configuration.scratch import Scratch
+from cli.planning.plan_file import Plan
+
+# They run a program during the plan. Only data.external can be sent to the real directory.
+_RUN_PROGRAMS: Final = (
+    *("data.local_command.", "data.shell_script.", "shell_script.", "data.toolbox_external."),
+    *("data.git_repository.", "ko_build."),
+)
+_OPEN_NOTHING: Final = ("terraform_data.", "null_resource.", "output.", "random_")
+_FOLLOW_LINKS: Final = ("data.archive_file.", "archive_file.", "data.external.")
+
+
+def before_plan(configuration: Configuration, cut: Cut, scratch: Scratch) -> None:
+    """Raise FallbackError for what the text of the kept items shows."""
+    # Go takes the working directory from PWD, so abspath() keeps the links in it.
+    logical, real = os.environ.get("PWD", ""), str(configuration.folder)
+    is_linked = logical not in ("", real) and os.path.realpath(logical) == real
+    for node in sorted(cut.keep):
+        if node[1].startswith(_RUN_PROGRAMS):
+            raise FallbackError(f"{show(node)} runs a program, which could notice the copy")
+        if is_linked and configuration.fact(node, "location") is not None:
+            raise FallbackError(f"{show(node)} uses an absolute path, and {logical} has a symlink")
+        if scratch.mirror.unlisted and any(item.files for item in configuration.items(node)):
+            raise FallbackError(f"{scratch.mirror.unlisted[0]} cannot be listed")
+        for other, attribute in configuration.edges(node) if scratch.redirected else ():
+            if other in scratch.redirected and attribute in (ALL, "working_dir"):
+                raise FallbackError(f"{show(node)} reads all attributes of {show(other)}")
+
+
+def after_plan(cut: Cut, scratch: Scratch, plan: Plan) -> None:
+    """Raise FallbackError for what the evaluated arguments show."""
+    for change in plan.changes:
+        if change.node in scratch.redirected:
+            raise FallbackError(f"{change.address} runs a program during the apply")
+        _check_values(scratch, change.node, change.after)
+    for node in sorted(cut.keep):
+        for values in plan.state.values(node):
+            _check_values(scratch, node, values)
+
+
+def _check_values(scratch: Scratch, node: Node, values: Any) -> None:  # noqa: ANN401 - any value
+    key, place = node[1], scratch.data.parent.name
+    for name, text in _strings("", values):
+        if place in text:
+            raise FallbackError(f"{show(node)} computes an absolute path")
+        if key.startswith(_OPEN_NOTHING) or not PATH_NAME.search(name):
+            continue
+        if key.startswith("data.external.") and name != "working_dir":
+            continue
+        difference = scratch.mirror.difference_at(text)
+        if difference == "cut":
+            raise FallbackError(f"{name} of {show(node)} leads to the configuration files")
+        if difference == "linked" and not key.startswith(_FOLLOW_LINKS):
+            raise FallbackError(f"{name} of {show(node)} is a directory that would be a symlink")
+
+
+def _strings(name: str, value: object) -> Iterator[tuple[str, str]]:
+    """Yield each string in a value with the name of its attribute."""
+    todo = [(name, value)]
+    while todo:
+        name, value = todo.pop()
+        if isinstance(value, str):
+            yield name, value
+        elif isinstance(value, list):
+            todo += ((name, inner) for inner in value)
+        elif isinstance(value, dict):
+            todo += value.items()

@@ -1,0 +1,242 @@
+"""Find what `-f` and `-target` mean: the first scope of a plan."""
+
+import os
+import shlex
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Final
+
+from cli.configuration.addresses import (
+    Node,
+    Target,
+    child,
+    covers,
+    is_root_output,
+    parent,
+    parse_target,
+    show,
+)
+from cli.configuration.cut import Scope
+from cli.configuration.data_files import file_readers
+from cli.configuration.expressions import CONFIGURATION
+from cli.configuration.folder import File, read_file
+from cli.configuration.items import OBJECTS, STATEMENTS, is_object, kind_of
+from cli.configuration.variables import Variables
+from cli.planning import git
+from cli.planning.hints import as_targets, names, print_notice
+from cli.planning.orphans import Orphans
+from cli.planning.project import Project
+from pyengine.errors import KilolockError
+
+# Items that give values to others.
+_INPUTS: Final = ("local", "var", "output", "argument", "passed", "provider", "required", "data")
+
+
+class Selection:
+    """Collects a scope.
+
+    inputs: what the named files declare beside their resources. Its readers are not in the scope.
+    """
+
+    def __init__(self, project: Project, variables: Variables, orphans: Orphans) -> None:
+        self._project, self._configuration = project, project.configuration
+        self._variables, self._orphans = variables, orphans
+        self._nodes: set[Node] = set()
+        self._instances: set[Node] = set()  # blocks of which a target names some instances
+        self._targets: list[Target] = []
+        self.inputs: set[Node] = set()
+
+    def select(self, files: Sequence[str], targets: Sequence[Target]) -> Scope:
+        """Return the scope. Raises KilolockError if a file or an address selects nothing."""
+        deleted = [name for name in files if not self._add_file(name)]
+        for target in sorted(targets, key=lambda target: target.node not in self._configuration):
+            self._add_target(target)
+        for name in deleted:
+            self._require_named(name)
+        chosen = self._nodes | self._instances
+        removed = chosen & self._orphans.all
+        if not chosen and not self._targets:
+            message = self._orphans.unknown or "nothing in the configuration reads it"
+            if self._orphans.deleted:
+                message += f"; {removal_hint(self._orphans.deleted)}"
+            raise _invalid(f"{', '.join(files)} has no resources, and {message}")
+        destroyed = [node for node in removed if not self._orphans.is_announced(node)]
+        if first := self._orphans.dependents(destroyed) & self._orphans.deleted - removed:
+            raise _invalid(f"{names(first)} must be destroyed first; add {as_targets(first)}")
+        return Scope(
+            frozenset(chosen - removed),
+            frozenset(removed),
+            targets=tuple(self._targets),
+            partial=frozenset(self._instances - self._nodes),
+        )
+
+    def _add_target(self, target: Target) -> None:
+        found = self._below(target.node)
+        moves: set[Node] = set()
+        for orphan in (node for node in self._orphans.all if covers(target.node, node)):
+            # What a `moved` block leaves behind can go only together with the move.
+            missing = self._orphans.destinations(orphan) - self._nodes - found
+            found |= set() if missing else {orphan}
+            moves |= missing
+        if not found and not self._orphans.unknown:
+            raise KilolockError(
+                "address_not_found",
+                f"{target.text} has moved; use {as_targets(moves)}"
+                if moves
+                else f"{target.text} is neither in the configuration nor in the state",
+            )
+        (self._instances if target.has_key else self._nodes).update(found)
+        if target.has_key or self._orphans.unknown:
+            self._targets.append(target)
+
+    def _add_file(self, name: str) -> bool:
+        """Add what a file declares or feeds. False: it is a configuration file that is gone."""
+        configuration = self._configuration
+        path = Path(os.path.abspath(configuration.folder / name))  # noqa: PTH100 - it may be a link
+        if path.is_dir():
+            raise _invalid(f"{name!r} is a directory; -f takes files")
+        if declared := self._declarations(path):
+            for module, file in declared:
+                self._add_declared(name, module, file)
+        elif path.name == ".terraform.lock.hcl" and path.parent == configuration.folder:
+            self._nodes.update(configuration.objects)
+        elif path.resolve() in self._variables.files | self._variables.unreadable:
+            self._add_variables(name, path.resolve())
+        elif not path.exists() and name.endswith(CONFIGURATION):
+            return False
+        else:
+            self._add_data_file(name, path)
+        return True
+
+    def _declarations(self, path: Path) -> list[tuple[str, File]]:
+        """Return a configuration file in each module that has it, also under a link's name."""
+        real, found = path.resolve(), []
+        for module in self._configuration.modules:
+            folder = self._configuration.module(module)
+            for file in folder.files:
+                own = folder.path / file.name
+                if own == real or (own.is_symlink() and own.resolve() == real):
+                    found.append((module, file))
+        return found
+
+    def _add_declared(self, name: str, module: str, file: File) -> None:
+        if file.bad_line:
+            raise _invalid(f"cannot read {name}:{file.bad_line}; check it with terraform validate")
+        nodes = {(module, key) for key in file.all_keys}
+        self._add_nodes(nodes)
+        inputs = {node for node in nodes if kind_of(node[1]) in (*_INPUTS, "ephemeral")}
+        if file.keys.keys() & {*OBJECTS, "module"}:
+            self.inputs |= inputs
+        else:
+            self._add_readers(inputs)
+
+    def _add_nodes(self, nodes: Iterable[Node]) -> None:
+        for node in nodes:
+            kind = kind_of(node[1])
+            if kind == "module":
+                self._nodes |= self._below((child(*node), ""))
+                if self._configuration.unreadable:
+                    self._targets.append(parse_target(show(node)))
+            elif kind in STATEMENTS:
+                self._add_statement(node)
+            elif kind in (*OBJECTS, "check") or is_root_output(node):
+                self._nodes.add(node)
+
+    def _add_statement(self, statement: Node) -> None:
+        """Add the addresses that a `moved`, `import` or `removed` block names."""
+        statements, orphans = self._project.statements, self._orphans
+        self._nodes.add(statement)
+        for end in statements.later(statements.ends[statement].values()):
+            self._nodes |= self._below(end)
+            if orphans.unknown:
+                self._targets.append(parse_target(show(end)))
+        for orphan in orphans.deleted:
+            if orphans.is_announced(orphan) and statement in statements.about(
+                statements.later([orphan])
+            ):
+                self._nodes.add(orphan)
+
+    def _add_variables(self, name: str, path: Path) -> None:
+        if path in self._variables.unreadable:
+            raise _invalid(f"cannot read {self._variables.unreadable[path]}")
+        declared = self._configuration.root("var")
+        self._add_readers({node for node in declared if node[1][4:] in self._variables.files[path]})
+        # A line that was deleted from the file leaves no trace.
+        self.inputs.update(node for node in declared if node[1][4:] not in self._variables.texts)
+        if not self._variables.files[path]:
+            print_notice(f"{name} sets no variables")
+
+    def _add_data_file(self, name: str, path: Path) -> None:
+        if name.endswith((".tfvars", ".tfvars.json")):
+            flag = shlex.quote(f"-var-file={name}")
+            raise _invalid(
+                f"Terraform does not load {name}; add {flag}"
+                if path.exists()
+                else f"{name} does not exist; name the file that declares its variables"
+            )
+        if name.endswith(CONFIGURATION):
+            raise _invalid(f"{name} is not a file of this configuration")
+        found = file_readers(self._configuration, self._variables, path)
+        if not found and not path.exists() and git.last_content(path) is None:
+            raise _invalid(f"{name} does not exist")
+        if not found:
+            print_notice(f"no block was found that reads {name}")
+        elif not path.exists():
+            print_notice(f"{name} does not exist; planning the blocks that would read it")
+        self._add_nodes(found)
+        self._add_readers({node for node in found if kind_of(node[1]) != "resource"})
+
+    def _add_readers(self, inputs: set[Node]) -> None:
+        self._add_nodes(self._project.readers.reach(inputs))
+
+    def _require_named(self, name: str) -> None:
+        """Raise with the flags that destroy what a deleted file had, unless they were given."""
+        path, gone = self._configuration.folder / name, self._orphans.deleted
+        content = git.last_content(path)
+        if content is not None:
+            keys = read_file(path.name, content).all_keys
+            had = [
+                (child(module, key), "") if kind_of(key) == "module" else (module, key)
+                for module in self._configuration.modules
+                if self._configuration.module(module).path == path.parent.resolve()
+                for key in keys
+            ]
+            gone = {node for node in gone if any(covers(address, node) for address in had)}
+            # An override file leaves its blocks behind.
+            self._add_nodes(
+                node for node in had if is_object(node[1]) and node in self._configuration
+            )
+            self.inputs.update(node for node in had if node[1] and node in self._configuration)
+            if left := gone - self._nodes:
+                raise _invalid(
+                    f"{name} was deleted; to destroy what it had, add {as_targets(left)}"
+                )
+        elif gone.isdisjoint(self._nodes):
+            raise _invalid(f"{name} does not exist" + (f"; {removal_hint(gone)}" if gone else ""))
+
+    def _below(self, address: Node) -> set[Node]:
+        """Return the nodes that an address covers. A module brings its validations and checks."""
+        configuration = self._configuration
+        if address not in configuration:
+            return set()
+        if address[1]:
+            return {address}
+        above, call = parent(address[0])
+        arguments = configuration.module(above).keys("argument")
+        return {
+            *configuration.everything(address[0]),
+            *configuration.nodes("check", "argument", below=address[0]),
+            *((above, key) for key in arguments if key.startswith(f"{call}(")),
+        }
+
+
+def removal_hint(orphans: set[Node]) -> str:
+    """Name resources that no file has, with the flags for them."""
+    return (
+        "these resources of the state have no block (deleted here, or added by a colleague whose"
+        f" change you lack); to destroy those that you deleted, use: {as_targets(orphans)}"
+    )
+
+
+def _invalid(message: str) -> KilolockError:
+    return KilolockError("invalid_request", message)
