@@ -1,0 +1,286 @@
+"""`kl plan -changed` has the changes of the full plan, and plans little else."""
+
+import json
+import os
+import random
+import shutil
+from dataclasses import replace
+
+import pytest
+
+from cli.main import kl as group
+from cli.planning import changed
+from tests.support.configurations import Configuration
+from tests.support.constructs import TERRAFORM
+from tests.support.scoped_plans import (
+    commit,
+    effects,
+    full_plan,
+    inputs,
+    kl,
+    run,
+    saved_plan,
+    write_version,
+)
+from tests.support.waiting import wait_for
+
+# With over 300 instances behind it, a block's readers are planned only if the plan affects them.
+CROWD = '\nR "crowd" {\ncount = 301\ninput = T.a.id\n}\n'
+MODULE = 'module "m" { source = "./m" }\n-- m/main.tf --\nR "a" {}\n'
+EDITS = {
+    "spaces in strings": 'R "a" { input = "a {{=> }}b" }\nR "b" {\ninput = <<E\n{{=> }}#\nE\n}',
+    "types, marks, references": 'R "a" { input = {{tolist(["x"])=>sensitive(toset(["x"]))}} }'
+    + CROWD
+    + 'R "b" { input = (T.a)["input"] }\nR "c" {\ninput = T.a.input\ndepends_on = [T.a]\n}\n'
+    'R "d" {\nlifecycle { replace_triggered_by = [T.a] }\n}\nR "e" { input = T.d.id }',
+    "files": """
+R "a" { input = templatefile("outer", {}) }
+R "b" { input = fileexists("new") }
+R "c" { input = file("${path.module}/inner") }
+R "d" { input = timestamp() }
+-- outer --
+${file("inner")}
+-- inner --
+{{1=>2}}
+-- new --
+{{=>1}}
+""",
+    "deletions": '{{output "o" { value = 1 }\n=>}}' + MODULE + '{{R "b" {}\n=>}}',
+    "half a move": '{{R "a" { count = 2 }=>R "b" {}\nmoved {\nfrom = T.a[0]\nto = T.b\n}\n}}',
+    **{
+        name: TERRAFORM[name].text for name in ("JSON", "an override file", "imports", "conditions")
+    },
+}
+MISTAKES = {
+    "a dangling depends_on": '{{R "a" { count = 0 }\n=>}}R "b" { depends_on = [T.a] }',
+    "a block twice": 'R "a" {}\n-- b.tf --\n{{=>R "a" {}\n}}',
+    "an unused local": "locals { a = {{1=>1 + []}} }",
+    "an import without a block": '{{=>import {\nto = T.a\nid = "x"\n}\n}}',
+    "removed, but still there": 'R "a" {}\n{{=>removed {\nfrom = T.a\n}\n}}',
+}
+TEAM = """
+R "network" {}
+R "a" {
+  triggers_replace = [T.network.id, var.a]
+  provisioner "local-exec" {
+    command = "[ ${var.a} = 1 ] || { touch begun; until [ -e go ]; do sleep 0.02; done; }"
+  }
+}
+R "b" { input = [T.network.id, var.b] }
+R "always" { input = fileset(".", "*.nothing") }
+variable "a" { default = 1 }
+variable "b" { default = 1 }
+"""
+
+
+def _with_receipts(terraform, text):
+    text = f'R "idle" {{}}\n{text}'
+    write_version(terraform, text, 1)
+    terraform.apply()
+    assert "a full plan, because this is the first plan" in run(terraform, "plan -changed").err
+    write_version(terraform, text, 2)
+
+
+def _compare(terraform):
+    full = effects(full_plan(terraform))
+    done = run(terraform, "plan -changed -allow-removed -out=kl.plan")
+    assert effects(saved_plan(terraform, "kl.plan")) == full
+    return done
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("text", EDITS.values(), ids=EDITS)
+def test_edits(terraform, text):
+    _with_receipts(terraform, text)
+    assert "(native-slice)" in _compare(terraform).err
+    run(terraform, "plan -changed -verify")  # the first plan has left no wrong receipt
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("text", MISTAKES.values(), ids=MISTAKES)
+def test_mistakes_fail_as_in_the_full_plan(terraform, text):
+    _with_receipts(terraform, text)
+    assert terraform.attempt("plan").exit_code == 1
+    assert "Error" in run(terraform, "plan -changed", 1).out
+
+
+def test_a_fresh_checkout_plans_only_what_changed_and_says_why(terraform):
+    text = """
+R "edited" { input = {{1=>2}} }
+R "reader" { input = T.edited.output }
+R "tainted" {}
+R "clock" { input = timestamp() == "" }
+R "formatted" {
+  {{=># a comment}}
+  input{{=>   }} = 1
+}
+"""
+    _with_receipts(terraform, text)
+    terraform("taint", "terraform_data.tainted")
+    elsewhere = terraform.folder.with_name("elsewhere")
+    shutil.copytree(terraform.folder, elsewhere, ignore=shutil.ignore_patterns("kl"))
+    done = run(replace(terraform, folder=elsewhere), "plan -changed -explain -detailed-exitcode", 2)
+    for line in (
+        "edited: its text or an input changed",
+        "reader: it reads",
+        "tainted: its state changed",
+        "clock: always planned",
+        "planned 4 of 6 blocks",
+    ):
+        assert line in done.err
+
+
+@pytest.mark.slow
+def test_readers_of_an_unchanged_id_are_not_planned(terraform):
+    _with_receipts(terraform, 'R "a" { input = {{1=>2}} }' + CROWD)
+    assert "planned 1 of 3 blocks" in run(terraform, "apply -changed -auto-approve").err
+    assert "planned 1 of 3 blocks" in run(terraform, "plan -changed -detailed-exitcode").err
+    assert "planned 0 of 3 blocks" in run(terraform, "plan -changed").err
+
+
+@pytest.mark.slow
+def test_versions_and_settings_invalidate_what_they_affect(terraform):
+    _with_receipts(terraform, 'resource "time_static" "a" {}')
+    lock = terraform.folder / ".terraform.lock.hcl"
+    lock.write_text(lock.read_text().replace("hashes = [", 'hashes = [\n"zh:00",'))
+    assert "planned 1 of 2 blocks" in run(terraform, "plan -changed").err
+    terraform.write('always_plan = ["terraform_*"]\n', ".kl.toml")
+    assert "idle: always planned" in run(terraform, "plan -changed -explain").err
+    terraform.variables["AWS_REGION"] = "eu-west-1"
+    assert "planned 2 of 2 blocks" in run(terraform, "plan -changed").err
+
+
+@pytest.mark.slow
+def test_a_file_that_changes_during_the_plan_gives_no_receipts(terraform):
+    editor = 'data "external" "editor" { program = ["sh", "-c", "echo >> main.tf; echo {}"] }'
+    _with_receipts(terraform, editor)
+    done = run(terraform, "plan -changed")
+    assert "this is the first plan" in done.err
+    assert "a file changed during the plan" in done.err
+
+
+@pytest.mark.slow
+def test_verify_drops_a_receipt_that_the_full_plan_contradicts(terraform, backend):
+    _with_receipts(terraform, 'R "a" {}')
+    terraform("taint", "terraform_data.a")
+    backend.server.rows(  # as if the provider planned by something that no receipt covers
+        "update kl_internal.receipts set reads = '{}', own_digest = 0"
+        " where state_id = kl.state_id(%(name)s) returning 1",
+        name=backend.name,
+    )
+    assert "MISMATCH: terraform_data.a" in run(terraform, "plan -changed -verify", 1).err
+    assert ("receipts_contradicted", {"addresses": ["terraform_data.a"]}) in backend.events()
+    run(terraform, "plan -changed -verify")
+
+
+@pytest.mark.slow
+def test_unrelated_changes_apply_at_the_same_time(terraform, folder, backend):
+    _with_receipts(terraform, TEAM)
+    colleague = folder(backend)
+    shutil.copy(terraform.folder / "main.tf", colleague.folder)
+    with kl(terraform).running("apply", "-changed", "-auto-approve", "-var=a=2") as running:
+        wait_for((terraform.folder / "begun").exists)
+        (lock,) = backend.server.call("state_status", state=backend.name)["locks"]
+        assert lock["addresses"] == ["terraform_data.a"]
+        run(colleague, "apply -changed -auto-approve -var=b=2")
+        (terraform.folder / "go").touch()
+        assert running.finish().exit_code == 0
+    assert "No changes" in terraform("plan", "-var=a=2", "-var=b=2")
+
+
+@pytest.mark.slow
+def test_an_old_checkout_is_warned_and_destroys_nothing_unasked(terraform, folder, backend):
+    _with_receipts(terraform, 'R "a" { input = {{1=>2}} }\n{{=>R "new" {}}}')
+    head = commit(terraform)
+    run(terraform, "apply -changed -auto-approve")
+    old = folder(backend)
+    write_version(old, 'R "idle" {}\nR "a" { input = 1 }', 1)
+    commit(old)
+    for line in ("plan -changed -out=saved", "apply -changed -auto-approve"):
+        done = run(old, line, 1)
+        assert f"from commit {head[:12]}, which this checkout does not contain" in done.err
+        assert "terraform_data.new; add -allow-removed" in done.err
+    assert "new" in inputs(backend)
+    write_version(terraform, 'R "idle" {}\nR "a" { input = 3 }\nremoved { from = T.new }', 1)
+    assert "warning" not in run(terraform, "apply -changed -auto-approve").err
+    assert inputs(backend) == {"idle": None, "a": 3}
+
+
+@pytest.mark.slow
+def test_a_refresh_shows_in_the_plan(terraform):
+    text = 'resource "local_file" "f" {\ncount = 2\nfilename = "f${count.index}"\ncontent = "x"\n}'
+    _with_receipts(terraform, text)
+    (terraform.folder / "f0").unlink()
+    run(terraform, "refresh")
+    assert "1 to add" in run(terraform, "plan -changed").out
+    (terraform.folder / "f1").unlink()
+    kl(terraform).attempt("refresh")
+    assert "did not find local_file.f[1]" in run(terraform, "plan -changed").err
+
+
+def _damage(backend, chance):
+    """Change one object, as a taint, a refresh or a failed apply does."""
+    state = backend.get().json()
+    managed = [resource for resource in state["resources"] if resource["mode"] == "managed"]
+    instances = chance.choice(managed)["instances"]
+    one = chance.choice(instances)
+    match chance.choice(["taint", "depose", "lose", "id", "input", "output"]):
+        case "taint":
+            one["status"] = "tainted"
+        case "depose":
+            instances.append(one | {"deposed": f"{chance.getrandbits(32):08x}"})
+        case "lose":
+            instances.remove(one)
+        case name:
+            one["attributes"][name] = "x" if name == "id" else {"value": "x", "type": "string"}
+    state["serial"] += 1
+    assert backend.post(json.dumps(state).encode()).status_code == 200
+
+
+def _random_steps(terraform, backend, seed, steps, monkeypatch):
+    """Edit and compare, with applies and accidents in between. kl runs in this process."""
+    chance = random.Random(seed)
+    made = Configuration(seed, opentofu="tofu" in terraform.program[0], sparse=seed % 3 > 0)
+    made.write(terraform.folder)
+    terraform.apply()
+    monkeypatch.chdir(terraform.folder)
+    for name, value in kl(terraform).environment().items():
+        monkeypatch.setenv(name, value)
+    # Small configurations would always have all readers in their first round.
+    monkeypatch.setattr(changed, "_CHEAP", 300 if seed % 4 == 3 else 0)
+    assert group.main(["plan", "-changed"], standalone_mode=False) == 0
+    for _ in range(steps):
+        print(*made.edit(), sep="\n")
+        made.write(terraform.folder)
+        if chance.random() < 0.4:
+            _damage(backend, chance)
+        full = terraform.attempt("plan", "-refresh=false", "-out=full.plan")
+        words = ["plan", "-changed", "-allow-removed", "-out=kl.plan"]
+        assert group.main(words, standalone_mode=False) == full.exit_code, full.err
+        if full.exit_code:
+            return
+        assert effects(saved_plan(terraform, "kl.plan")) == effects(
+            saved_plan(terraform, "full.plan")
+        )
+        match chance.choice(["kl", "kl", "terraform", "fail", "refresh", "nothing"]):
+            case "kl":
+                assert group.main(["apply", "kl.plan"], standalone_mode=False) == 0
+            case "terraform":
+                terraform("apply", "full.plan")
+            case "fail":
+                failing = 'R "failing" {\nprovisioner "local-exec" { command = "false" }\n}'
+                write_version(terraform, failing, 1)
+                assert terraform.attempt("apply", "-auto-approve").exit_code == 1
+            case "refresh":
+                terraform.attempt("apply", "-refresh-only", "-auto-approve")
+
+
+def test_random_edits(terraform, backend, monkeypatch):
+    _random_steps(terraform, backend, 1, 3, monkeypatch)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(10, 10 + int(os.environ.get("KL_TEST_CHANGED_SEEDS", "50"))))
+def test_many_random_edits(terraform, backend, seed, monkeypatch):
+    """Five comparisons for each seed and binary."""
+    _random_steps(terraform, backend, seed, 5, monkeypatch)
