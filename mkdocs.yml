@@ -22,8 +22,8 @@ nav:
   - How to:
       - Use the backend: http-backend.md
       - Use OpenTofu: opentofu.md
-      - Scoped plans: plan-a-part.md
-      - Plan without a refresh: quick-plans.md
+      - Scoped plans: scoped-plans.md
+      - Plan only what changed: changed-plans.md
       - Split a state: split-a-state.md
       - Find drift: refresh.md
       - Query with SQL: query.md

@@ -38,6 +38,7 @@ say "One state with $((services * resources)) resources, in a file for each of $
 python "$examples/big-state/generate.py" "$folder/ann" "$states/prod" "$services" "$resources"
 as ann terraform init
 as ann kl state push applied.tfstate
+as ann kl plan -changed
 cp -R "$folder/ann" "$folder/bob"
 
 say "Ann adds a migration to one file. Terraform plans all of them."
@@ -50,19 +51,19 @@ cp -R "$folder/ann" "$folder/carol"
 tail -n 5 "$folder/ann/service_007.tf"
 time as ann terraform plan
 
-say "Kilolock lets Terraform plan only this file, and what it needs."
-time as ann kl plan -f service_007.tf
+say "Kilolock lets Terraform plan only what has changed, and its dependencies."
+time as ann kl plan -changed
 
 say "Ann applies it. The migration takes a while."
-as ann kl apply -f service_007.tf -auto-approve >"$folder/ann.log" &
+as ann kl apply -changed -auto-approve >"$folder/ann.log" &
 ann=$!
 wait_for "$ann" [ -e "$folder/migrating" ]
 
-say "Meanwhile, Bob applies another file."
+say "Meanwhile, Bob applies an unrelated change."
 add bob/service_004.tf cache
-as bob kl apply -f service_004.tf -auto-approve
+as bob kl apply -changed -auto-approve
 
-say "Carol changes the same file as Ann. She has to wait. (Here, everybody is $(id -un)@$(uname -n).)"
+say "Carol applies the whole file that Ann changed. She has to wait. (Here, everybody is $(id -un)@$(uname -n).)"
 add carol/service_007.tf queue
 as carol kl apply -f service_007.tf -auto-approve -lock-timeout=10m >"$folder/carol.log" &
 carol=$!

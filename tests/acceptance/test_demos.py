@@ -42,7 +42,7 @@ def test_drift_demo() -> None:
 @pytest.mark.slow
 def test_big_demo() -> None:
     printed = _run("big-state", "10", "10")
-    assert "kl: terraform planned 11 of 103 blocks" in printed
+    assert "kl: terraform planned 1 of 103 blocks" in printed
     assert "Error acquiring the state lock" in printed
     for line in ("ann: Apply complete! Resources: 1 added", "carol: Apply complete!"):
         assert line in printed

@@ -115,15 +115,15 @@ def test_opentofu(reader: Reader, server: Server) -> None:
 
 
 @pytest.mark.slow
-def test_plan_a_part(reader: Reader) -> None:
+def test_scoped_plans(reader: Reader) -> None:
     _enter_big_folder(reader)
-    reader.read("docs/plan-a-part.md", {"choose-a-part": lambda: _enter_folder(reader, "prod")})
+    reader.read("docs/scoped-plans.md", {"choose-a-scope": lambda: _enter_folder(reader, "prod")})
 
 
 @pytest.mark.slow
-def test_quick_plans(reader: Reader) -> None:
-    _enter_folder(reader, "prod", "apply -auto-approve")
-    reader.read("docs/quick-plans.md")
+def test_changed_plans(reader: Reader) -> None:
+    _enter_big_folder(reader)
+    reader.read("docs/changed-plans.md")
 
 
 @pytest.mark.slow
@@ -269,7 +269,7 @@ def _enter_big_folder(reader: Reader) -> None:
     """Go to a folder with 3,000 resources, where one file has changed."""
     reader.run(f"python {BIG_STATE} ~/big http://127.0.0.1:8080/v1/states/big; cd ~/big")
     reader.run("unset KL_STATE_URL; terraform init && kl state push applied.tfstate")
-    reader.run("sed -i s/1.0/1.1/ service_001.tf")
+    reader.run("kl plan -changed; sed -i s/1.0/1.1/ service_001.tf")
 
 
 def _expect_a_public_server(reader: Reader) -> None:
