@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any, Final
 
 import click
@@ -22,6 +23,7 @@ from cli.planning.hints import print_notice, print_output
 from cli.planning.planner import Planner
 from cli.planning.request import Request, plan_request
 from cli.planning.rounds import CHANGES, PlanFailedError
+from cli.planning.summary import as_markdown
 from pyengine.errors import EXIT_FAILED, KilolockError
 
 _SWITCHES: Final = {
@@ -94,7 +96,12 @@ def ask_variable(name: str, description: str, is_secret: bool) -> str | None:
 @click.argument("more_files", metavar="", nargs=-1)
 @scope_options
 @click.option("-verify", is_flag=True, help="Also run the full plan; exit with 1 if it disagrees.")
-@click.option("-out", metavar="FILE", help="Save the plan, for kl apply FILE.")
+@click.option(
+    "-summary",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Write a Markdown summary without values.",
+)
+@click.option("-out", type=click.Path(dir_okay=False), help="Save the plan, for kl apply FILE.")
 @click.option("-detailed-exitcode", is_flag=True, help="Exit with 2 if there are changes.")
 @terraform_flags
 @click.pass_context
@@ -103,6 +110,7 @@ def plan(
     /,
     more_files: tuple[str, ...],
     out: str | None,
+    summary: Path | None,
     *,
     verify: bool,
     detailed_exitcode: bool,
@@ -116,16 +124,17 @@ def plan(
         raise click.UsageError(f"unexpected argument {more_files[0]!r}; a file needs -f", ctx)
     request = request_of(ctx, more_files, scope, will_apply=bool(out))
     if request is None:
-        if verify:
-            raise click.UsageError("-verify needs -changed, -f or -target", ctx)
+        if verify or summary:
+            raise click.UsageError("-verify and -summary need -changed, -f or -target", ctx)
         own = [f"-out={out}"] * bool(out) + ["-detailed-exitcode"] * detailed_exitcode
         return run_plain(ctx, "plan", *own)
     project = project_of(ctx)
-    if out and (project.program.folder / out).is_dir():
-        raise click.UsageError(f"-out needs a file, and {out} is a directory", ctx)
     planner, planned = Planner(project), None
     try:
         planned = plan_request(project, planner, request, ask_variable)
+        if summary:
+            notices = [*filter(None, [planned.objection]), *planned.notices]
+            summary.write_text(as_markdown(project.state, planned.last, notices), encoding="utf-8")
         if verify and not planned.verify():
             return EXIT_FAILED
     except PlanFailedError as exc:

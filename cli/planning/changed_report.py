@@ -1,5 +1,7 @@
 """What `-changed` tells the user beside the plan, and its `-verify`."""
 
+from collections.abc import Iterator
+
 from cli.configuration.addresses import Node, is_root_output, show
 from cli.configuration.items import is_object
 from cli.output import count, kl_command, shorten
@@ -12,8 +14,8 @@ from cli.planning.verification import compare, print_differences
 from pyengine.errors import KilolockError
 
 
-def print_report(changed: ChangedScope, last: Round, *, explain: bool) -> None:
-    """Print the summary and the warnings. explain: also why each block was planned."""
+def notices(changed: ChangedScope, last: Round, *, explain: bool) -> Iterator[str]:
+    """Yield the summary and the warnings. explain: also why each block was planned."""
     project, deleted = changed.project, changed.orphans.deleted
     objects = project.configuration.objects
     planned = sum(is_object(key) for _, key in last.cut.keep) if last.cut else len(objects)
@@ -21,22 +23,22 @@ def print_report(changed: ChangedScope, last: Round, *, explain: bool) -> None:
         reasons = changed.reasons | dict.fromkeys(deleted, "its block was deleted")
         for node in sorted(last.cut.keep | deleted):
             if is_object(node[1]) or is_root_output(node):
-                print_notice(f"  {show(node)}: {reasons.get(node, 'a planned block needs it')}")
-    print_notice(
+                yield (f"  {show(node)}: {reasons.get(node, 'a planned block needs it')}")
+    yield (
         f"{project.program.name} planned {planned + len(deleted)} of {len(objects) + len(deleted)}"
         f" blocks ({last.lane})"
     )
     if last.cut and (checks := project.configuration.nodes("check")):
-        print_notice(f"check blocks were not evaluated: {names(checks)}")
+        yield (f"check blocks were not evaluated: {names(checks)}")
     if not changed.outline.may_write:
-        print_notice("this token cannot write, so the plan took no lock and stored no receipts")
+        yield ("this token cannot write, so the plan took no lock and stored no receipts")
     if gone := changed.outline.deleted:
         accept = kl_command("refresh", "-accept-deletions")
-        print_notice(
+        yield (
             f"a refresh did not find {shorten(gone)}, but could not confirm the deletion; this plan"
             f" assumes that they exist. If they are gone, run: {accept}"
         )
-    _warn_of_reverts(changed, last)
+    yield from _warn_of_reverts(changed, last)
 
 
 def find_objection(changed: ChangedScope, last: Round) -> str | None:
@@ -80,14 +82,14 @@ def verify(changed: ChangedScope, last: Round) -> bool:
     return False
 
 
-def _warn_of_reverts(changed: ChangedScope, last: Round) -> None:
+def _warn_of_reverts(changed: ChangedScope, last: Round) -> Iterator[str]:
     folder = changed.project.program.folder
     blocks = addresses({change.node for change in last.plan.changes})
     if not blocks or not changed.outline.version_no:
         return
     for run in changed.project.call("last_applies", blocks=blocks):
         if not git.contains(folder, run["git_commit"]):
-            print_notice(
+            yield (
                 f"warning: {run['actor']} last applied {shorten(run['blocks'])} from commit"
                 f" {run['git_commit'][:12]}, which this checkout does not contain; this plan may"
                 " revert that change"

@@ -69,6 +69,12 @@ class Change:
         return not self.node[1].startswith(("data.", "output.", "ephemeral."))
 
     @property
+    def action(self) -> str:
+        """Return what happens in words, such as "move and update"."""
+        words = ["move"] * bool(self.moved_from) + ["import"] * self.is_import
+        return " and ".join(words + [action for action in self.actions if action != "no-op"])
+
+    @property
     def destroys(self) -> bool:
         """Tell whether the current object is destroyed or replaced."""
         return not self.deposed and ("delete" in self.actions or len(self.actions) > 1)

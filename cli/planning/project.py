@@ -44,6 +44,11 @@ class Project:
         self.program, self.settings = program, settings
         self._runs: dict[Run, BinaryIO] = {}  # with their lock files
         self._folder_lock: BinaryIO | None = None
+        if settings.state_url is None and (program.folder / "terragrunt.hcl").exists():
+            raise KilolockError(
+                "invalid_configuration",
+                "this is a Terragrunt unit; run: terragrunt exec --in-download-dir -- kl ...",
+            )
         if settings.state_url is None:
             raise KilolockError(
                 "invalid_configuration",

@@ -1,20 +1,21 @@
 """Say what a plan of `-f` or `-target` leaves out, and stop where that would do harm."""
 
+from collections.abc import Iterator
 from typing import Final
 
 from cli.configuration.addresses import Node, enclosing, parent, show
 from cli.configuration.graph import Configuration
 from cli.configuration.items import is_object
 from cli.output import count, shorten
-from cli.planning.hints import as_targets, names, print_notice
+from cli.planning.hints import as_targets, names
 from cli.planning.named import NamedScope
 from cli.planning.rounds import Round
 
 _MOST_GROUPS: Final = 40
 
 
-def print_report(named: NamedScope, last: Round, *, of_files: bool) -> None:
-    """Print the summary, the dependents and, for files, the resources without a block."""
+def notices(named: NamedScope, last: Round, *, of_files: bool) -> Iterator[str]:
+    """Yield the summary, the dependents and, for files, the resources without a block."""
     project, scope = named.project, named.scope
     planned = sum(is_object(key) for _, key in scope.nodes) + len(scope.removed)
     total = len(project.configuration.objects) + len(scope.removed)
@@ -23,13 +24,13 @@ def print_report(named: NamedScope, last: Round, *, of_files: bool) -> None:
         summary += f"; not changed, although a change is pending: {names(held)}"
     if last.cut and last.cut.skipped_outputs:
         summary += f"; not planned: output {shorten(last.cut.skipped_outputs)}"
-    print_notice(summary)
+    yield (summary)
     if not last.cut or scope.partial:
         unseen = [n for n in scope.nodes - last.plan.evaluated if _is_skipped_by_target(n)]
         if unseen:
-            print_notice(f"-target may leave out: {names(unseen)}")
-    _print_dependents(named, last)
-    _print_orphans(named, last, of_files=of_files)
+            yield (f"-target may leave out: {names(unseen)}")
+    yield from _list_dependents(named, last)
+    yield from _list_orphans(named, last, of_files=of_files)
 
 
 def _is_skipped_by_target(node: Node) -> bool:
@@ -56,10 +57,10 @@ def find_objection(named: NamedScope, last: Round, *, allow_incomplete: bool) ->
     return None
 
 
-def _print_dependents(named: NamedScope, last: Round) -> None:
+def _list_dependents(named: NamedScope, last: Round) -> Iterator[str]:
     configuration = named.project.configuration
     if configuration.unreadable:
-        print_notice(f"dependents are unknown: cannot read {shorten(configuration.unreadable)}")
+        yield (f"dependents are unknown: cannot read {shorten(configuration.unreadable)}")
     later = {("", f"output.{name}") for name in (last.cut.skipped_outputs if last.cut else ())}
     groups: dict[tuple[bool, str, str], list[Node]] = {}
     for node, hit in named.dependents.items():
@@ -69,15 +70,15 @@ def _print_dependents(named: NamedScope, last: Round) -> None:
     if not groups:
         return
     total = count(sum(map(len, groups.values())), "dependent")
-    print_notice(
+    yield (
         f"not planned: {total} outside the scope, and whatever their changes affect;"
         " -with-dependents plans them"
     )
     ordered = sorted(groups.items())
     for (_, file, reason), nodes in ordered[:_MOST_GROUPS]:
-        print_notice(f"  {file}: {names(nodes)} ({reason})")
+        yield (f"  {file}: {names(nodes)} ({reason})")
     if rest := sorted({file for (_, file, _), _ in ordered[_MOST_GROUPS:]}):
-        print_notice(f"  and more in {shorten(rest)}")
+        yield (f"  and more in {shorten(rest)}")
 
 
 def _file_of(configuration: Configuration, node: Node) -> str:
@@ -86,7 +87,7 @@ def _file_of(configuration: Configuration, node: Node) -> str:
     return configuration.module("").files_of(key)[0].name
 
 
-def _print_orphans(named: NamedScope, last: Round, *, of_files: bool) -> None:
+def _list_orphans(named: NamedScope, last: Round, *, of_files: bool) -> Iterator[str]:
     left = named.orphans.deleted - named.scope.removed
     announced = set(filter(named.orphans.is_announced, left))
     created = {
@@ -97,15 +98,15 @@ def _print_orphans(named: NamedScope, last: Round, *, of_files: bool) -> None:
     renamed = {node for node in left - announced if node[1].partition(".")[0] in created}
     for node in sorted(renamed)[:_MOST_GROUPS]:
         new = created[node[1].partition(".")[0]]
-        print_notice(
+        yield (
             f"left alone: {show(node)} has no block, and this plan creates {show(new)}. If that is"
             " a rename, add a moved block before you apply: destroying the old address later could"
             " delete the real object of both"
         )
     if of_files and announced:
-        print_notice(f"not planned: removed blocks elsewhere; add {as_targets(announced)}")
+        yield (f"not planned: removed blocks elsewhere; add {as_targets(announced)}")
     if of_files and (left := left - announced - renamed):
-        print_notice(
+        yield (
             f"left alone: {count(len(left), 'resource')} of the state without a block (deleted"
             f" here, or added by a colleague): {names(left)}; to destroy one, name it with -target"
         )

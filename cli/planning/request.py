@@ -43,6 +43,7 @@ class Planned:
     """A plan that was shown. objection: why it must not be saved or applied as it is."""
 
     last: Round
+    notices: list[str]
     objection: str | None
     verify: Callable[[], bool]
 
@@ -59,9 +60,9 @@ def plan_request(project: Project, planner: Planner, request: Request, prompt: P
         changed = ChangedScope(project, variables, request.flags, will_apply=request.will_apply)
         last = _plan(project, planner, changed)
         objection = None if request.allow_removed else changed_report.find_objection(changed, last)
-        _print_plan(request, last, objection)
-        changed_report.print_report(changed, last, explain=request.explain)
-        return Planned(last, objection, partial(changed_report.verify, changed, last))
+        notices = list(changed_report.notices(changed, last, explain=request.explain))
+        verify = partial(changed_report.verify, changed, last)
+        return _shown(request, Planned(last, notices, objection, verify))
 
     orphans = Orphans(project)
     selection = Selection(project, variables, orphans)
@@ -81,9 +82,8 @@ def plan_request(project: Project, planner: Planner, request: Request, prompt: P
             print_notice(f"the plan fails with dependencies held; {named.needs_change(named.held)}")
         raise
     objection = report.find_objection(named, last, allow_incomplete=request.allow_incomplete)
-    _print_plan(request, last, objection)
-    report.print_report(named, last, of_files=bool(request.files))
-    return Planned(last, objection, partial(verify_named, named, last))
+    notices = list(report.notices(named, last, of_files=bool(request.files)))
+    return _shown(request, Planned(last, notices, objection, partial(verify_named, named, last)))
 
 
 def _plan(project: Project, planner: Planner, strategy: Strategy) -> Round:
@@ -96,11 +96,14 @@ def _plan(project: Project, planner: Planner, strategy: Strategy) -> Round:
     return last
 
 
-def _print_plan(request: Request, last: Round, objection: str | None) -> None:
-    output = last.output
-    if request.command == "apply" and not objection:  # with -json, the apply lists them itself
+def _shown(request: Request, planned: Planned) -> Planned:
+    output = planned.last.output
+    if request.command == "apply" and not planned.objection:  # with -json, the apply lists them
         output = re.sub(rb'(?m)^\{.*"type":"planned_change".*\n', b"", output)
     print_output(output)
+    for notice in planned.notices:
+        print_notice(notice)
+    return planned
 
 
 def _ask_for_missing(project: Project, variables: Variables, prompt: Prompt) -> None:

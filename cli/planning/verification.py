@@ -27,7 +27,7 @@ class Difference:
         return found
 
     def __str__(self) -> str:
-        full, scoped = map(_describe, (self.full, self.scoped))
+        full, scoped = (each.action if each else "no change" for each in (self.full, self.scoped))
         detail = f"{full} in the full plan, {scoped} here"
         return (
             f"{self.change.address}: {f'{full}, with other values' if full == scoped else detail}"
@@ -94,10 +94,3 @@ def print_differences(label: str, differences: Iterable[Difference]) -> None:
 
 def _is_in_check(project: Project, node: Node) -> bool:
     return node[1].startswith("data.") and node not in project.configuration
-
-
-def _describe(change: Change | None) -> str:
-    if change is None:
-        return "no change"
-    words = ["move"] * bool(change.moved_from) + ["import"] * change.is_import
-    return " and ".join(words + [action for action in change.actions if action != "no-op"])

@@ -74,7 +74,10 @@ R "waiting" { depends_on = [T.a] }
 R "of_local" { input = local.size }
 """
     applied(terraform, "locals { size = {{1=>2}} }\n" + UPDATED + readers)
-    done = run(terraform, "plan -f main.tf -out=saved")
+    done = run(terraform, "plan -f main.tf -out=saved -summary=plan.md")
+    summary = (terraform.folder / "plan.md").read_text()
+    assert "| update | `terraform_data.a` | `input`, `output` |" in summary
+    assert "terraform_data.of_output" in summary
     assert "other.tf: terraform_data.of_output (reads terraform_data.a.output" in done.err
     assert "other.tf: terraform_data.of_local (reads local.size" in done.err
     assert "2 dependents" in done.err

@@ -1,0 +1,41 @@
+"""A plan in Markdown, for a pull request. It has addresses and attribute names, but no values."""
+
+from collections import Counter
+from typing import Final
+
+from cli.configuration.graph import ALL
+from cli.output import escaped, shorten
+from cli.planning.plan_file import Change
+from cli.planning.rounds import Round
+
+_MOST_CHARACTERS: Final = 60_000  # a comment on GitHub takes 65,536
+
+
+def as_markdown(state: str, last: Round, notices: list[str]) -> str:
+    """Return the summary of a final round, destructive changes first."""
+    changes = sorted(last.plan.changes, key=lambda change: (not change.destroys, change.address))
+    totals = Counter(change.action for change in last.plan.managed)
+    headline = ", ".join(f"{number} to {action}" for action, number in sorted(totals.items()))
+    lines = [f"### Plan for {_code(state)}", "", f"**{headline or 'No resource changes'}**", ""]
+    lines += [f"- {_code(notice[:1000])}" for notice in notices[:40]]
+    if changes:
+        lines += ["", "| Action | Address | Attributes |", "|---|---|---|"]
+    size = sum(map(len, lines))
+    for number, change in enumerate(changes):
+        row = _row(change)
+        if (size := size + len(row) + 1) > _MOST_CHARACTERS:
+            lines.append(f"| | and {len(changes) - number} more | |")
+            break
+        lines.append(row)
+    return "\n".join([*lines, ""])
+
+
+def _row(change: Change) -> str:
+    attributes = shorten([_code(name) for name in sorted(change.attributes - {ALL})])
+    cells = (change.action, _code(change.address), attributes)
+    return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
+
+
+def _code(text: str) -> str:
+    fence, space = "`" * (text.count("`") + 1), " " * ("`" in text)
+    return f"{fence}{space}{escaped(text)}{space}{fence}"
