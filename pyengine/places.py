@@ -22,8 +22,9 @@ _TIMEOUT_SECONDS: Final = 2
 class Places:
     """The main database, and those that it names."""
 
-    def __init__(self, main: Database) -> None:
+    def __init__(self, main: Database, *, max_size: int = 16) -> None:
         self.main = main
+        self._max_size = max_size  # of the pool of each other database
         self._others: dict[str, Database] = {}
         self._placed: set[str] = set()  # environments that were in another database lately
 
@@ -95,7 +96,9 @@ class Places:
         """Return the pool of a database. Login, password and options are those of the main one."""
         if conninfo not in self._others:
             whole = make_conninfo(self.main.conninfo, **conninfo_to_dict(conninfo))
-            self._others[conninfo] = Database(whole, timeout=_TIMEOUT_SECONDS)
+            self._others[conninfo] = Database(
+                whole, max_size=self._max_size, timeout=_TIMEOUT_SECONDS
+            )
         await self._others[conninfo].open_later()
         return self._others[conninfo]
 

@@ -20,7 +20,7 @@ from pyengine.install import with_release
 from pyengine.places import Places
 from pyengine.query import Limits, QueryDoor
 from pyengine.settings import Settings
-from server import auth, compatibility, logs, web
+from server import auth, compatibility, logs, readers, web
 from server.api import backend, call, engine, health, metrics, query
 from server.bodies import DRAIN_BYTES
 from server.connections import refuse_odd_headers
@@ -67,6 +67,7 @@ def create_app(settings: Settings) -> App:
         with_release(settings.database_url or "", auth_setting), application_name="kld"
     )
     app.ctx.places = Places(app.ctx.database)
+    readers.attach(app)
     app.ctx.replica = settings.read_conninfo and db.Database(
         with_release(settings.read_conninfo, auth_setting), timeout=1, application_name="kld"
     )

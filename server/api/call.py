@@ -11,10 +11,10 @@ from sanic import Blueprint, HTTPResponse, Request
 
 from pyengine import calls, db
 from pyengine.errors import CODES
-from pyengine.places import Places
 from server.api import engine
 from server.auth import caller_of
 from server.bodies import read_body
+from server.readers import places_for
 
 _MAX_ARGUMENTS: Final = 16 << 20
 _TYPES: Final = {
@@ -44,8 +44,7 @@ async def call(request: Request, function: str) -> HTTPResponse:
     else:
         arguments = await read_body(request, _MAX_ARGUMENTS) or b"{}"
         engine.parse(arguments, dict[str, Any])  # raises unless it is a JSON object
-    places: Places = request.app.ctx.places
-    result = await calls.call(places, caller, function, arguments)
+    result = await calls.call(places_for(request, function), caller, function, arguments)
     return HTTPResponse(result, content_type="application/json")
 
 

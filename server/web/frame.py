@@ -9,7 +9,7 @@ import mimetypes
 import re
 import shlex
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from decimal import Decimal
 from functools import partial
 from pathlib import Path
@@ -17,6 +17,7 @@ from typing import Any, Final
 from urllib.parse import parse_qs, quote, urlsplit
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
+from psycopg.errors import QueryCanceled
 from psycopg.rows import namedtuple_row
 from psycopg.types.json import set_json_loads
 from sanic import HTTPResponse, Request
@@ -31,6 +32,7 @@ from server.auth import COOKIE, caller_of
 from server.bodies import read_body
 from server.replica import following
 from server.web import differences, pictures, text
+from server.web.compression import compressed
 
 _FOLDER: Final = Path(__file__).parent
 _FILES: Final = {path.name: path.read_bytes() for path in sorted((_FOLDER / "static").iterdir())}
@@ -52,7 +54,8 @@ _STATE: Final = """
         select count(*) from kl.current_resource_drift as d where d.state_id = s.state_id
     ) as drift
     from kl.states as s
-    where s.state_id = kl.state_id(%(name)s)
+    where s.state_id = (select kl.state_id(%(name)s))
+        and (select kl.state_id(%(name)s)) is not null  -- raises even if there are no states
 """
 load_json: Final = partial(json.loads, parse_float=Decimal)
 
@@ -89,16 +92,42 @@ _templates.globals["parts"] = _templates.get_template("parts.html").module  # ma
 class Reader:
     """Runs queries in one read-only transaction of the caller."""
 
-    def __init__(self, conn: db.Connection, door: QueryDoor) -> None:
+    def __init__(self, conn: db.Connection, request: Request, *, is_placed: bool = False) -> None:
         self._conn = conn
-        self.door = door
+        self._request = request
+        self._is_placed = is_placed
+        self._is_limited = False
+        self.door: QueryDoor = request.app.ctx.query_door
 
     async def rows(self, query: str, **values: object) -> list[Any]:
-        """Return the rows of a query. Each has its columns as attributes."""
+        """Return the rows of a query. Each has its columns as attributes. Raises `query_busy`."""
+        seconds = self._request.app.ctx.settings.query_seconds
+        if not self._is_limited:
+            await db.apply_settings(self._conn, {"statement_timeout": f"{seconds}s"})
+            self._is_limited = True
         cursor = self._conn.cursor(row_factory=namedtuple_row)
         set_json_loads(load_json, cursor)
-        await cursor.execute(query.encode(), values)
+        try:
+            await cursor.execute(query.encode(), values)
+        except QueryCanceled as exc:
+            raise KilolockError(
+                "query_busy",
+                f"a query took longer than {seconds} s; try again, or raise KL_QUERY_SECONDS",
+            ) from exc
         return await cursor.fetchall()
+
+    async def rows_everywhere(self, query: str, **values: object) -> list[Any]:
+        """Run a query about other states. Only the main database's views include all databases."""
+        if self._is_placed:
+            main: db.Database = self._request.app.ctx.readers.main
+            try:
+                async with main.transaction(caller_of(self._request), read_only=True) as conn:
+                    return await Reader(conn, self._request).rows(query, **values)
+            except KilolockError as exc:
+                # The outage of a third database must not take this state's pages down.
+                if exc.code != "database_unavailable":
+                    raise
+        return await self.rows(query, **values)
 
     async def row(self, query: str, **values: object) -> Any:  # noqa: ANN401 - any columns
         """Return the one row of a query."""
@@ -132,36 +161,39 @@ def route(view: View) -> Callable[[Request], Coroutine[Any, Any, HTTPResponse]]:
     async def handle(request: Request) -> HTTPResponse:
         arguments = await _read_arguments(request)
 
-        async def show(conn: db.Connection) -> HTTPResponse:
-            reader = Reader(conn, request.app.ctx.query_door)
+        async def show(reader: Reader) -> HTTPResponse:
             template, values = await view(reader, arguments)
             drift = await reader.row("select count(*) as found from kl.current_resource_drift")
-            return _render(request, template, drift_count=drift.found, **values)
+            page = _render(request, template, drift_count=drift.found, **values)
+            return await compressed(request, page)
 
         async def read(database: db.Database, caller: db.Caller) -> HTTPResponse:
             async with database.transaction(caller, read_only=True) as conn:
-                return await show(conn)
+                return await show(Reader(conn, request, is_placed=database is not places.main))
 
         caller = caller_of(request)
-        places: Places = request.app.ctx.places
+        places: Places = request.app.ctx.readers
         replica = request.app.ctx.replica
         if replica:
-            with suppress(KilolockError):
+            try:
                 async with following(replica, places.main, caller) as conn:
-                    return await show(conn)
+                    return await show(Reader(conn, request))
+            except KilolockError as exc:
+                if exc.code == "query_busy":  # it would be as slow on the primary
+                    raise
         state = arguments.get("state") or arguments.get("name") or None
         return await places.run(state, caller, read)
 
     return handle
 
 
-async def send_file(_: Request, name: str) -> HTTPResponse:
+async def send_file(request: Request, name: str) -> HTTPResponse:
     """Send a file that pages need. Its URL changes with its content."""
     if name not in _FILES:
         raise NotFound(f"there is no file {name}")
     kind = mimetypes.guess_type(name)[0] or "text/plain"
     headers = {"Cache-Control": "public, max-age=31536000, immutable"} | _HEADERS
-    return HTTPResponse(_FILES[name], content_type=kind, headers=headers)
+    return await compressed(request, HTTPResponse(_FILES[name], content_type=kind, headers=headers))
 
 
 async def sign_in(request: Request) -> HTTPResponse:

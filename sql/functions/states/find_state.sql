@@ -162,13 +162,18 @@ $$;
 
 -- The states that the caller may read. All public views start from here. version_no is 0 for a name
 -- that somebody has only locked.
+-- The subqueries run once. The planner assumes that "is not null" keeps nearly all rows; for the
+-- bare conditions it would expect one state, and choose nested loops.
 create or replace view kl_internal.visible_states as
 select s.*
 from kl_internal.states as s
-cross join kl_internal.readable_places() as r
-where s.deleted_at is null
-    and (r.environment_ids is null or s.environment_id = any (r.environment_ids))
-    and (r.state_prefix is null or starts_with(s.name, r.state_prefix));
+where s.deleted_at is null and exists (select from kl_internal.readable_places() as r) and case
+    when s.environment_id = any (coalesce(
+        (select r.environment_ids from kl_internal.readable_places() as r), array[s.environment_id]
+    )) and starts_with(
+        s.name, (select coalesce(r.state_prefix, '') from kl_internal.readable_places() as r)
+    ) then true
+end is not null;
 
 -- The environments and the prefix of names that the caller may read. No row: nothing.
 create or replace function kl_internal.readable_places()
