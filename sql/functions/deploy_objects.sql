@@ -27,12 +27,13 @@ begin
         -- With other parameters, the old function is still there.
         perform kl_internal.set_aside(v_statement.kind, v_statement.name, 1);
     end loop;
+    perform kl_internal.inherit_grants();
 
     while v_progress loop
         v_progress := false;
         v_dependents := null;
         for v_object in
-            select o.kind, o.signature
+            select o.kind, o.id, o.name, o.signature
             from kl_internal.deployed_objects as o
             where not exists (
                 select from json_to_recordset(p_statements) as s (kind text, name text)
@@ -44,7 +45,11 @@ begin
                 execute format('drop %s %s', v_object.kind, v_object.signature);
                 v_progress := true;
             exception when dependent_objects_still_exist then
-                get stacked diagnostics v_dependents = pg_exception_detail;
+                if v_object.kind = 'function' and kl_internal.keep_function(v_object.id) then
+                    v_progress := true;
+                elsif v_object.name not like '% (kept %)' then
+                    get stacked diagnostics v_dependents = pg_exception_detail;
+                end if;
             end;
         end loop;
     end loop;
@@ -80,6 +85,102 @@ begin
     end loop;
 end;
 $$;
+
+-- Give each function of kl the privileges that were granted on the one that it replaces.
+create or replace function kl_internal.inherit_grants()
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_statement text;
+begin
+    for v_statement in
+        select format(
+            'grant execute on function %s to %s %s', r.new_id::regprocedure, a.grantee::regrole,
+            case when a.is_grantable then 'with grant option' end
+        )
+        from kl_internal.replaced_functions as r
+        join pg_proc as o on o.oid = r.old_id
+        cross join aclexplode(o.proacl) as a
+        where a.grantee not in (0, o.proowner)
+    loop
+        execute v_statement;
+    end loop;
+end;
+$$;
+
+-- A view is bound to a function's OID and result columns, and the installer may not alter the views
+-- of others. So a replaced function that is in use stays, and calls its successor with the caller's
+-- privileges. False: there is no successor that takes its arguments and has all of its results.
+create or replace function kl_internal.keep_function(p_id oid)
+returns boolean
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_old  record := kl_internal.function_shape(p_id);
+    v_new  record;
+    v_call text;
+begin
+    select p.proname, p.provolatile into v_new
+    from kl_internal.replaced_functions as r
+    join pg_proc as p on p.oid = r.new_id
+    cross join kl_internal.function_shape(p.oid) as s
+    where r.old_id = p_id and s.results @> v_old.results;
+    if not found then
+        return false;
+    end if;
+    v_call := format('kl.%I(%s)', v_new.proname, v_old.arguments);
+    -- BEGIN ATOMIC makes it depend on the successor, so a later release keeps that one in turn.
+    execute format(
+        'create or replace function %s(%s) returns %s language sql %s begin atomic select %s; end',
+        p_id::regproc, pg_get_function_arguments(p_id), pg_get_function_result(p_id),
+        case v_new.provolatile when 'v' then 'volatile' else 'stable' end,
+        coalesce(v_old.columns || ' from ' || v_call || ' as f', v_call)
+    );
+    execute format('alter function %s rename to %I', p_id::regprocedure, format(
+        '%s (kept %s)', left(v_new.proname, 40), left(gen_random_uuid()::text, 8)
+    ));
+    execute format('alter function %s set schema kl_internal', p_id::regprocedure);
+    return true;
+exception when undefined_function then
+    return false;
+end;
+$$;
+
+-- arguments, columns: as SQL, to pass them on. results: each column with its type, or the one type.
+create or replace function kl_internal.function_shape(
+    p_id          oid,
+    out arguments text,
+    out columns   text,
+    out results   text[]
+)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select
+        string_agg(format('%1$I => %1$I', a.name), ', ') filter (where a.is_input),
+        string_agg(format('f.%I', a.name), ', ' order by a.no) filter (where not a.is_input),
+        coalesce(
+            array_agg(concat(a.name, ' ', a.type)) filter (where not a.is_input),
+            array[pg_get_function_result(p_id)]
+        )
+    from (
+        select a.name, a.type, a.no, coalesce(a.mode, 'i') = 'i' as is_input
+        from pg_proc as p
+        cross join unnest(p.proargnames, p.proallargtypes, p.proargmodes)
+            with ordinality as a (name, type, mode, no)
+        where p.oid = p_id
+    ) as a;
+$$;
+
+create or replace view kl_internal.replaced_functions as
+select o.oid as old_id, n.oid as new_id
+from pg_catalog.pg_proc as n
+join pg_catalog.pg_proc as o
+    on o.pronamespace = n.pronamespace and o.proname = n.proname || ' (replaced)'
+where n.pronamespace = 'kl'::regnamespace and pg_catalog.pg_get_userbyid(n.proowner) = 'kl_owner';
 
 create or replace view kl_internal.deployed_objects as
 select

@@ -45,6 +45,13 @@ begin
 
         union
 
+        -- These only call a function of kl, whose privileges apply (kl_internal.keep_function).
+        select format('grant execute on function %s to public', o.signature)
+        from kl_internal.deployed_objects as o
+        where o.kind = 'function' and o.name like '% (kept %)'
+
+        union
+
         -- The server fills the stage and cannot read it.
         select format('grant insert on table %s to kl_server', t.oid::regclass)
         from pg_class as t
