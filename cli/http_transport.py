@@ -43,16 +43,17 @@ class Transport(httpx.AsyncBaseTransport):
             via = httpx.Proxy(proxy, ssl_context=tls)
         except (ValueError, httpx.InvalidURL):  # its message may repeat a password
             raise invalid(
-                f"invalid {scheme.upper()}_PROXY: use an http://, https:// or socks5:// URL"
+                f"invalid {scheme.upper()}_PROXY or ALL_PROXY: use an http://, https:// or"
+                " socks5:// URL"
             ) from None
         return httpx.AsyncHTTPTransport(verify=verify, proxy=via)
 
 
 def proxy_for(url: httpx.URL, env: Mapping[str, str]) -> str | None:
-    """Return the proxy that a Go program would use for a URL."""
-    proxy, exceptions = (
-        env.get(name.upper()) or env.get(name, "") for name in (f"{url.scheme}_proxy", "no_proxy")
-    )
+    """Return the proxy that a Go program would use for a URL, or else that of ALL_PROXY."""
+    names = f"{url.scheme}_proxy", "all_proxy", "no_proxy"
+    proxy, fallback, exceptions = (env.get(name.upper()) or env.get(name, "") for name in names)
+    proxy = proxy or fallback
     port = url.port or (443 if url.scheme == "https" else 80)
     entries = filter(None, map(str.strip, exceptions.lower().split(",")))
     if not proxy or is_loopback(url.host) or any(_covers(e, url.host, port) for e in entries):

@@ -184,7 +184,7 @@ def test_a_proxy_is_used_except_for_loopback(kl, gateway, service, monkeypatch):
     ],
 )
 def test_no_proxy(no_proxy, direct, proxied):
-    env = {"HTTPS_PROXY": "p:1", "https_proxy": "no", "ALL_PROXY": "no", "no_proxy": no_proxy}
+    env = {"HTTPS_PROXY": "p:1", "https_proxy": "no", "no_proxy": no_proxy}
     for hosts, expected in ((direct, None), (proxied, "http://p:1")):
         for host in hosts.split():
             assert proxy_for(httpx.URL(f"https://{host}"), env) == expected
@@ -241,3 +241,12 @@ def test_a_command_outlives_a_restart_of_the_server(service, tmp_path, monkeypat
 
         monkeypatch.setattr(http_client, "sleep", restart)
         asyncio.run(run())
+
+
+@pytest.mark.parametrize("name", ["ALL_PROXY", "all_proxy"])
+def test_all_proxy_is_the_fallback(name):
+    env = {name: "socks5://all:1", "https_proxy": "p:1", "NO_PROXY": "b.test"}
+    found = [
+        proxy_for(httpx.URL(u), env) for u in ("http://a.test", "https://a.test", "http://b.test")
+    ]
+    assert found == ["socks5://all:1", "http://p:1", None]
