@@ -1,4 +1,9 @@
-create or replace function kl.lock_state(p_state text, p_lock_info json, p_slice text default '')
+create or replace function kl.lock_state(
+    p_state      text,
+    p_lock_info  json,
+    p_slice      text default '',
+    p_repeatable boolean default true
+)
 returns json
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
@@ -20,6 +25,14 @@ begin
         select from kl_internal.reservations as r
         where r.state_id = v_state.id and r.holder = v_id and r.slice = p_slice and not r.waits
     ) then
+        if not p_repeatable then
+            raise exception using
+                errcode = 'KL001', detail = json_build_object('lock_id', v_id),
+                message = format(
+                    'lock %s is still held; to release it, use unlock_method "UNLOCK" or "DELETE"',
+                    v_id
+                );
+        end if;
         return null;  -- the first answer was lost
     end if;
 
@@ -47,11 +60,11 @@ begin
 end;
 $$;
 
-comment on function kl.lock_state(text, json, text) is
+comment on function kl.lock_state(text, json, text, boolean) is
 'Lock a state, or a slice of it, for Terraform.
 
 Returns null, or the LockInfo of who has locked it. A name without a state can be locked: the state
-appears with its first write. The same ID again succeeds.
+appears with its first write. The same ID again succeeds, unless p_repeatable is false.
 Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
 
 create or replace function kl.unlock_state(
