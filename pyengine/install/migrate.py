@@ -112,7 +112,7 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
         await format_1.copy_versions(conn)
         repair = "migrations/0010_repair_masks.sql"  # it first ran before the versions were copied
         await _run(conn, repair, sql.migrations[repair])
-    elif "0009_masking" in applied:
+    elif "0009_masking" in applied and "0001_schemas" not in applied:
         await conn.execute("select kl_internal.abbreviate_stored()")
     created = [statement for statement in statements if statement.kind != "comment"]
     return Outcome(applied, len(created), advice, tuple(w for (w,) in await warnings.fetchall()))
