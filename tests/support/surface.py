@@ -109,9 +109,9 @@ def _settings():
 
 
 def _python_names():
-    """Yield what the modules of pyengine define or export, except generated code."""
+    """Yield what the modules of pyengine define or export, except generated or private ones."""
     for found in pkgutil.walk_packages(pyengine.__path__, "pyengine."):
-        if ".proto" in found.name:
+        if ".proto" in found.name or "._" in found.name:
             continue
         module = import_module(found.name)
         names = set(getattr(module, "__all__", ()))

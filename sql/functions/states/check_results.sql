@@ -43,7 +43,7 @@ begin
     if p_paths = '{}' then
         return p_rest;
     end if;
-    -- Ordered as in pyengine/statefile.py, so that equal results are equal texts.
+    -- Ordered as in pyengine/statefile, so that equal results are equal texts.
     return (
         select '{' || string_agg(
             to_json(m.key) || ':' || m.value, ',' order by m.key collate "C"

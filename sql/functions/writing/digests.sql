@@ -1,4 +1,4 @@
--- Two objects are equal when their digests are equal. pyengine/statefile.py computes the same.
+-- Two objects are equal when their digests are equal. pyengine/statefile computes the same.
 
 -- The first half of the SHA-256 of a text. Inlined.
 create or replace function kl_internal.text_digest(p_text text)

@@ -1,0 +1,236 @@
+"""Split what Terraform wrote into objects: state documents, deltas and refreshed instances.
+
+An object is kept as Terraform wrote it, without white space. Only the members that a move must
+change are taken out. The digests are those of sql/functions/writing/digests.sql.
+"""
+
+import re
+from collections.abc import Iterable
+from hashlib import sha256
+from typing import Final, NamedTuple
+
+import msgspec
+from msgspec import Raw, Struct
+
+from pyengine import sensitive_paths
+from pyengine.errors import KilolockError
+from pyengine.statefile._text import (
+    PLACEHOLDER,
+    encode,
+    invalid,
+    print_key,
+    restore,
+    split_array,
+    split_object,
+)
+
+ABSENT: Final = Raw(b"")
+
+_KEY: Final = re.compile(r'\[(-?\d+|"(?:[^"\\]|\\.)*")\]')
+
+
+class Instance(Struct, forbid_unknown_fields=True, omit_defaults=True):
+    """An instance as Terraform and OpenTofu write it. Reading one with other members is slower."""
+
+    index_key: Raw = ABSENT
+    status: Raw = ABSENT
+    deposed: Raw = ABSENT
+    provider: Raw = ABSENT
+    schema_version: Raw = ABSENT
+    attributes: Raw = ABSENT
+    attributes_flat: Raw = ABSENT
+    sensitive_attributes: Raw = ABSENT
+    identity_schema_version: Raw = ABSENT
+    identity: Raw = ABSENT
+    private: Raw = ABSENT
+    dependencies: Raw = ABSENT
+    depends_on: Raw = ABSENT
+    create_before_destroy: Raw = ABSENT
+    skip_destroy: Raw = ABSENT
+
+
+class Block(Struct, forbid_unknown_fields=True):
+    """The part of a resource that all its instances share."""
+
+    mode: str
+    type: str
+    name: str
+    module: str | None = None
+    provider: str | None = None
+    instances: list[Raw] | None = None
+
+
+class Row(NamedTuple):
+    """One object, in the order of the columns of kl_internal.staged_objects."""
+
+    digest: str
+    block: str
+    dependencies: str | None
+    address: str
+    index_key: bytes
+    deposed: str | None
+    provider: str | None
+    body: bytes
+
+
+class Objects:
+    """The objects of a document, a delta or a refresh, and what they share."""
+
+    def __init__(self, *, has_placeholders: bool = False) -> None:
+        self.rows: list[Row] = []
+        # Each digest with mode, type, name, module, provider, extra members, configuration address.
+        self.blocks: dict[str, tuple[str | None, ...]] = {}
+        # The digests of dependencies with depends_on, and of addresses with their marks.
+        self.lists: dict[tuple[bytes, bytes], str] = {}
+        self.marks: dict[tuple[str, bytes], str] = {}
+        self._has_placeholders = has_placeholders
+
+    def add_resources(self, resources: Iterable[Raw]) -> None:
+        """Add the instances of resources."""
+        for resource in resources:
+            block, extra = _read_block(resource)
+            address = block_address(block)
+            config_address = _KEY.sub("", address)
+            digest = self._keep_block(block, extra, config_address)
+            for text in block.instances or ():
+                try:
+                    one, body = _read_instance(text)
+                except (msgspec.MsgspecError, KilolockError) as exc:
+                    raise invalid(f"{address}: {exc}", address=address) from exc
+                if self._has_placeholders:
+                    body = restore(body)
+                if len(marks := restore(bytes(one.sensitive_attributes))) > 2:
+                    self._keep_marks(config_address, marks)
+                self._add(digest, address, one, body)
+
+    def add_outputs(self, outputs: dict[str, Raw]) -> None:
+        """Add outputs. They are objects as well, so they share history, conflicts and digests."""
+        for name, output in outputs.items():
+            block = Block("output", "", name)
+            digest = self._keep_block(block, b"", block_address(block))
+            if bytes(split_object(output).get("sensitive", ABSENT)) == b"true":
+                self._keep_marks(block_address(block), b"[[]]")  # all of it
+            self._add(digest, block_address(block), Instance(), restore(bytes(output)))
+
+    def check_unique(self) -> None:
+        """Refuse an object that is there twice: Terraform could not read the state."""
+        seen = {(row.address, row.deposed) for row in self.rows}
+        if len(seen) == len(self.rows):
+            return
+        for row in self.rows:
+            if (row.address, row.deposed) not in seen:
+                raise invalid(f"{row.address} is in the document twice", address=row.address)
+            seen.remove((row.address, row.deposed))
+
+    def _keep_block(self, block: Block, extra: bytes, config_address: str) -> str:
+        values = block.mode, block.type, block.name, block.module or None, block.provider
+        if self._has_placeholders and any(
+            PLACEHOLDER.decode() in (value or "") for value in values
+        ):
+            raise invalid("a name contains half of a surrogate pair")
+        digest = _digest(*((value or "").encode() for value in values), extra)
+        self.blocks[digest] = (*values, extra.decode() or None, config_address)
+        return digest
+
+    def _keep_marks(self, config_address: str, marks: bytes) -> None:
+        if (config_address, marks) not in self.marks:
+            self.marks[config_address, marks] = _digest(config_address.encode(), marks)
+
+    def _keep_lists(self, one: Instance) -> str | None:
+        lists = restore(_present(one.dependencies)), restore(_present(one.depends_on))
+        if lists == (b"", b""):
+            return None
+        digest = self.lists.get(lists)
+        if digest is None:
+            digest = self.lists[lists] = _digest(*lists)
+        return digest
+
+    def _add(self, block: str, address: str, one: Instance, body: bytes) -> None:
+        key = restore(_present(one.index_key))
+        if key:
+            address += print_key(key)
+        deposed = _text_or_none(one.deposed)
+        provider = _text_or_none(one.provider)
+        lists = self._keep_lists(one)
+        named = f"{address}\n{block}\n{deposed or ''}\n{provider or ''}\n{lists or ''}\n".encode()
+        digest = sha256(named + body).hexdigest()[:32]
+        self.rows.append(Row(digest, block, lists, address, key, deposed, provider, body))
+
+
+def block_address(block: Block) -> str:
+    """Return the address of a resource or an output, with the keys of its modules."""
+    if block.mode == "output":
+        return f"output.{block.name}"
+    address = f"{'data.' if block.mode == 'data' else ''}{block.type}.{block.name}"
+    if block.module:
+        return f"{block.module}.{address}"
+    # A resource type may be called "output".
+    return f"resource.{address}" if address.startswith("output.") else address
+
+
+def _read_block(text: Raw) -> tuple[Block, bytes]:
+    """Return a resource, and its members that have no field in Block."""
+    extra = b""
+    try:
+        block = _block(text)
+    except msgspec.ValidationError:
+        members = split_object(text)
+        members.pop("each", None)  # Terraform ignores it
+        known = {name: members.pop(name) for name in Block.__struct_fields__ if name in members}
+        block, extra = _block(encode(known)), restore(encode(members)) if members else b""
+    if block.mode not in ("managed", "data"):
+        raise invalid(f"{block.type}.{block.name}: invalid mode {block.mode!r}")
+    return block, extra
+
+
+def _read_instance(text: Raw) -> tuple[Instance, bytes]:
+    """Return an instance, and its text without the members that have columns."""
+    others: dict[str, Raw] = {}
+    try:
+        one = _instance(text)
+    except msgspec.ValidationError:
+        others = split_object(text)
+        known = {name: others.pop(name) for name in Instance.__struct_fields__ if name in others}
+        one = Instance(**known)
+    if (paths := bytes(one.sensitive_attributes)) and not sensitive_paths.are_readable(paths):
+        raise invalid(
+            "invalid path in sensitive_attributes; each step must be a get_attr with a name, or an"
+            " index with a typed value"
+        )
+    if len(paths) > 4:
+        # A set, which Terraform up to 1.11 writes in random order.
+        one.sensitive_attributes = Raw(
+            b"[%s]" % b",".join(sorted(map(bytes, split_array(one.sensitive_attributes))))
+        )
+    if bytes(one.identity_schema_version) == b"0" and not _present(one.identity):
+        one.identity_schema_version = ABSENT  # newer releases write it always, older ones never
+    if (deposed := _present(one.deposed)) and len(msgspec.json.decode(deposed, type=str)) != 8:
+        raise invalid(f"invalid deposed key {deposed.decode()}")
+    if _present(one.status) not in (b"", b'""', b'"tainted"'):
+        raise invalid(f"invalid status {bytes(one.status).decode()}")
+    kept = one.index_key, one.deposed, one.provider, one.dependencies, one.depends_on
+    one.index_key = one.deposed = one.provider = one.dependencies = one.depends_on = ABSENT
+    body = encode(one)
+    one.index_key, one.deposed, one.provider, one.dependencies, one.depends_on = kept
+    if others:
+        body = b"%s%s%s" % (body[:-1], b"," if len(body) > 2 else b"", encode(others)[1:])
+    return one, body if len(body) > 2 else b'{"schema_version":0}'
+
+
+_instance = msgspec.json.Decoder(Instance).decode
+_block = msgspec.json.Decoder(Block).decode
+
+
+def _present(text: Raw) -> bytes:
+    """Return the text of a member; nothing for null, which means the same as absent."""
+    return b"" if bytes(text) == b"null" else bytes(text)
+
+
+def _text_or_none(text: Raw) -> str | None:
+    return msgspec.json.decode(text, type=str) or None if _present(text) else None
+
+
+def _digest(*parts: bytes) -> str:
+    """Return the same UUID as kl_internal.text_digest."""
+    digest = sha256(b"\n".join(parts)).hexdigest()
+    return f"{digest[:8]}-{digest[8:12]}-{digest[12:16]}-{digest[16:20]}-{digest[20:32]}"
