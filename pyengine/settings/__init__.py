@@ -18,6 +18,7 @@ from pyengine.backend_block import (
     initialized_backend,
     written_backend,
 )
+from pyengine.settings.backend import complete_server_url, use_only_backend
 from pyengine.settings.project_file import read_project_file
 from pyengine.settings.trust import approved_servers, is_vouched_for, same_server
 from pyengine.settings.values import (
@@ -176,14 +177,18 @@ def load(
         "env": {key: env[name] for key, name in _VARIABLES.items() if env.get(name)},
         "file": read_project_file(cwd),
     }
-    named = next((place["state_url"] for place in places.values() if "state_url" in place), None)
+    named = next((place["state_url"] for place in places.values() if "state_url" in place), "")
+    names_state = "/v1/states/" in named
     recorded = initialized_backend(cwd, env)
-    if recorded is None and not of_folder and (named is None or named.startswith("https:")):
+    if recorded is None and not of_folder and (not names_state or named.startswith("https:")):
         recorded = written_backend(cwd)
     backend = backend_settings(recorded, env)
     if of_folder:
-        backend["token_is_trusted"] = _use_only_backend(places, recorded or {}, env)
-    elif named is not None:
+        backend["token_is_trusted"] = use_only_backend(places, recorded or {}, env)
+    elif named and not names_state:
+        backend = complete_server_url(places, recorded, env)
+        recorded = recorded if "state_url" in backend else None
+    elif named:
         # The backend still says how to connect to its own server, but lends no credentials.
         is_its_server = same_server(named, backend.get("state_url"))
         backend = connection_settings(recorded if recorded and is_its_server else {}, env)
@@ -199,6 +204,10 @@ def load(
         own = (recorded or {}).get("password", "")
         if values.get("token", "") != own and not is_vouched_for(values["state_url"], env):
             values |= {"token": own, "token_withheld": True}
+    return _validated(values, sources)
+
+
+def _validated(values: dict[str, Any], sources: Mapping[str, Source]) -> Settings:
     if "data_dir" not in values:
         values["data_dir"] = default_data_dir()
     if values.get("auth") == "static" and not parse_token(values.get("static_token", "")):
@@ -217,28 +226,6 @@ def default_data_dir() -> Path:
     import platformdirs
 
     return Path(platformdirs.user_data_dir("kilolock", appauthor=False))
-
-
-def _use_only_backend(
-    places: Mapping[Source, dict[str, Any]], backend: Mapping[str, Any], env: Mapping[str, str]
-) -> bool:
-    """Remove every other location of states. Tell whether the backend may get the user's token."""
-    address = backend_settings(backend, env).get("state_url")
-    typed = (places["flag"], places["env"])
-    is_named = any(same_server(address, place.get("state_url")) for place in typed)
-    for place in places.values():
-        if place.pop("state_url", None) and not is_named:
-            place.pop("token", None)  # it is for that server
-        for key in ("database_url", "data_dir"):
-            place.pop(key, None)
-    # Terraform sends its password to these addresses, too.
-    locks = (backend.get(key) or address for key in ("lock_address", "unlock_address"))
-    return (
-        address is not None
-        and any("token" in place for place in typed)
-        and (is_named or is_vouched_for(address, env))
-        and all(same_server(address, lock) for lock in locks)
-    )
 
 
 def _user(env: Mapping[str, str]) -> str:

@@ -1,0 +1,56 @@
+"""Combine the root module's backend with the settings of options, variables and .kl.toml."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from pyengine.backend_block import backend_settings, connection_settings
+from pyengine.settings.trust import is_vouched_for, same_server
+
+
+def complete_server_url(
+    places: Mapping[Any, dict[str, Any]], recorded: Mapping[str, Any] | None, env: Mapping[str, str]
+) -> dict[str, Any]:
+    """Add the directory's state to a URL that names only its server.
+
+    Return the backend's settings that apply to that server.
+    """
+    backend = backend_settings(recorded, env)
+    first, *others = (place for place in (*places.values(), backend) if "state_url" in place)
+    server = first["state_url"]
+    url = next((each["state_url"] for each in others if "/v1/states/" in each["state_url"]), "")
+    if same_server(server, url):
+        base, _, query = server.partition("?")
+        first["state_url"] = base.rstrip("/") + url[url.index("/v1/states/") :]
+        if query:
+            first["state_url"] += ("&" if "?" in url else "?") + query
+    if same_server(server, backend.get("state_url")):
+        return backend
+    found = connection_settings({}, env)
+    # The password of a backend on another server is not meant for this one.
+    address = (recorded or {}).get("address") or env.get("TF_HTTP_ADDRESS") or server
+    if same_server(server, str(address)):
+        login = {"token": env.get("TF_HTTP_PASSWORD"), "username": env.get("TF_HTTP_USERNAME")}
+        found |= {key: value for key, value in login.items() if value}
+    return found
+
+
+def use_only_backend(
+    places: Mapping[Any, dict[str, Any]], backend: Mapping[str, Any], env: Mapping[str, str]
+) -> bool:
+    """Remove every other location of states. Tell whether the backend may get the user's token."""
+    address = backend_settings(backend, env).get("state_url")
+    typed = (places["flag"], places["env"])
+    is_named = any(same_server(address, place.get("state_url")) for place in typed)
+    for place in places.values():
+        if place.pop("state_url", None) and not is_named:
+            place.pop("token", None)  # it is for that server
+        for key in ("database_url", "data_dir"):
+            place.pop(key, None)
+    # Terraform sends its password to these addresses, too.
+    locks = (backend.get(key) or address for key in ("lock_address", "unlock_address"))
+    return (
+        address is not None
+        and any("token" in place for place in typed)
+        and (is_named or is_vouched_for(address, env))
+        and all(same_server(address, lock) for lock in locks)
+    )
