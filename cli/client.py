@@ -36,7 +36,10 @@ class Client(Protocol):
         ...
 
     async def write_state(self, state: str, document: bytes, options: dict[str, str]) -> bytes:
-        """Store a document, and return the outcome as JSON. Options: source, force, slice."""
+        """Store a document, and return the outcome as JSON.
+
+        Options: source, force, slice, migrated_from.
+        """
         ...
 
     def read_state(self, state: str, options: dict[str, str]) -> AsyncGenerator[bytes, None]:
@@ -132,6 +135,7 @@ class SqlClient:
             source=options["source"],
             slice_name=options["slice"],
             force=options["force"] == "true",
+            origin=options.get("migrated_from"),
         )
         return msgspec.json.encode(written)
 

@@ -70,6 +70,8 @@ _COMMANDS: Final[Mapping[str, tuple[str, str]]] = MappingProxyType(
         ),
         "drift": ("cli.commands.drift", "Show what was changed outside of Terraform."),
         "provider": ("cli.commands.provider", "Configure the providers for refreshes."),
+        "migrate": ("cli.commands.migrate", "Move states in from S3 or a directory, or back out."),
+        "version": ("cli.commands.version", "Show the version of kl."),
     }
 )
 

@@ -7,9 +7,11 @@ from itertools import count
 from typing import Any, Final, TypeVar
 
 from msgspec import Struct
+from msgspec.structs import astuple
 
 from pyengine import db
 from pyengine.errors import KilolockError
+from pyengine.origin import Origin
 from pyengine.places import Places
 from pyengine.statefile import Document, Objects, Row
 
@@ -45,29 +47,29 @@ async def write_state(
     slice_name: str = "",
     lock_id: str | None = None,
     force: bool = False,
+    origin: str | None = None,
 ) -> Written:
-    """Store a document as the next version of a state, or of a slice of it."""
+    """Store a document as the next version of a state, or of a slice of it.
+
+    origin: for a version from another backend, an `Origin` as JSON.
+    """
     head = document.head
+    function = "write_state"
+    options: tuple[object, ...] = (source, slice_name, lock_id, force)
+    if origin is not None:
+        if options != ("import", "", None, False):
+            raise KilolockError(
+                "invalid_request", "migrated_from needs source=import, and no slice, ID or force"
+            )
+        function, options = "migrate_version", astuple(Origin.parse(origin))
+    query = (
+        "select w.outcome, w.version_id::text, w.version_no, w.serial::text"  # noqa: S608
+        f" from kl.{function}(%s, %s, %s, %s, %s::json, %s::uuid[]{', %s' * len(options)}) as w"
+    )
 
     async def write(conn: db.Connection, digests: str | None) -> Written:
-        return await db.fetch_row(
-            conn,
-            Written,
-            "select w.outcome, w.version_id::text, w.version_no, w.serial::text"
-            " from kl.write_state(%s, %s, %s, %s, %s::json, %s::uuid[], %s, %s, %s, %s) as w",
-            (
-                state,
-                head.serial,
-                head.lineage,
-                head.terraform_version,
-                head.rest.decode(),
-                digests,
-                source,
-                slice_name,
-                lock_id,
-                force,
-            ),
-        )
+        fields = head.serial, head.lineage, head.terraform_version, head.rest.decode()
+        return await db.fetch_row(conn, Written, query, (state, *fields, digests, *options))
 
     return await stage_and_write(places, caller, state, document, slice_name, write)
 

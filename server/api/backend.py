@@ -87,6 +87,7 @@ async def write_state(request: Request, name: str) -> HTTPResponse:
         slice_name=slice_name,
         lock_id=request.args.get("ID"),
         force=request.args.get("force") == "true",
+        origin=request.args.get("migrated_from"),
     )
     return json(msgspec.to_builtins(written))
 

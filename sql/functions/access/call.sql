@@ -83,7 +83,7 @@ where p.pronamespace = 'kl'::regnamespace
     -- Those that need the same transaction, or answer with parts of a document or of a credential.
     and p.proname <> all (array[
         'call', 'commit_delta', 'commit_snapshot', 'missing_objects', 'placed_databases',
-        'read_encrypted_page', 'read_state', 'read_state_page', 'write_state'
+        'read_encrypted_page', 'read_state', 'read_state_page', 'write_state', 'migrate_version'
     ]);
 
 comment on view kl.functions is

@@ -1,0 +1,182 @@
+"""kl migrate from and kl migrate to."""
+
+from collections import Counter
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import quote, urlsplit
+
+import click
+
+from cli.client import call, use
+from cli.migration.batch import Batch
+from cli.migration.directory import Directory
+from cli.migration.store import Store, split_name
+from cli.migration.transfer import Result
+from cli.options import TEXT, F, Group, format_of, settings_of, shared_options
+from cli.output import count, escaped, print_json, print_table, shorten
+from pyengine.errors import EXIT_FAILED
+from pyengine.settings import split_state_url
+from pyengine.settings.values import invalid
+
+_BACKEND: Final = """
+Backend settings for {name}; for another state, change the name:
+
+  terraform {{
+    backend "http" {{
+      address        = "{address}"
+      lock_address   = "{address}"
+      unlock_address = "{address}"
+    }}
+  }}
+
+If the server requires a token, set TF_HTTP_USERNAME=kl and TF_HTTP_PASSWORD to the token.
+Then run `terraform init -reconfigure`. `terraform plan` must show no changes."""
+_WORKSPACES: Final = (
+    'with the http backend, terraform.workspace is always "default". Replace it with a variable'
+    " before you switch, or Terraform may REPLACE RESOURCES. See docs/migrate.md."
+)
+_OPTIONS: Final = (
+    click.option("-dry-run", is_flag=True, help="Read and check, but write nothing."),
+    click.option(
+        "-prefix",
+        default="",
+        metavar="PATH",
+        type=TEXT,
+        help="The start of the state names in Kilolock, such as team or ws_.../env_...",
+    ),
+    click.option(
+        "-only", multiple=True, metavar="GLOB", help="Only states with such a name. Repeatable."
+    ),
+    click.option(
+        "-exclude",
+        multiple=True,
+        metavar="GLOB",
+        help="Ignore such state names or keys. Repeatable.",
+    ),
+    click.option("-endpoint", metavar="URL", help="Use this server for AWS [AWS_ENDPOINT_URL]."),
+    click.option("-dynamodb-table", metavar="NAME", help="The lock table of the s3 backend."),
+    click.option(
+        "-workspace-key-prefix", default="env:", metavar="PATH", help="As in the s3 backend [env:]."
+    ),
+)
+
+
+def _options(function: F) -> F:
+    for option in reversed(_OPTIONS):
+        function = option(function)
+    return function
+
+
+@click.group(cls=Group)
+def migrate() -> None:
+    """Move states in from S3 or a directory, or back out."""
+
+
+@migrate.command("from")
+@click.argument("source", type=TEXT)
+@click.option("-no-history", is_flag=True, help="Import only the current version of each state.")
+@_options
+@shared_options
+@click.pass_context
+def move_in(ctx: click.Context, /, source: str, *, no_history: bool, **options: Any) -> int:  # noqa: ANN401
+    """Import all states below SOURCE, which is s3://BUCKET/PREFIX or a directory.
+
+    S3 object versions become history, and the Terraform workspace prod of app becomes the state
+    app@prod. SOURCE is only read. Repeat the command to catch up; it never overwrites a state that
+    has advanced in Kilolock. The exit status is 1 if anything was skipped.
+    """
+    batch = _batch(source, options)
+    results = use(
+        ctx,
+        lambda client: batch.move_in(client, history=not no_history),
+        create=not batch.dry_run,
+        pool=True,
+    )
+    names = [one.state for one in results if one.outcome in ("imported", "unchanged", "advanced")]
+    server = _server(ctx)
+    addresses = {name: f"{server}/v1/states/{quote(name, safe='/@')}" for name in names}
+    reads = call(ctx, "external_state_reads")
+    code = _report(ctx, batch, results, addresses=addresses, external_reads=reads)
+    if names and format_of(ctx) != "json":
+        if not batch.dry_run:
+            click.echo(_BACKEND.format(name=escaped(names[0]), address=addresses[names[0]]))
+        if reads:
+            click.echo("\nThese still read another backend. Its values go stale once you switch:\n")
+            print_table(list(reads[0]), [list(row.values()) for row in reads])
+    # Always, because workspaces under an unknown key prefix look like ordinary states.
+    workspaces = [name for name in names if split_name(name)[1]]
+    affected = f" Workspaces: {escaped(shorten(workspaces))}" if workspaces else ""
+    click.echo(f"kl: warning: {_WORKSPACES}{affected}", err=True)
+    return code
+
+
+@migrate.command("to")
+@click.argument("destination", type=TEXT)
+@click.option("-force", is_flag=True, help="Replace files that differ or are locked.")
+@_options
+@shared_options
+@click.pass_context
+def move_out(ctx: click.Context, /, destination: str, *, force: bool, **options: Any) -> int:  # noqa: ANN401
+    """Write all current states to DESTINATION, which is s3://BUCKET/PREFIX or a directory.
+
+    The .tfstate files contain all secrets, so local ones get mode 0600. Nothing changes in
+    Kilolock. The exit status is 1 if anything was skipped.
+    """
+    batch = _batch(destination, options)
+    results = use(ctx, lambda client: batch.move_out(client, force=force), pool=True)
+    return _report(ctx, batch, results)
+
+
+def _batch(location: str, options: dict[str, Any]) -> Batch:
+    def progress(result: Result, number: int, total: int) -> None:
+        versions = f", {count(result.versions, 'version')}" if result.versions else ""
+        note = " (dry run)" if options["dry_run"] else ""
+        line = f"[{number}/{total}] {result.state}: {result.outcome}{versions}{note}"
+        click.echo(escaped(line), err=True)
+
+    prefix = f"{options['prefix'].strip('/')}/".lstrip("/")
+    store = _open(location, options)
+    return Batch(store, prefix, options["only"], options["exclude"], options["dry_run"], progress)
+
+
+def _open(location: str, options: dict[str, Any]) -> Store:
+    if not location.startswith("s3://"):
+        if ":/" in location.partition("env:")[0] or not location or Path(location).is_file():
+            raise invalid("the location must be s3://BUCKET/PREFIX or a directory")
+        return Directory(Path(location))
+    if find_spec("boto3") is None:
+        raise invalid("S3 needs boto3: install Kilolock with the extra s3, or pip install boto3")
+    from cli.migration.bucket import Bucket
+
+    table = options["dynamodb_table"]
+    if not table:
+        click.echo("kl: checking only lock files; for a lock table, add -dynamodb-table", err=True)
+    return Bucket(location, options["endpoint"], options["workspace_key_prefix"], table)
+
+
+def _server(ctx: click.Context) -> str:
+    """Return the server's URL without credentials, or a placeholder if kl uses a database."""
+    settings = settings_of(ctx)
+    if settings.transport != "http" or not settings.state_url:
+        return "https://SERVER"
+    parts = urlsplit(split_state_url(settings.state_url)[0])
+    return parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
+
+
+def _report(ctx: click.Context, batch: Batch, results: list[Result], **fields: object) -> int:
+    """Print the problems and totals, and return the exit status."""
+    for result in results:
+        for problem in result.problems:
+            click.echo(escaped(f"kl: {result.location}: {problem}"), err=True)
+    if format_of(ctx) == "json":
+        print_json({"dry_run": batch.dry_run, "states": results, **fields})
+    else:
+        totals = Counter(result.outcome for result in results)
+        summary = ", ".join(f"{number} {outcome}" for outcome, number in sorted(totals.items()))
+        note = " (dry run: nothing was written)" if batch.dry_run else ""
+        click.echo(f"{count(len(results), 'state')}: {summary}{note}")
+    return EXIT_FAILED if any(result.problems for result in results) else 0
+
+
+COMMANDS: Final[tuple[click.Command, ...]] = (migrate,)

@@ -1,0 +1,1 @@
+"""Move states between Kilolock and the s3 or local backend."""

@@ -1,0 +1,174 @@
+"""Import or export one state, and verify it. The rules of an import are in kl.migrate_version."""
+
+from asyncio import to_thread
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime
+from hashlib import sha256
+
+import msgspec
+from msgspec import Struct
+
+from cli.client import Client, decode
+from cli.migration.store import Revision, Store
+from pyengine import statefile, textfile
+from pyengine.errors import KilolockError
+from pyengine.origin import Origin
+
+
+class Result(Struct):
+    """What happened to one state, or in a dry run what would. Any problem means exit status 1."""
+
+    state: str
+    location: str
+    outcome: str = "skipped"
+    versions: int = 0
+    problems: list[str] = msgspec.field(default_factory=list)
+
+
+class _Status(Struct):
+    revision: str | None = None
+    written_at: datetime | None = None
+    is_latest: bool = False
+    refusal: str | None = None
+
+
+class _InvalidStateError(KilolockError):
+    """A file was read, but is not a state that Kilolock can store."""
+
+
+@dataclass(frozen=True)
+class Transfer:
+    """One state and its file. Methods fill in `result`, and raise what stops them."""
+
+    client: Client
+    store: Store
+    key: str
+    result: Result
+    dry_run: bool
+
+    async def move_in(self, *, history: bool) -> None:
+        """Import the revisions that Kilolock does not have yet."""
+        await self._require_unlocked("wait until Terraform has finished")
+        revisions = await to_thread(self.store.revisions, self.key)
+        if not revisions:
+            self.result.outcome = "deleted"
+            return
+        latest, status = revisions[-1], await self._status()
+        is_caught_up = status.revision == latest.id and status.is_latest
+        if status.refusal:
+            if not is_caught_up:
+                raise _failed(status.refusal)
+            self.result.outcome = "advanced"
+            return
+        # Read first: without a valid current version, an old one would become current.
+        current = await to_thread(self._read, latest)
+        if is_caught_up:
+            await self._verify("current", current[1])
+            self.result.outcome = "unchanged"
+            return
+
+        after = status.revision
+        for revision in [*(_missing_history(revisions, status) if history else ()), latest]:
+            try:
+                read = current if revision is latest else await to_thread(self._read, revision)
+            except _InvalidStateError as exc:
+                self.result.problems.append(f"left out the version of {revision.written_at}: {exc}")
+                continue
+            origin = Origin(
+                self.result.location, revision.id, revision.written_at, after, revision is latest
+            )
+            await self._store(origin, *read)
+            after = revision.id
+        if (await to_thread(self.store.revisions, self.key))[-1:] != [latest]:
+            raise _failed("the source changed during the import; run the command again")
+        await self._require_unlocked("run the command again when Terraform has finished")
+        self.result.outcome = "imported"
+
+    async def move_out(self, locked_by: str | None, *, force: bool) -> None:
+        """Write the current version to the store."""
+        # Not even with -force: the destination may be the source that this state lags behind.
+        if locked_by:
+            raise _failed(f"locked in Kilolock by {locked_by}; wait, or use kl unlock")
+        if not force:
+            await self._require_unlocked("to write anyway, add -force")
+        document = await self._pull("current")
+        expected = await to_thread(_fingerprint, document)
+        replaces, found = await to_thread(self._read_destination)
+        if found == expected:
+            self.result.outcome = "unchanged"
+            return
+        if replaces and not force:
+            raise _failed("the destination differs; to replace it, add -force")
+        if not self.dry_run:
+            await to_thread(self.store.write, self.key, document, replaces)
+            if (await to_thread(self._read_destination))[1] != expected:
+                raise _failed("verification failed: the destination differs from what was written")
+        self.result.outcome, self.result.versions = "exported", 1
+
+    async def _status(self) -> _Status:
+        arguments = {"state": self.result.state, "origin": self.result.location}
+        rows = await self.client.call("migration_status", arguments)
+        return next(iter(msgspec.json.decode(rows, type=list[_Status])), _Status())
+
+    async def _store(self, origin: Origin, document: bytes, fingerprint: bytes) -> None:
+        if self.dry_run:
+            self.result.versions += 1
+            return
+        options = {"source": "import", "slice": "", "force": "false"}
+        options["migrated_from"] = msgspec.json.encode(origin).decode()
+        written = decode(await self.client.write_state(self.result.state, document, options))
+        self.result.outcome = "incomplete"
+        self.result.versions += written["outcome"] == "written"
+        await self._verify(written["version_id"], fingerprint)
+
+    async def _verify(self, version: str, expected: bytes) -> None:
+        if await to_thread(_fingerprint, await self._pull(version)) != expected:
+            raise _failed(f"verification failed: version {version} differs from the source")
+
+    async def _pull(self, version: str) -> bytes:
+        pieces = self.client.read_state(self.result.state, {"version": version, "slice": ""})
+        return b"".join([piece async for piece in pieces])
+
+    async def _require_unlocked(self, advice: str) -> None:
+        if lock := await to_thread(self.store.lock, self.key):
+            raise _failed(f"locked ({lock}); {advice}")
+
+    def _read(self, revision: Revision) -> tuple[bytes, bytes]:
+        """Return a document and its fingerprint."""
+        content = self.store.read(self.key, revision)
+        try:
+            document = textfile.decode(content, "the file").encode()
+            return document, _fingerprint(document)
+        except KilolockError as exc:
+            raise _InvalidStateError("migration_failed", exc.message) from exc
+
+    def _read_destination(self) -> tuple[Revision | None, bytes | None]:
+        """Return the current revision, and its fingerprint if it is a state."""
+        revisions = self.store.revisions(self.key)
+        if not revisions:
+            return None, None
+        with suppress(_InvalidStateError):
+            return revisions[-1], self._read(revisions[-1])[1]
+        return revisions[-1], None
+
+
+def _missing_history(revisions: list[Revision], status: _Status) -> list[Revision]:
+    """Return the revisions between the last imported one and the latest."""
+    for index, revision in enumerate(revisions):
+        if revision.id == status.revision:
+            return revisions[index + 1 : -1]
+    # Nothing was imported yet, or that revision has expired.
+    since = status.written_at
+    return [each for each in revisions[:-1] if since is None or each.written_at >= since]
+
+
+def _fingerprint(document: bytes) -> bytes:
+    """Hash a document, ignoring white space and the order of its objects."""
+    split = statefile.split(document)
+    digests = sorted(row.digest for row in split.objects.rows) if split.objects else []
+    return sha256(msgspec.json.encode((split.head, digests))).digest()
+
+
+def _failed(message: str) -> KilolockError:
+    return KilolockError("migration_failed", message)

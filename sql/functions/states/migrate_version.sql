@@ -1,0 +1,152 @@
+create or replace function kl.migrate_version(
+    p_state             text,
+    p_serial            numeric,
+    p_lineage           text,
+    p_terraform_version text,
+    p_rest              json,
+    p_digests           uuid[],
+    p_origin            text,
+    p_revision          text,
+    p_written_at        timestamptz,
+    p_after             text,
+    p_is_latest         boolean
+)
+returns table (outcome text, version_id uuid, version_no bigint, serial numeric)
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    -- Terraform shows only the ID of a lock that it cannot get.
+    v_lock_id constant text := 'kl-migrate-has-not-finished';
+    v_state   kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, true);
+    v_before  kl_internal.state_versions%rowtype := kl_internal.current_version(v_state.id);
+    v_status  record;
+    v_written record;
+    v_holder  json;
+begin
+    select m.* into v_status from kl.migration_status(p_state, p_origin) as m;
+    if v_status.refusal is not null then
+        raise exception using errcode = 'KL302', detail = '{}', message = v_status.refusal;
+    elsif v_status.revision is distinct from p_after
+        and v_status.revision is distinct from p_revision  -- a retry
+    then
+        raise exception using
+            errcode = 'KL302', detail = '{}',
+            message = 'another migration or a deletion changed this state; run the command again';
+    end if;
+    v_holder := kl.lock_state(p_state, json_build_object(
+        'ID', v_lock_id, 'Operation', 'migrate', 'Who', kl_internal.actor()
+    ));
+    if v_holder is not null then
+        raise exception using
+            errcode = 'KL303', detail = json_build_object('lock', v_holder),
+            message = format('locked in Kilolock by %s', v_holder ->> 'Who');
+    end if;
+
+    -- Forced, because the origin's history may contain a forced push.
+    select w.* into v_written
+    from kl.write_state(
+        p_state, p_serial, p_lineage, p_terraform_version, p_rest, p_digests, 'import',
+        p_lock_id => v_lock_id, p_force => true
+    ) as w;
+    -- Pruning and lookups by time need dates that never decrease.
+    update kl_internal.state_versions as v
+    set created_at = greatest(v_before.created_at, least(p_written_at, v.created_at)), run_id = null
+    where v.state_id = v_state.id and v.version_no > v_state.version_no;
+    perform kl_internal.record_event(v_state.id, 'migrate', json_build_object(
+        'origin', p_origin, 'revision', p_revision, 'written_at', p_written_at,
+        'is_latest', p_is_latest, 'version_no', v_written.version_no
+    ));
+    if p_is_latest then
+        perform kl.unlock_state(p_state, v_lock_id);
+    end if;
+    return query
+    select v_written.outcome, v_written.version_id, v_written.version_no, v_written.serial;
+end;
+$$;
+
+comment on function kl.migrate_version(
+    text, numeric, text, text, json, uuid[], text, text, timestamptz, text, boolean
+) is
+'Store a version from another backend with its original date, unless the state has advanced here.
+
+The document is staged as for kl.write_state. p_origin: its location. p_revision: its ID there.
+p_after: the revision that was imported last. The state stays locked until p_is_latest, so that
+Terraform cannot plan from a partial history.
+Locks: state row. Raises: KL001, KL101, KL102, KL206, KL302, KL303, KL307.';
+
+create or replace function kl.migration_status(p_state text, p_origin text)
+returns table (revision text, written_at timestamptz, is_latest boolean, refusal text)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_place record := kl_internal.find_place(p_state, 'state:read');
+begin
+    return query
+    select
+        case when e.detail ->> 'origin' = p_origin then e.detail ->> 'revision' end,
+        (e.detail ->> 'written_at')::timestamptz,
+        coalesce((e.detail ->> 'is_latest')::boolean, false),
+        case
+            when e.detail is null
+                then 'Kilolock already has a state of this name; use -prefix or -exclude'
+            when e.detail ->> 'origin' <> p_origin then format(
+                'this state was imported from %s; use -prefix or -exclude', e.detail ->> 'origin'
+            )
+            -- A refresh that finds nothing adds a version, but changes none of these.
+            when (c.serial, c.lineage, c.digest, c.rest_no)
+                is distinct from (m.serial, m.lineage, m.digest, m.rest_no)
+                then format(
+                    'the state has advanced in Kilolock since v%s, and the source has changed, too',
+                    m.version_no
+                )
+        end
+    from kl_internal.states as s
+    join kl_internal.state_versions as c on c.state_id = s.id and c.version_no = s.version_no
+    left join lateral (
+        select e.detail
+        from kl_internal.events as e
+        where e.state_id = s.id and e.kind = 'migrate'
+        order by e.id desc
+        limit 1
+    ) as e on true
+    left join kl_internal.state_versions as m
+        on m.state_id = s.id and m.version_no = (e.detail ->> 'version_no')::bigint
+    where s.environment_id = v_place.environment_id and s.name = v_place.name
+        and s.deleted_at is null;
+end;
+$$;
+
+comment on function kl.migration_status(text, text) is
+'Show the last revision that kl migrate imported into a state from a location.
+
+No row: the state does not exist. refusal: why kl.migrate_version would refuse another revision.
+Raises: KL001, KL101, KL102, KL206.';
+
+create or replace function kl.external_state_reads()
+returns table (state text, address text, backend text, location text, workspace text)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    perform kl_internal.require_permission('state:read');
+    return query
+    select
+        s.name, r.address, r.attributes ->> 'backend',
+        coalesce((c.config ->> 'bucket') || '/' || (c.config ->> 'key'), c.config ->> 'path'),
+        r.attributes ->> 'workspace'
+    from kl.resources as r
+    join kl.list_states() as s on s.state_id = r.state_id
+    cross join coalesce(r.attributes #> '{config,value}', r.attributes -> 'config') as c (config)
+    where r.mode = 'data' and r.type = 'terraform_remote_state'
+        and kl_internal.read_state_url(c.config ->> 'address') is null
+    order by s.name, r.address;
+end;
+$$;
+
+comment on function kl.external_state_reads() is
+'List the terraform_remote_state data sources that are not known to read from Kilolock.
+
+After a migration they return stale values. location: BUCKET/KEY, or a path.
+Raises: KL101, KL102.';

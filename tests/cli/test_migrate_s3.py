@@ -1,0 +1,167 @@
+"""kl migrate with S3, on moto."""
+
+import json
+from hashlib import md5
+
+import pytest
+
+from cli.migration.bucket import Bucket as Store
+from tests.support.buckets import Bucket, use_cloud
+from tests.support.cloud import running_cloud
+from tests.support.documents import OTHER_LINEAGE, lock_info, resource, state
+
+KEY = "live/app.tfstate"
+HISTORY = [state(serial, resource(f"r{serial}")) for serial in range(1, 6)]
+
+
+@pytest.fixture(scope="module")
+def cloud():
+    with running_cloud() as url:
+        yield url
+
+
+@pytest.fixture
+def bucket(cloud, monkeypatch, request):
+    use_cloud(monkeypatch, cloud)
+    return Bucket(cloud, versioned=getattr(request, "param", True))
+
+
+@pytest.fixture
+def migrate(here, bucket, name):
+    def run(direction, *words, exit_code=0):
+        place = f"{bucket.url}/live", f"-endpoint={bucket.endpoint}", f"-prefix={name}"
+        done = here("migrate", direction, *place, *words)
+        assert done.exit_code == exit_code, done.err
+        return done
+
+    return run
+
+
+@pytest.fixture
+def app(service, name):
+    return service.backend(f"{name}/app")
+
+
+def stored(backend):
+    return [backend.get(f"v{number + 1}").json() for number in range(backend.versions())]
+
+
+def before_read(monkeypatch, number, action):
+    """Run `action` once, before that download."""
+    read, calls = Store.read, []
+
+    def counted(*arguments):
+        calls.append(arguments)
+        if len(calls) == number:
+            action()
+        return read(*arguments)
+
+    monkeypatch.setattr(Store, "read", counted)
+
+
+def test_paged_history_with_delete_markers(migrate, bucket, app, service, name, monkeypatch):
+    monkeypatch.setattr("cli.migration.bucket.PAGE_SIZE", 2)
+    recreated = state(1, lineage=OTHER_LINEAGE)
+    bucket.put(KEY, *HISTORY)
+    bucket.delete(KEY)
+    bucket.put(KEY, recreated)
+    dates = [(item["LastModified"],) for item in bucket.versions()]
+    for key in (f"env:/prod/{KEY}", "live/plain", "live2/a.tfstate", "env:/prod/other/a.tfstate"):
+        bucket.put(key, HISTORY[0])
+    for key in ("live/gone.tfstate", f"{KEY}.tflock", "live/app/terraform.tfstate"):
+        bucket.put(key, HISTORY[0])
+        bucket.delete(key)
+    bucket.put("live/notes.txt", b"hello")
+    before = bucket.versions()
+
+    assert migrate("from").lines[0] == "4 states: 1 deleted, 3 imported"
+    assert migrate("from").lines[0] == "4 states: 1 deleted, 3 unchanged"
+    assert stored(app) == [*HISTORY, recreated]
+    assert len(service.call("state_history", state=app.name)) == 6
+    assert dates == app.rows(
+        "select created_at from kl.state_versions where state_name = %(name)s order by version_no"
+    )
+    for other, expected in {"app@prod": HISTORY[:1], "plain": HISTORY[:1], "gone": []}.items():
+        assert stored(service.backend(f"{name}/{other}")) == expected
+    assert service.call("verify_state", state=app.name) == []
+    assert bucket.versions() == before
+
+
+def test_catching_up_after_the_imported_version_expired(migrate, bucket, app):
+    bucket.put(KEY, HISTORY[0])
+    migrate("from")
+    bucket.put(KEY, *HISTORY[1:], HISTORY[-1])
+    bucket.delete(KEY, VersionId=bucket.versions()[0]["VersionId"])
+    migrate("from")
+    assert stored(app) == HISTORY
+
+
+@pytest.mark.parametrize("bucket", [False], indirect=True)
+def test_without_versioning(migrate, bucket, app):
+    for document in HISTORY[:2]:
+        bucket.put(KEY, document)
+        migrate("from")
+    assert stored(app) == HISTORY[:2]
+
+
+def test_an_interrupted_import_keeps_terraform_out_and_resumes(migrate, bucket, app, monkeypatch):
+    def disconnect():
+        raise ConnectionResetError
+
+    bucket.put(KEY, *HISTORY)
+    before_read(monkeypatch, 4, disconnect)
+    assert migrate("from", exit_code=1).lines == ["1 state: 1 incomplete"]
+    refused = app.lock(lock_info("1"))
+    assert (refused.status_code, "kl-migrate" in refused.json()["ID"]) == (423, True)
+    migrate("from")
+    assert stored(app) == HISTORY
+    assert app.lock(lock_info("1")).status_code == 200
+
+
+def test_a_source_that_changes_meanwhile(migrate, bucket, app, monkeypatch):
+    bucket.put(KEY, *HISTORY[:2])
+    before_read(monkeypatch, 1, lambda: bucket.put(KEY, HISTORY[2]))
+    assert "changed during the import" in migrate("from", "-no-history", exit_code=1).err
+    migrate("from")
+    assert stored(app) == HISTORY[1:3]
+
+
+def test_invalid_versions(migrate, bucket, app):
+    bucket.put(KEY, HISTORY[0], b"{")
+    migrate("from", exit_code=1)
+    assert stored(app) == []
+    bucket.put(KEY, HISTORY[1])
+    assert "left out the version" in migrate("from", exit_code=1).err
+    assert stored(app) == HISTORY[:2]
+
+
+def test_lock_files_and_tables(migrate, bucket, app):
+    table, option = bucket.create_lock_table(), f"-dynamodb-table={bucket.name}"
+    bucket.put(KEY, HISTORY[0], ServerSideEncryption="aws:kms", SSEKMSKeyId="ours")
+    bucket.put(f"{KEY}.tflock", lock_info("1"))
+    assert f"locked ({bucket.url}/{KEY}.tflock)" in migrate("from", exit_code=1).err
+    bucket.delete(f"{KEY}.tflock")
+    table.put_item(TableName=bucket.name, Item={"LockID": {"S": f"{bucket.name}/{KEY}"}})
+    assert "locked (DynamoDB" in migrate("from", option, exit_code=1).err
+    assert stored(app) == []
+
+    app.post(HISTORY[1])
+    assert "locked (DynamoDB" in migrate("to", option, exit_code=1).err
+    migrate("to", option, "-force")
+    assert json.loads(bucket.get(KEY)) == HISTORY[1]
+    assert bucket.s3.head_object(Bucket=bucket.name, Key=KEY)["SSEKMSKeyId"] == "ours"
+    digest = {"S": md5(bucket.get(KEY), usedforsecurity=False).hexdigest()}
+    assert digest in [item.get("Digest") for item in table.scan(TableName=bucket.name)["Items"]]
+
+
+def test_an_export_does_not_overwrite_a_concurrent_write(migrate, bucket, app, monkeypatch):
+    bucket.put(KEY, HISTORY[0])
+    app.post(HISTORY[1])
+    before_read(monkeypatch, 1, lambda: bucket.put(KEY, HISTORY[2]))
+    assert "PreconditionFailed" in migrate("to", "-force", exit_code=1).err
+    assert json.loads(bucket.get(KEY)) == HISTORY[2]
+
+
+def test_a_missing_bucket(migrate, bucket):
+    bucket.s3.delete_bucket(Bucket=bucket.name)
+    assert "NoSuchBucket" in migrate("from", exit_code=1).err
