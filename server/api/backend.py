@@ -66,7 +66,7 @@ async def read_outputs(request: Request, name: str) -> HTTPResponse:
 
 async def write_state(request: Request, name: str) -> HTTPResponse:
     """Store a document as the next version. A LockInfo in its place locks the state."""
-    if decode(name).endswith(_LOCK_SUFFIX):
+    if "source" not in request.args and decode(name).endswith(_LOCK_SUFFIX):
         return await lock_state(request, name)
     try:
         name, slice_name = decode(name), _slice(request)
@@ -75,8 +75,9 @@ async def write_state(request: Request, name: str) -> HTTPResponse:
         await drain(request)
         raise
     body = await read_body(request)
-    if _is_lock_info(body):
-        return await _lock(request, name, body)
+    if "source" not in request.args and _is_lock_info(body):
+        # unlock_method = "POST" sends the same request, and must not be told that it succeeded.
+        return await _lock(request, name, body, repeatable=False)
     document = await asyncio.to_thread(statefile.split, body)
     written = await states.write_state(
         request.app.ctx.places,
@@ -113,13 +114,15 @@ async def lock_state(request: Request, name: str) -> HTTPResponse:
     return await _lock(request, decode(name), await read_body(request, LOCK_INFO_BYTES))
 
 
-async def _lock(request: Request, name: str, body: bytes) -> HTTPResponse:
+async def _lock(
+    request: Request, name: str, body: bytes, *, repeatable: bool = True
+) -> HTTPResponse:
     state, info = name.removesuffix(_LOCK_SUFFIX), _parse_lock_info(body)
     if info is None:
         raise KilolockError("invalid_request", "a lock needs a LockInfo with an ID")
-    query, text = "select kl.lock_state(%s, %s::json, %s)", msgspec.json.encode(info).decode()
+    query, text = "select kl.lock_state(%s, %s::json, %s, %s)", msgspec.json.encode(info).decode()
     try:
-        holder = await _call(request, query, state, text, _slice(request))
+        holder = await _call(request, query, state, text, _slice(request), repeatable)
     except KilolockError as exc:
         if exc.code != "environment_moved":
             raise

@@ -57,6 +57,12 @@ def test_a_backend_block_from_gitlab(terraform, backend, suffix):
     assert "No changes" in terraform("plan")
 
 
+def test_terraform_reports_an_unlock_method_that_leaves_the_lock(terraform):
+    terraform.apply('resource "terraform_data" "a" {}')
+    terraform.variables.update(TF_HTTP_UNLOCK_METHOD="POST")
+    assert "Error releasing the state lock" in terraform.attempt("plan").err
+
+
 def test_sensitive_paths_are_stored_if_terraform_reads_them(folder, service):
     terraform = folder()
     for paths in READABLE + UNREADABLE:

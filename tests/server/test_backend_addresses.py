@@ -70,3 +70,23 @@ def test_parameters_of_proxies_are_not_typos(written):
     for name in ("region", "service", "session", "resource", "api-version", "site", "for", "id"):
         assert written.request("GET", params={name: "eu"}).status_code == 200, name
     assert written.request("GET", params={"verison": "v1"}).status_code == 400
+
+
+@pytest.mark.parametrize("lock_method", ["LOCK", "POST"])
+def test_an_unlock_with_post_is_not_acknowledged(written, lock_method):
+    info = lock_info("one")
+    assert written.request(lock_method, json=info).status_code == 200
+    refused = written.request("POST", json=info)
+    assert (refused.status_code, "unlock_method" in refused.text) == (400, True)
+    assert written.post(state(2)).status_code == 423, "it may have been a retry of the lock"
+    assert written.request("POST", f"{written.path}/lock", json=info).status_code == 200
+
+
+def test_importing_a_lock_file_takes_no_lock(written):
+    info = lock_info("from .terraform.tfstate.lock.info")
+    responses = [
+        written.post(info, source="import"),
+        written.request("POST", "/v1/admin/import", params={"name": written.name}, json=info),
+    ]
+    assert [response.status_code for response in responses] == [400, 400]
+    assert written.post(state(2)).status_code == 200
