@@ -44,7 +44,7 @@ def reader(tmp_path: Path, server: Server) -> Iterator[Reader]:
 
 
 def test_every_page_with_commands_has_a_test() -> None:
-    tests = Path(__file__).read_text(encoding="utf-8")
+    tests = "".join(path.read_text("utf-8") for path in Path(__file__).parent.glob("test_docs*.py"))
     for name, page in PAGES.items():
         if {block.kind for block in blocks(page)} - {"text", "left out"}:
             assert f'reader.read("{name}"' in tests
