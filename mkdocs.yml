@@ -21,6 +21,8 @@ nav:
   - Tutorial: tutorial.md
   - How to:
       - Use the backend: http-backend.md
+      - Migrate states: migrate.md
+      - Use Terragrunt: terragrunt.md
       - Use OpenTofu: opentofu.md
       - Scoped plans: scoped-plans.md
       - Plan only what changed: changed-plans.md

@@ -4,6 +4,7 @@ import os
 import shlex
 from collections.abc import Callable
 from copy import copy
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import parse_qs, urlsplit
 
@@ -26,6 +27,9 @@ _OPTIONS: Final = (
     ("-database-url", "URL", "Use this PostgreSQL [KL_DATABASE_URL]."),
     ("-data-dir", "DIR", "Use the embedded PostgreSQL in this folder [KL_DATA_DIR]."),
     ("-actor", "WHO", "Your name in the audit trail [KL_ACTOR, or $USER@cli]."),
+)
+TERRAGRUNT_HINT: Final = (
+    "this is a Terragrunt unit; run: terragrunt exec --in-download-dir -- kl ..."
 )
 VERSIONS: Final = (
     "current, previous (before the last change), @N (N versions ago), a serial, vN, a version ID,"
@@ -257,6 +261,8 @@ def slice_of(
         return name or option or "", slice_name or ""
     url = settings_of(ctx).state_url
     state = split_state_url(url)[1] if url else None
+    if not state and Path("terragrunt.hcl").exists():
+        raise KilolockError("invalid_configuration", TERRAGRUNT_HINT)
     if not url or not state:
         raise click.UsageError(
             "no state is named; add -state NAME, or run kl in a Terraform folder with a backend of"

@@ -31,7 +31,8 @@ Backend settings for {name}; for another state, change the name:
   }}
 
 If the server requires a token, set TF_HTTP_USERNAME=kl and TF_HTTP_PASSWORD to the token.
-Then run `terraform init -reconfigure`. `terraform plan` must show no changes."""
+In a checkout without .terraform and local state files, run `terraform init`.
+`terraform plan` must then show no changes."""
 _WORKSPACES: Final = (
     'with the http backend, terraform.workspace is always "default". Replace it with a variable'
     " before you switch, or Terraform may REPLACE RESOURCES. See docs/migrate.md."

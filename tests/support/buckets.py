@@ -69,3 +69,20 @@ class Bucket:
             BillingMode="PAY_PER_REQUEST",
         )
         return dynamodb
+
+    def backend_arguments(self, key):
+        """Return the arguments of an s3 backend that talks only to moto."""
+        endpoints = ", ".join(f'{api} = "{self.endpoint}"' for api in ("s3", "sts", "iam"))
+        return f"""{{
+            bucket = "{self.name}"
+            key = "{key}"
+            region = "us-east-1"
+            endpoints = {{ {endpoints} }}
+            use_path_style = true
+            skip_credentials_validation = true
+            skip_metadata_api_check = true
+            skip_requesting_account_id = true
+        }}"""
+
+    def backend_block(self, key):
+        return f'terraform {{\n  backend "s3" {self.backend_arguments(key)}\n}}\n'
