@@ -19,6 +19,7 @@ import msgspec
 from cli.http_transport import Transport
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, split_state_url
+from pyengine.settings.trust import saved_token
 
 _BLOCK: Final = 1 << 20
 # Storing a very large state takes minutes.
@@ -49,6 +50,10 @@ class HttpClient:
     async def query(self, sql: str) -> bytes:
         """Call /v1/query."""
         return await self._post("/v1/query", msgspec.json.encode({"sql": sql}), {})
+
+    async def exchange(self, proof: dict[str, str]) -> bytes:
+        """Call /v1/token."""
+        return await self._post("/v1/token", msgspec.json.encode(proof), {})
 
     async def write_state(self, state: str, document: bytes, options: dict[str, str]) -> bytes:
         """Post a document, as Terraform does."""
@@ -154,6 +159,8 @@ async def open_http(settings: Settings) -> AsyncIterator[HttpClient]:
             if exc.code != "unauthenticated":
                 raise
             advice = "set KL_TOKEN"
+            if settings.token and settings.token == saved_token(settings.state_url):
+                advice = "sign in again: kl login URL -rule NAME"
             if settings.token_withheld:
                 server = client.base_url.copy_with(userinfo=b"")
                 advice = (
@@ -216,6 +223,8 @@ async def _error(response: httpx.Response) -> KilolockError:
         )
     if body.error == "not_found":  # only servers without /v1/call have this code
         lack = "it has no /v1/call or /v1/query"
+    elif body.message.startswith("unknown URL /v1/token"):
+        lack = "it has no /v1/token"
     elif body.error == "invalid_request" and (match := _LACKING.match(body.message)):
         lack = match[0]
     else:

@@ -54,6 +54,7 @@ _SERVER_STATUS: Final[Mapping[str, int]] = MappingProxyType(
         "query_busy": 503,
         "query_door_closed": 503,
         "database_unavailable": 503,
+        "issuer_unavailable": 503,
         "disk_full": 507,
     }
 )

@@ -21,10 +21,12 @@ from pyengine.places import Places
 from pyengine.query import Limits, QueryDoor
 from pyengine.settings import Settings
 from server import auth, compatibility, logs, readers, web
-from server.api import backend, call, engine, health, metrics, query
+from server.api import backend, call, engine, health, metrics, query, token
 from server.bodies import DRAIN_BYTES
 from server.connections import refuse_odd_headers
+from server.oidc import Verifier
 from server.web.frame import show_error
+from server.web.public_url import public_path
 
 App = Sanic[Any, Any]
 
@@ -72,10 +74,11 @@ def create_app(settings: Settings) -> App:
         with_release(settings.read_conninfo, auth_setting), timeout=1, application_name="kld"
     )
     app.ctx.query_door = QueryDoor(settings.query_conninfo, Limits(seconds=settings.query_seconds))
+    app.ctx.verifier = Verifier()
     app.ctx.requests = metrics.Requests()
     app.add_route(home, "/", methods=["GET"])
     app.ctx.probing = asyncio.Lock()
-    for module in (backend, call, compatibility, engine, health, metrics, query, web):
+    for module in (backend, call, compatibility, engine, health, metrics, query, token, web):
         app.blueprint(module.blueprint())
     app.add_signal(refuse_odd_headers, "http.lifecycle.request")
     app.register_middleware(logs.begin, "request")
@@ -93,7 +96,7 @@ async def home(request: Request) -> HTTPResponse:
     """Send browsers to the page."""
     if "text/html" not in request.headers.get("accept", ""):
         raise NotFound("there is nothing at /")
-    return HTTPResponse(status=303, headers={"Location": "/ui"})
+    return HTTPResponse(status=303, headers={"Location": public_path(request, "/ui")})
 
 
 async def _open(app: App) -> None:

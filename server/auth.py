@@ -23,6 +23,8 @@ from pyengine.places import Places
 from pyengine.settings import Settings, is_loopback
 
 COOKIE: Final = "kilolock_token"  # only the page at /ui reads it
+EXCHANGE: Final = "/v1/token"
+CALLBACK: Final = "/ui/sign-in/callback"
 # Paths, or how they begin. They need no token.
 _PUBLIC: Final = (
     "/healthz",
@@ -35,6 +37,7 @@ _PUBLIC: Final = (
 # Here the database may let an expired token finish an apply under its own lock.
 _FINISHING: Final = ("/v1/states/", "/v1/state-unlock/", "/v1/state-engine/")
 _KNOWN_SECONDS: Final = 60
+_MOST_KNOWN: Final = 10_000  # every CI job has a token of its own
 _FREE_GUESSES: Final = 100
 _LONGEST_DELAY: Final = 5
 
@@ -84,6 +87,8 @@ class Logins:
             database: db.Database = request.app.ctx.database
             async with database.transaction(Caller(token=token)) as conn:
                 principal = await db.fetch_value(conn, "select kl.touch_token(%s)", (finishing,))
+            if len(self._known) >= _MOST_KNOWN:
+                self._known.clear()
             self._known[key] = now, principal
         return principal
 
@@ -97,7 +102,7 @@ class Logins:
 
 def is_public(request: Request) -> bool:
     """Tell whether a request needs no token."""
-    return request.path == "/" or request.path.startswith(_PUBLIC)
+    return request.path in ("/", EXCHANGE) or request.path.startswith(_PUBLIC)
 
 
 def caller_of(request: Request) -> Caller:
@@ -114,12 +119,21 @@ def refuse_other_pages(request: Request) -> None:
     """
     if request.route is None:
         return  # an unknown URL, or no HTTP at all
+    if request.path == CALLBACK:
+        return  # the identity provider sends the browser here; the parameter `state` protects it
     settings: Settings = request.app.ctx.settings
     host = request.headers.get("host", "")
     origin = request.headers.get("origin")
     site = request.headers.get("sec-fetch-site", "none")
-    if site not in ("none", "same-origin") or (origin and urlsplit(origin).netloc != host):
+    if site not in ("none", "same-origin"):
         raise KilolockError("forbidden", "a browser sent this request for another web page")
+    is_public_origin = f"{settings.public_url}/".startswith(f"{origin}/") and settings.public_url
+    if origin and urlsplit(origin).netloc != host and not is_public_origin:
+        raise KilolockError(
+            "forbidden",
+            f"the browser shows {origin}, but the request arrived for {host}; behind a reverse"
+            " proxy, start kld serve with --public-url (KL_PUBLIC_URL)",
+        )
     name = urlsplit(f"//{host}").hostname or ""
     if settings.auth == "open" and is_loopback(settings.listen[0]) and not is_loopback(name):
         raise KilolockError(

@@ -12,7 +12,7 @@ import msgspec
 from sanic import HTTPResponse, Request
 from sanic.exceptions import ServerError
 
-from server.auth import is_public
+from server.auth import CALLBACK, EXCHANGE, is_public
 
 _ACCESS: Final = logging.getLogger("kilolock.access")
 _HEADER: Final = "X-Request-Id"
@@ -43,7 +43,8 @@ def end(request: Request, response: HTTPResponse) -> None:
     if not hasattr(request.ctx, "id"):
         return  # it was no valid HTTP
     response.headers[_HEADER] = request.ctx.id
-    if is_public(request) or (request.path in _POLLED and response.status == 200):
+    is_routine = is_public(request) and request.path not in (EXCHANGE, CALLBACK)
+    if is_routine or (request.path in _POLLED and response.status == 200):
         return
     fields = {
         "address": request.ip,

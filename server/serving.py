@@ -12,6 +12,7 @@ from collections.abc import Coroutine
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from typing import Any, TypeVar
+from urllib.parse import urlsplit
 
 import click
 from sanic import Sanic
@@ -139,6 +140,13 @@ def _bind(settings: Settings, *, insecure_open: bool) -> socket.socket:
             f"{settings.listen_addr} can be reached from other machines, and requests need no"
             " token; use --auth database, listen on 127.0.0.1, or add --insecure-open",
         )
+    public_host = urlsplit(settings.public_url or "").hostname or "localhost"
+    if not is_loopback(public_host) and settings.auth == "open" and not insecure_open:
+        raise KilolockError(
+            "invalid_configuration",
+            f"requests to {settings.public_url} would need no token; use --auth database, or add"
+            " --insecure-open",
+        )
     try:
         family, kind, protocol, _, address = socket.getaddrinfo(
             host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
@@ -192,7 +200,7 @@ async def _run_app(
         url = _url(listener, secure=settings.tls_cert is not None)
         click.echo(f"kilolock: listening on {url}")
         here = url.replace("//0.0.0.0:", "//localhost:").replace("//[::]:", "//localhost:")
-        click.echo(f"kilolock: open {here}/ui in a browser")
+        click.echo(f"kilolock: open {settings.public_url or here}/ui in a browser")
         click.echo(f"kilolock: the states are in {place}")
         sys.stdout.flush()
         await stop.wait()

@@ -22,6 +22,7 @@ from cli.output import cell, encode_json, operation, print_json, print_table, ti
 from pyengine.errors import EXIT_FAILED
 
 _WIDEST: Final = 60
+_PROVEN: Final = "*"
 
 
 @click.command(cls=Command)
@@ -54,7 +55,7 @@ def history(ctx: click.Context, name: str | None, limit: int) -> None:
                 f"v{item['version_no']}",
                 item["serial"],
                 item["created_at"],
-                item["actor"],
+                _author(item),
                 _source(item),
                 item["objects"],
                 "encrypted"
@@ -66,6 +67,21 @@ def history(ctx: click.Context, name: str | None, limit: int) -> None:
             )
             for item in changes
         ],
+    )
+    if any(item.get("proven") for item in changes):
+        click.echo(f"{_PROVEN} proven by the identity provider")
+
+
+def _author(change: dict[str, Any]) -> str:
+    """Return who made a change, such as "ann*, token apply, commit 4f1c2d9*, run 812*"."""
+    values = change | {"git_commit": (change.get("git_commit") or "")[:7]}
+    values.setdefault("person", change["actor"])  # an older server
+    labels = {"person": "", "token_name": "token ", "git_commit": "commit ", "ci_run": "run "}
+    return ", ".join(
+        # A client must not be able to put the mark into its own name.
+        label + values[key].replace(_PROVEN, "?") + _PROVEN * (key in change.get("proven", ()))
+        for key, label in labels.items()
+        if values.get(key)
     )
 
 

@@ -20,12 +20,13 @@ from pyengine.backend_block import (
 )
 from pyengine.settings.backend import complete_server_url, use_only_backend
 from pyengine.settings.project_file import read_project_file
-from pyengine.settings.trust import approved_servers, is_vouched_for, same_server
+from pyengine.settings.trust import approved_servers, is_vouched_for, same_server, sign_in_settings
 from pyengine.settings.values import (
     check_url,
     invalid,
     is_loopback,
     parse_listen,
+    parse_public_url,
     parse_size,
     parse_token,
     split_state_url,
@@ -56,6 +57,7 @@ _VARIABLES: Final = {
     "query_seconds": "KL_QUERY_SECONDS",
     "data_dir": "KL_DATA_DIR",
     "listen_addr": "KL_LISTEN_ADDR",
+    "public_url": "KL_PUBLIC_URL",
     "state_url": "KL_STATE_URL",
     "token": "KL_TOKEN",
     "protocol": "KL_PROTOCOL",
@@ -109,6 +111,7 @@ class Settings:
     client_key: str | None = field(default=None, repr=False)
     skip_cert_verification: bool = False
     retry_max: int = 4
+    public_url: str | None = None
 
     @property
     def transport(self) -> Literal["sql", "http"]:
@@ -204,6 +207,8 @@ def load(
         own = (recorded or {}).get("password", "")
         if values.get("token", "") != own and not is_vouched_for(values["state_url"], env):
             values |= {"token": own, "token_withheld": True}
+    if not values.get("token"):
+        values |= sign_in_settings(values.get("state_url"), recorded or {})
     return _validated(values, sources)
 
 
@@ -271,6 +276,7 @@ def _one_of(name: str, choices: Any) -> Callable[[str], str]:  # noqa: ANN401 - 
 
 _PARSERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "sql_port": _port,
+    "public_url": parse_public_url,
     "token": parse_token,
     "static_token": parse_token,
     "token_withheld": bool,

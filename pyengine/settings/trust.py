@@ -4,8 +4,10 @@ Anyone may have written a cloned directory, so a server that only the directory 
 """
 
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
-from urllib.parse import urlsplit
+from typing import Any
+from urllib.parse import quote, urlsplit
 
 from pyengine.settings.values import split_state_url
 from pyengine.textfile import read_text
@@ -16,6 +18,44 @@ def approved_servers() -> Path:
     import platformdirs
 
     return platformdirs.user_config_path("kilolock", appauthor=False) / "servers"
+
+
+def approve(server: str) -> None:
+    """Let a server have the user's token from now on."""
+    file = approved_servers()
+    known = read_text(file).splitlines() if file.exists() else []
+    if server not in known:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text("\n".join([*known, server, ""]), "utf-8")
+
+
+def save_token(server: str, token: str) -> None:
+    """Keep the token of a sign-in in a file that only the user can read."""
+    file = _token_file(server)
+    file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    file.touch(mode=0o600)
+    file.write_text(token, "utf-8")
+
+
+def saved_token(url: str | None) -> str | None:
+    """Return the token of the last sign-in at the server of a URL."""
+    with suppress(OSError, ValueError):
+        if url and (file := _token_file(url)).exists():
+            return read_text(file).strip() or None
+    return None
+
+
+def sign_in_settings(url: str | None, backend: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings that use the last sign-in at the server of a state URL, if any."""
+    token = saved_token(url)
+    # Terraform sends its password to these addresses, too.
+    locks = (backend.get(key) or url for key in ("lock_address", "unlock_address"))
+    is_trusted = all(same_server(url, lock) for lock in locks)
+    return {"token": token, "token_is_trusted": is_trusted} if token else {}
+
+
+def _token_file(url: str) -> Path:
+    return approved_servers().with_name("tokens") / quote("{}-{}:{}{}".format(*_server(url)), "")
 
 
 def is_vouched_for(url: str, env: Mapping[str, str]) -> bool:

@@ -183,9 +183,25 @@ _FIXED_ROUTES: Final[dict[str, Any]] = {
             "responses": engine.responses({"type": "object"}),
         }
     },
+    "/v1/token": {
+        "post": {
+            "summary": "Exchange an OpenID Connect identity token for a short-lived token",
+            "security": [],
+            "requestBody": _body(
+                {
+                    "properties": {
+                        name: {"type": "string"}
+                        for name in ("rule", "id_token", "code", "code_verifier")
+                    },
+                    "required": ["rule"],
+                }
+            ),
+            "responses": engine.responses({"type": "object"}),
+        }
+    },
     "/v1/query": {
         "post": {
-            "summary": "Run one query in SQL, for administrators",
+            "summary": "Run one query in SQL, on masked data",
             "requestBody": _body({"properties": {"sql": {"type": "string"}}, "required": ["sql"]}),
             "responses": engine.responses({"type": "object"}),
         }

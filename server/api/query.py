@@ -1,4 +1,4 @@
-"""POST /v1/query: run a query in SQL, for administrators of the installation."""
+"""POST /v1/query: run a query in SQL, on masked data."""
 
 from typing import Final
 
@@ -31,7 +31,7 @@ async def query(request: Request) -> HTTPResponse:
     body = await read_body(request, _BODY_BYTES)
     database: db.Database = request.app.ctx.database
     async with database.transaction(caller, read_only=True) as conn:
-        await conn.execute("select kl.require_admin()")
+        await conn.execute("select kl.require_query()")
     try:
         question = msgspec.json.decode(body, type=_Question)
     except (msgspec.DecodeError, UnicodeDecodeError) as exc:

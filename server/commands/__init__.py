@@ -17,6 +17,7 @@ from server.commands.backup import backup, restore
 from server.commands.doctor import doctor
 from server.commands.options import administrator, database_options, require_embedded, settings_of
 from server.commands.place import place
+from server.commands.rules import rule
 
 
 def main(args: Sequence[str] | None = None) -> None:
@@ -54,6 +55,7 @@ def kld() -> None:
 
 
 kld.add_command(credentials.token)
+kld.add_command(rule)
 kld.add_command(credentials.workspace)
 kld.add_command(credentials.environment)
 credentials.environment.add_command(place)
@@ -86,6 +88,11 @@ kld.add_command(restore)
     metavar="PORT",
     help="Let BI tools on this machine read the embedded database, with the password in"
     " KL_SQL_PASSWORD [KL_SQL_PORT].",
+)
+@click.option(
+    "--public-url",
+    metavar="URL",
+    help="The URL that users see, for a reverse proxy and single sign-on [KL_PUBLIC_URL].",
 )
 @click.option("--tls-cert", metavar="FILE", help="Certificate chain for TLS [KL_TLS_CERT].")
 @click.option("--tls-key", metavar="FILE", help="Its private key [KL_TLS_KEY].")

@@ -12,6 +12,7 @@ import msgspec
 from pyengine import calls, db, times
 from pyengine.places import Places
 from server.commands.options import (
+    Command,
     administrator,
     as_json,
     database_options,
@@ -20,11 +21,12 @@ from server.commands.options import (
 )
 
 _PERMISSIONS: Final = click.Choice(
-    ["state:read", "state:write", "outputs:read", "metrics:read", "admin"]
+    ["state:view", "state:read", "state:write", "outputs:read", "metrics:read", "admin"]
 )
 
 
-def _call(context: click.Context, function: str, **arguments: object) -> Any:  # noqa: ANN401
+def call(context: click.Context, function: str, **arguments: object) -> Any:  # noqa: ANN401
+    """Call a function of schema kl as the administrator."""
     settings = settings_of(context)
 
     async def run() -> bytes:
@@ -40,12 +42,13 @@ def _call(context: click.Context, function: str, **arguments: object) -> Any:  #
     return msgspec.json.decode(asyncio.run(run()))
 
 
-def _print_line(line: str) -> None:
+def print_line(line: str) -> None:
     """Print a line that contains users' text. Control characters could steer the terminal."""
     click.echo("".join(char if char.isprintable() else "?" for char in line))
 
 
-def _lifetime(_: click.Context, parameter: click.Parameter, value: str | None) -> str | None:
+def parse_lifetime(_: click.Context, parameter: click.Parameter, value: str | None) -> str | None:
+    """Return --expires as a PostgreSQL interval."""
     if value is None:
         return None
     try:
@@ -55,6 +58,24 @@ def _lifetime(_: click.Context, parameter: click.Parameter, value: str | None) -
     if times.parse_seconds(value) == 0:
         raise click.BadParameter("the lifetime must be longer than 0; use 90d", param=parameter)
     return interval
+
+
+def grant_options(command: Command) -> Command:
+    """Add the options that say what a token may do, and where."""
+    for name, metavar, text in (
+        ("--slice", "NAME", "Only the slice of this name."),
+        ("--state-prefix", "TEXT", "Only states whose name starts with this."),
+        ("--environment", "ENV", "Only states of this environment, ws_.../env_..."),
+    ):
+        command = click.option(name, metavar=metavar, help=text)(command)
+    return click.option(
+        "--permission",
+        "permissions",
+        type=_PERMISSIONS,
+        multiple=True,
+        required=True,
+        help="What its holder may do. Can be repeated.",
+    )(command)
 
 
 @click.group()
@@ -69,27 +90,20 @@ def token() -> None:
 )
 @database_options
 @click.argument("name")
+@grant_options
 @click.option(
-    "--permission",
-    "permissions",
-    type=_PERMISSIONS,
-    multiple=True,
-    required=True,
-    help="What its holder may do. Can be repeated.",
-)
-@click.option(
-    "--environment", metavar="ENV", help="Only states of this environment, ws_.../env_..."
-)
-@click.option("--state-prefix", metavar="TEXT", help="Only states whose name starts with this.")
-@click.option(
-    "--expires", "lifetime", metavar="TIME", callback=_lifetime, help="Such as '90 days' [never]."
+    "--expires",
+    "lifetime",
+    metavar="TIME",
+    callback=parse_lifetime,
+    help="Such as '90 days' [never].",
 )
 @as_json
 @click.pass_context
 def create_token(context: click.Context, /, *, as_json: bool, **arguments: object) -> None:
     """Create a token called NAME and print it. It is shown only once."""
     given = {key: value for key, value in arguments.items() if value is not None}
-    (made,) = _call(context, "create_token", **given)
+    (made,) = call(context, "create_token", **given)
     if as_json:
         print_json(made)
     else:
@@ -102,7 +116,7 @@ def create_token(context: click.Context, /, *, as_json: bool, **arguments: objec
 @click.pass_context
 def list_tokens(context: click.Context, *, as_json: bool) -> None:
     """List all tokens. Their secret text is not shown."""
-    tokens = _call(context, "list_tokens")
+    tokens = call(context, "list_tokens")
     if as_json:
         print_json(tokens)
         return
@@ -110,10 +124,13 @@ def list_tokens(context: click.Context, *, as_json: bool) -> None:
         status = "revoked" if item["revoked_at"] else f"last used {item['last_used_at'] or 'never'}"
         if item["expires_at"] and not item["revoked_at"]:
             status += f", ends {item['expires_at']}"
-        _print_line(
+        if item["identity"]:
+            status += f", for {item['identity']['person']}"
+        limit = f"?slice={item['slice']}" if item["slice"] else ""
+        print_line(
             f"{item['token_id']}  {item['hint']}...  {item['name']}"
             f"  {item['environment'] or 'everywhere'}  {','.join(item['permissions'])}"
-            f"  {item['state_prefix'] or '*'}  {status}"
+            f"  {item['state_prefix'] or '*'}{limit}  {status}"
         )
 
 
@@ -123,7 +140,7 @@ def list_tokens(context: click.Context, *, as_json: bool) -> None:
 @click.pass_context
 def revoke_token(context: click.Context, which: str) -> None:
     """Revoke TOKEN: its ID, its name, or the token itself."""
-    click.echo(f"revoked {_call(context, 'revoke_token', token=which)}")
+    click.echo(f"revoked {call(context, 'revoke_token', token=which)}")
 
 
 @click.group()
@@ -137,7 +154,7 @@ def workspace() -> None:
 @click.pass_context
 def create_workspace(context: click.Context, name: str) -> None:
     """Create a workspace and print its public ID."""
-    click.echo(_call(context, "create_workspace", name=name))
+    click.echo(call(context, "create_workspace", name=name))
 
 
 @click.group()
@@ -152,7 +169,7 @@ def environment() -> None:
 @click.pass_context
 def create_environment(context: click.Context, workspace_name: str, name: str) -> None:
     """Create an environment in WORKSPACE and print ws_.../env_..., the prefix of its states."""
-    click.echo(_call(context, "create_environment", workspace=workspace_name, name=name))
+    click.echo(call(context, "create_environment", workspace=workspace_name, name=name))
 
 
 @click.command("list")
@@ -161,14 +178,14 @@ def create_environment(context: click.Context, workspace_name: str, name: str) -
 @click.pass_context
 def list_environments(context: click.Context, *, as_json: bool) -> None:
     """List workspaces and their environments."""
-    environments = _call(context, "list_environments")
+    environments = call(context, "list_environments")
     if as_json:
         print_json(environments)
         return
     for item in environments:
         name = f"{item['workspace_name']}/{item['environment_name'] or ''}"
         states = f"{item['state_count']} states" if not item["database"] else item["database"]
-        _print_line(f"{item['environment']}  {name}  {states}")
+        print_line(f"{item['environment']}  {name}  {states}")
 
 
 workspace.add_command(list_environments)

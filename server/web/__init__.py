@@ -4,7 +4,7 @@ from typing import Final
 
 from sanic import Blueprint
 
-from server.web import ask, changes, estate, find, frame, impact, resource, states
+from server.web import ask, changes, estate, find, frame, impact, resource, sign_in, states
 
 _VIEWS: Final = {
     "/ui": states.show_states,
@@ -28,6 +28,6 @@ def blueprint() -> Blueprint:
     for path, view in _VIEWS.items():
         routes.add_route(frame.route(view), path, methods=["GET"], name=view.__name__)
     routes.add_route(frame.route(ask.answer_question), "/ui/ask", methods=["POST"], name="answer")
-    routes.add_route(frame.sign_in, "/ui/sign-in", methods=["POST"])
+    sign_in.add_routes(routes)
     routes.add_route(frame.send_file, frame.FILES + "/<name:str>", methods=["GET"])
     return routes

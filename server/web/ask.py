@@ -1,4 +1,4 @@
-"""Questions in SQL, for administrators of the installation: saved ones, and what somebody types."""
+"""SQL queries, saved or typed, for tokens that may view the whole installation."""
 
 import time
 from functools import cache
@@ -32,7 +32,7 @@ _OTHERS: Final = "Contents"
 
 async def show_ask(reader: Reader, arguments: Arguments) -> Page:
     """Show the saved questions and, for one of them, the answer. A question in `sql` only shows."""
-    await reader.rows("select kl.require_admin()")
+    await reader.rows("select kl.require_query()")
     chosen = arguments.get("question", "")
     question = _questions().get(chosen)
     if question is None:
@@ -42,7 +42,7 @@ async def show_ask(reader: Reader, arguments: Arguments) -> Page:
 
 async def answer_question(reader: Reader, arguments: Arguments) -> Page:
     """Show the answer to a question that somebody typed."""
-    await reader.rows("select kl.require_admin()")
+    await reader.rows("select kl.require_query()")
     return await _answer(reader, arguments.get("sql", ""))
 
 

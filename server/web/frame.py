@@ -6,7 +6,6 @@ Views read through the views and functions of schema kl that analysts may use, w
 import hashlib
 import json
 import mimetypes
-import re
 import shlex
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
@@ -14,7 +13,7 @@ from decimal import Decimal
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
-from urllib.parse import parse_qs, quote, urlsplit
+from urllib.parse import parse_qs
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from psycopg.errors import QueryCanceled
@@ -27,19 +26,19 @@ from pyengine import db
 from pyengine.errors import KilolockError
 from pyengine.places import Places
 from pyengine.query import QueryDoor
-from pyengine.settings import is_loopback
 from server.auth import COOKIE, caller_of
 from server.bodies import read_body
 from server.replica import following
 from server.web import differences, pictures, text
 from server.web.compression import compressed
+from server.web.public_url import base_url, with_public_links
 
 _FOLDER: Final = Path(__file__).parent
 _FILES: Final = {path.name: path.read_bytes() for path in sorted((_FOLDER / "static").iterdir())}
 _DIGEST: Final = hashlib.sha256(b"".join(_FILES.values())).hexdigest()[:12]
 FILES: Final = f"/ui/files/{_DIGEST}"
 _FORM_BYTES: Final = 1 << 20
-_HEADERS: Final = {
+HEADERS: Final = {
     "Content-Security-Policy": (
         "default-src 'none'; style-src 'self'; script-src 'self'; font-src 'self'; img-src 'self';"
         " connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
@@ -48,7 +47,6 @@ _HEADERS: Final = {
     "Referrer-Policy": "same-origin",
 }
 _HEADINGS: Final = {403: "You may not see this", 404: "Not found", 503: "Try again"}
-_BACK: Final = re.compile(r"/ui([/?][!-~]*)?")
 _STATE: Final = """
     select s.*, %(name)s::text as name, (
         select count(*) from kl.current_resource_drift as d where d.state_id = s.state_id
@@ -87,6 +85,7 @@ _templates.globals |= {
     ],
 }
 _templates.globals["parts"] = _templates.get_template("parts.html").module  # macros
+_templates.globals["author"] = _templates.get_template("author.html").module
 
 
 class Reader:
@@ -159,12 +158,12 @@ def route(view: View) -> Callable[[Request], Coroutine[Any, Any, HTTPResponse]]:
     """Return the handler of a view."""
 
     async def handle(request: Request) -> HTTPResponse:
-        arguments = await _read_arguments(request)
+        arguments = await read_arguments(request)
 
         async def show(reader: Reader) -> HTTPResponse:
             template, values = await view(reader, arguments)
             drift = await reader.row("select count(*) as found from kl.current_resource_drift")
-            page = _render(request, template, drift_count=drift.found, **values)
+            page = render(request, template, drift_count=drift.found, **values)
             return await compressed(request, page)
 
         async def read(database: db.Database, caller: db.Caller) -> HTTPResponse:
@@ -192,29 +191,11 @@ async def send_file(request: Request, name: str) -> HTTPResponse:
     if name not in _FILES:
         raise NotFound(f"there is no file {name}")
     kind = mimetypes.guess_type(name)[0] or "text/plain"
-    headers = {"Cache-Control": "public, max-age=31536000, immutable"} | _HEADERS
+    headers = {"Cache-Control": "public, max-age=31536000, immutable"} | HEADERS
     return await compressed(request, HTTPResponse(_FILES[name], content_type=kind, headers=headers))
 
 
-async def sign_in(request: Request) -> HTTPResponse:
-    """Keep a token in a cookie that only the page reads, and go back to where it was needed."""
-    form = await _read_arguments(request)
-    back = form.get("back", "")
-    location = back if _BACK.fullmatch(back) else "/ui"
-    answer = HTTPResponse(status=303, headers={"Location": location} | _HEADERS)
-    host = urlsplit(f"//{request.headers.get('host', '')}").hostname or ""
-    answer.add_cookie(
-        COOKIE,
-        quote(form.get("token", "").strip()),
-        path="/ui",
-        httponly=True,
-        samesite="Strict",
-        secure=not is_loopback(host),  # some browsers refuse it there without TLS
-    )
-    return answer
-
-
-async def _read_arguments(request: Request) -> Arguments:
+async def read_arguments(request: Request) -> Arguments:
     """Return the parameters of the URL, or the fields of a form."""
     given: dict[str, list[str]] = request.args
     if request.method == "POST":
@@ -227,7 +208,7 @@ def show_error(request: Request, error: Exception) -> HTTPResponse:
     """Return the page for an error. Without a valid token, that is the form to sign in."""
     if isinstance(error, KilolockError) and error.code == "unauthenticated":
         refused = error.message if request.cookies.get(COOKIE) else ""
-        answer = _render(request, "sign_in.html", error.http_status, refused=refused)
+        answer = render(request, "sign_in.html", error.http_status, refused=refused)
         answer.headers["HX-Refresh"] = "true"  # an open page that asks again shows the form, too
         return answer
     status = 500
@@ -239,7 +220,7 @@ def show_error(request: Request, error: Exception) -> HTTPResponse:
     heading = _HEADINGS.get(status, "This did not work")
     # A link on another page led here. Nothing is shown for that page, but one click opens it.
     linked = request.headers.get("sec-fetch-mode") == "navigate" and request.method == "GET"
-    return _render(
+    return render(
         request,
         "error.html",
         status,
@@ -249,20 +230,23 @@ def show_error(request: Request, error: Exception) -> HTTPResponse:
     )
 
 
-def _render(
+def render(
     request: Request,
     template: str,
     status: int = 200,
     **values: Any,  # noqa: ANN401 - what the template shows
 ) -> HTTPResponse:
+    """Return the page of a template."""
+    settings = request.app.ctx.settings
     query = f"?{request.query_string}" if request.query_string else ""
     values = {
         "drift_count": 0,
         "here": request.path + query,
-        "origin": f"{request.scheme}://{request.host}",
+        "origin": base_url(request),
         "section": "",
+        "single_sign_on": settings.auth == "database" and settings.public_url,
         "signed_in": bool(request.cookies.get(COOKIE)) and status != 401,
     } | values
-    body = _templates.get_template(template).render(values)
-    headers = {"Cache-Control": "no-store"} | _HEADERS
+    body = with_public_links(request, _templates.get_template(template).render(values))
+    headers = {"Cache-Control": "no-store"} | HEADERS
     return HTTPResponse(body, status, headers, content_type="text/html; charset=utf-8")

@@ -57,7 +57,7 @@ def _routes() -> list[tuple[str, str]]:
     return [
         (method, path.replace("{function}", "list_states").replace("{name}", "app/one"))
         for method, path in routes()
-        if not re.match("/$|/ui/(files|sign-in)", path)
+        if not re.match("/$|/v1/token$|/ui/(files|sign-in)", path)
     ]
 
 
@@ -187,7 +187,7 @@ def test_a_refresh_needs_the_permission_to_write(guarded: Guarded) -> None:
         done = guarded.request(token, "POST", "/v1/call/commit_refresh", json=run)
         assert (begun.status_code, done.status_code) == (status, status), done.text
     [[found]] = guarded.server.rows(
-        "select length(attributes ->> 'text') from kl.resources where state_name = 'other'"
+        "select length(kl.reveal('other', 'terraform_data.a') ->> 'text')"
     )
     assert found == 17 << 20
 

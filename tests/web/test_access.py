@@ -112,7 +112,7 @@ def test_the_page_reads_only_what_analysts_may_read(service: Server) -> None:
         for node in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
         if isinstance(node, ast.Constant) and isinstance(node.value, str)
     ]
-    called = set(re.findall(r"\bkl\.(\w+)\(", " ".join(texts))) - {"require_admin"}
+    called = set(re.findall(r"\bkl\.(\w+)\(", " ".join(texts))) - {"require_query"}
     query = """
         select p.proname
         from pg_proc as p

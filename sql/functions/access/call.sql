@@ -82,6 +82,7 @@ from pg_proc as p
 where p.pronamespace = 'kl'::regnamespace
     -- Those that need the same transaction, or answer with parts of a document or of a credential.
     and p.proname <> all (array[
+        'exchange_token', 'identity_providers',
         'call', 'commit_delta', 'commit_snapshot', 'missing_objects', 'placed_databases',
         'read_encrypted_page', 'read_state', 'read_state_page', 'write_state', 'migrate_version'
     ]);

@@ -9,13 +9,19 @@ declare
     v_caller kl_internal.caller;
 begin
     if kl_internal.is_sent_here() then
-        return current_setting('kl.caller')::kl_internal.caller;
+        begin
+            return current_setting('kl.caller')::kl_internal.caller;
+        exception when invalid_text_representation then
+            -- Foreign servers that release 0.1 created send no slice and no identity.
+            return (left(current_setting('kl.caller'), -1) || ',,)')::kl_internal.caller;
+        end;
     end if;
     if v_token is not null then
         select
             'token:' || t.id,
             case when t.expires_at <= clock_timestamp() then '{finish}' else t.permissions end,
-            case when t.environment_id is not null then array[t.environment_id] end, t.state_prefix
+            case when t.environment_id is not null then array[t.environment_id] end, t.state_prefix,
+            t.slice, coalesce(t.identity, '{}') || jsonb_build_object('token_name', t.name)
         into v_caller
         from kl_internal.tokens as t
         where t.hash = sha256(convert_to(v_token, 'UTF8')) and t.revoked_at is null
@@ -70,9 +76,11 @@ as $$
     );
 $$;
 
+-- p_slice: the function stays inside this slice (slice_tokens.sql).
 create or replace function kl_internal.require_permission(
     p_permission text,
-    p_everywhere boolean default false
+    p_everywhere boolean default false,
+    p_slice      text default ''
 )
 returns kl_internal.caller
 language plpgsql stable security definer
@@ -94,7 +102,7 @@ begin
             message = 'a token is needed: as a bearer token, or as the password of HTTP Basic';
     end if;
     if not v_caller.permissions && array['admin', p_permission, case
-        when p_permission in ('outputs:read', 'metrics:read') then 'state:read'
+        when p_permission in ('state:view', 'outputs:read', 'metrics:read') then 'state:read'
     end] then
         raise exception using
             errcode = 'KL102',
@@ -104,6 +112,9 @@ begin
                 then '; use the login that runs `kld migrate`' else ''
             end,
             detail = json_build_object('permission', p_permission, 'principal', v_caller.principal);
+    end if;
+    if v_caller.slice <> coalesce(p_slice, '') then
+        perform kl_internal.refuse_slice_token(v_caller);
     end if;
     if p_everywhere
         and (v_caller.environment_ids, v_caller.state_prefix) is distinct from (null, null)

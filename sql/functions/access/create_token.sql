@@ -3,7 +3,8 @@ create or replace function kl.create_token(
     p_permissions  text[],
     p_environment  text default null,
     p_state_prefix text default null,
-    p_lifetime     interval default null
+    p_lifetime     interval default null,
+    p_slice        text default null
 )
 returns table (token_id uuid, token text, expires_at timestamptz)
 language plpgsql volatile security definer
@@ -12,39 +13,32 @@ as $$
 begin
     perform kl.require_admin();
     perform kl_internal.require_name(p_name);
-    if cardinality(p_permissions) > 0 is not true
-        or not p_permissions <@ '{state:read,state:write,outputs:read,metrics:read,admin}'
-    then
-        raise exception using
-            errcode = 'KL001', detail = json_build_object('permissions', p_permissions),
-            message = 'a token needs permissions: state:read, state:write, outputs:read,'
-                ' metrics:read or admin';
-    end if;
-    token := 'kl_' || replace(gen_random_uuid()::text || gen_random_uuid()::text, '-', '');
+    perform kl_internal.check_permissions(p_permissions, p_slice);
+    token := kl_internal.new_token();
     expires_at := clock_timestamp() + p_lifetime;
     insert into kl_internal.tokens as t (
-        name, hash, hint, permissions, environment_id, state_prefix, created_by, expires_at
+        name, hash, hint, permissions, environment_id, state_prefix, slice, created_by, expires_at
     )
     values (
         p_name, sha256(convert_to(token, 'UTF8')), left(token, 9), p_permissions,
         case when p_environment is not null then kl_internal.find_environment(p_environment) end,
-        nullif(p_state_prefix, ''), kl_internal.actor(), create_token.expires_at
+        nullif(p_state_prefix, ''), p_slice, kl_internal.actor(), create_token.expires_at
     )
     returning t.id into token_id;
     perform kl_internal.record_event(null, 'create_token', json_build_object(
         'token_id', token_id, 'name', p_name, 'permissions', p_permissions,
-        'environment', p_environment, 'state_prefix', p_state_prefix
+        'environment', p_environment, 'state_prefix', p_state_prefix, 'slice', p_slice
     ));
     return next;
 end;
 $$;
 
-comment on function kl.create_token(text, text[], text, text, interval) is
+comment on function kl.create_token(text, text[], text, text, interval, text) is
 'Create a token for the server. Its text is shown only here; the database keeps a hash.
 
-p_permissions: state:read, state:write, outputs:read, metrics:read, admin. p_environment: only
-states of this environment. p_state_prefix: only states whose name starts with it. p_lifetime: null
-for a token that never expires.
+p_permissions: state:view, state:read, state:write, outputs:read, metrics:read, admin.
+p_environment: only states of this environment. p_state_prefix: only states whose name starts with
+it. p_slice: only the slice of this name in them. p_lifetime: null for a token that never expires.
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.list_tokens()
@@ -60,7 +54,9 @@ returns table (
     expires_at    timestamptz,
     last_used_at  timestamptz,
     revoked_at    timestamptz,
-    scopes        text[]
+    scopes        text[],
+    slice         text,
+    identity      jsonb
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -70,7 +66,8 @@ begin
     return query
     select
         t.id, t.name, t.hint, w.public_id || '/' || e.public_id, t.permissions, t.state_prefix,
-        t.created_at, t.created_by, t.expires_at, t.last_used_at, t.revoked_at, t.permissions
+        t.created_at, t.created_by, t.expires_at, t.last_used_at, t.revoked_at, t.permissions,
+        t.slice, t.identity
     from kl_internal.tokens as t
     left join kl_internal.environments as e on e.id = t.environment_id
     left join kl_internal.workspaces as w on w.id = e.workspace_id
@@ -81,7 +78,8 @@ $$;
 comment on function kl.list_tokens() is
 'List all tokens without their text, revoked and expired ones included.
 
-hint: the first characters of the token. scopes: an older name for permissions.
+hint: the first characters of the token. scopes: an older name for permissions. identity: for a
+token from a rule, what the identity provider has proven.
 Raises: KL101, KL102.';
 
 create or replace function kl.revoke_token(p_token text)
@@ -122,3 +120,35 @@ comment on function kl.revoke_token(text) is
 
 p_token: its id, its name, its hint or its text. Returns the id.
 Raises: KL001, KL101, KL102.';
+
+create or replace function kl_internal.check_permissions(p_permissions text[], p_slice text)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_problem text := case
+        when cardinality(p_permissions) > 0 is not true or not p_permissions
+            <@ '{state:view,state:read,state:write,outputs:read,metrics:read,admin}'
+            then 'a token needs permissions: state:view, state:read, state:write, outputs:read,'
+                ' metrics:read or admin'
+        when p_slice = '' then 'the name of the slice is empty'
+        when p_slice is not null and not p_permissions <@ '{state:read,state:write,outputs:read}'
+            then 'a token for a slice can have only state:read, state:write and outputs:read'
+    end;
+begin
+    if v_problem is not null then
+        raise exception using
+            errcode = 'KL001', detail = json_build_object('permissions', p_permissions),
+            message = v_problem;
+    end if;
+end;
+$$;
+
+create or replace function kl_internal.new_token()
+returns text
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    select 'kl_' || replace(gen_random_uuid()::text || gen_random_uuid()::text, '-', '');
+$$;

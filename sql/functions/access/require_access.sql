@@ -4,7 +4,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    perform kl_internal.find_place(p_state, p_permission);
+    perform kl_internal.find_place(p_state, p_permission, (kl_internal.caller()).slice);
 end;
 $$;
 
@@ -12,7 +12,8 @@ comment on function kl.require_access(text, text) is
 'Check that the caller has a permission for a state, which may not exist yet.
 
 The server calls this before it reads a body. p_permission: that of a token, or "finish", which is
-state:write but also admits a recently expired token that holds a lock in the state.
+state:write but also admits a recently expired token that holds a lock in the state. A token for a
+slice passes if the state has that slice.
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.require_admin()
@@ -28,6 +29,32 @@ $$;
 comment on function kl.require_admin() is
 'Check that the caller is an administrator of the whole installation.
 
+Raises: KL101, KL102.';
+
+create or replace function kl.require_query()
+returns void
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_caller kl_internal.caller := kl_internal.require_permission('state:view');
+begin
+    if not v_caller.permissions && '{state:view,admin}'
+        or (v_caller.environment_ids, v_caller.state_prefix) is distinct from (null, null)
+    then
+        raise exception using
+            errcode = 'KL102',
+            message = 'SQL queries need the permission state:view or admin for the whole '
+                'installation, without an environment, prefix or slice limit',
+            detail = json_build_object('permission', 'state:view', 'principal', v_caller.principal);
+    end if;
+end;
+$$;
+
+comment on function kl.require_query() is
+'Check that the caller may run SQL queries through the server.
+
+A query could clear the setting that holds its token, so a limited token may not run any.
 Raises: KL101, KL102.';
 
 create or replace function kl.touch_token(p_finishing boolean default false)

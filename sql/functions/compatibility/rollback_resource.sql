@@ -33,7 +33,7 @@ returns text
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
-    select kl_internal.find_path(kl_internal.find_state(p_state, 'state:read'), p_address);
+    select kl_internal.find_path(kl_internal.find_state(p_state, 'state:view'), p_address);
 $$;
 
 comment on function kl.known_path(text, text) is

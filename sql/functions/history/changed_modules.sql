@@ -8,7 +8,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read');
+    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:view');
 begin
     return query
     select

@@ -24,7 +24,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state     kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read');
+    v_state     kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:view');
     v_path      text := kl_internal.find_path(v_state, p_address);
     v_encrypted boolean := (kl_internal.current_version(v_state.id)).encrypted;
 begin

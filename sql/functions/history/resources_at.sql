@@ -17,7 +17,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read');
+    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:view');
     v_no    bigint := kl_internal.find_clear_version(v_state, p_version);
 begin
     return query
@@ -60,7 +60,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read');
+    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:view');
     v_no    bigint := kl_internal.find_clear_version(v_state, p_version);
     v_paths kl_internal.paths := kl_internal.paths(
         kl_internal.range_below(kl_internal.find_path(v_state, p_address))

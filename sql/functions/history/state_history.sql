@@ -22,13 +22,18 @@ returns table (
     tags               text[],
     opened             bigint,
     closed             bigint,
-    from_version_no    bigint
+    from_version_no    bigint,
+    token_name         text,
+    person             text,
+    git_commit         text,
+    ci_run             text,
+    proven             text[]
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read');
+    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:view');
 begin
     return query
     with saves as (
@@ -73,9 +78,10 @@ begin
             where t.state_id = v.state_id and r.saves @> t.version_no
             order by t.tag
         ),
-        d.added + d.changed, d.changed + d.removed, r.from_no
+        d.added + d.changed, d.changed + d.removed, r.from_no, a.*
     from runs as r
     join kl_internal.state_versions as v on v.state_id = v_state.id and v.version_no = r.to_no
+    cross join lateral kl_internal.author_of(v) as a
     cross join lateral (select int8multirange(range_merge(r.saves)) - r.saves) as o (others)
     left join lateral (
         select
@@ -99,5 +105,6 @@ except the last one and those with a tag. versions: how many versions the row st
 from_version_no: the version before the first of them. added, changed and removed count the resource
 objects of this run alone; opened is added + changed, and closed is changed + removed. They are null
 if a version to compare was encrypted by the client, or pruned.
+token_name, person, git_commit, ci_run, proven: as in kl.version_author.
 p_every_save: a row for each version. p_limit: only so many rows.
 Raises: KL001, KL101, KL102, KL201, KL206.';

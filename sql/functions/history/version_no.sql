@@ -3,7 +3,7 @@ returns bigint
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
-    select kl_internal.find_version(kl_internal.find_state(p_state, 'state:read'), p_version);
+    select kl_internal.find_version(kl_internal.find_state(p_state, 'state:view'), p_version);
 $$;
 
 comment on function kl.version_no(text, text) is

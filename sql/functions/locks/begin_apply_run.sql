@@ -44,11 +44,13 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state_id uuid;
+    v_run kl_internal.apply_runs%rowtype;
 begin
-    perform kl_internal.require_permission('state:read');
-    v_state_id := (kl_internal.find_run(p_apply_id)).state_id;
-    perform kl_internal.find_place(kl_internal.full_name(v_state_id), 'state:read');
+    perform kl_internal.require_permission('state:read', p_slice => (kl_internal.caller()).slice);
+    v_run := kl_internal.find_run(p_apply_id);
+    perform kl_internal.find_place(
+        kl_internal.full_name(v_run.state_id), 'state:read', v_run.slice
+    );
     return kl_internal.describe_run(p_apply_id);
 end;
 $$;

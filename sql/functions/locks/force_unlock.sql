@@ -8,7 +8,9 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state    kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, p_create => true);
+    v_state    kl_internal.states%rowtype := kl_internal.lock_state_row(
+        p_state, p_create => true, p_slice => p_slice
+    );
     v_slice    text := coalesce(
         (
             select r.slice
@@ -27,7 +29,7 @@ begin
     from kl_internal.reservations as r
     where r.state_id = v_state.id and r.slice = v_slice and not r.waits
         and (p_lock_id is null or r.holder = p_lock_id);
-    if not found then
+    if not found and (kl_internal.caller()).slice is null then
         select c.* into v_conflict
         from kl_internal.find_conflicts(v_state.id, '', '{(,)}', '{}', '') as c
         where not c.waits

@@ -20,7 +20,7 @@ begin
         raise exception using
             errcode = 'KL001', message = 'a lock needs a LockInfo with an ID', detail = '{}';
     end if;
-    v_state := kl_internal.lock_state_row(p_state, p_create => true);
+    v_state := kl_internal.lock_state_row(p_state, p_create => true, p_slice => p_slice);
     if exists (
         select from kl_internal.reservations as r
         where r.state_id = v_state.id and r.holder = v_id and r.slice = p_slice and not r.waits
@@ -77,7 +77,9 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, true, 'finish');
+    v_state kl_internal.states%rowtype := kl_internal.lock_state_row(
+        p_state, true, 'finish', p_slice
+    );
     v_freed json;
 begin
     perform kl_internal.require_own_lock(v_state.id, p_lock_id);

@@ -15,7 +15,9 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, p_create => true);
+    v_state kl_internal.states%rowtype := kl_internal.lock_state_row(
+        p_state, p_create => true, p_slice => p_slice
+    );
 begin
     perform kl_internal.require_release();
     if (p_lane in ('native-slice', 'full-trunk-fallback')) is not true or exists (
@@ -78,7 +80,10 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, true, 'finish');
+    v_slice text := (kl_internal.caller()).slice;
+    v_state kl_internal.states%rowtype := kl_internal.lock_state_row(
+        p_state, true, 'finish', v_slice
+    );
     v_run   kl_internal.apply_runs%rowtype;
 begin
     if (p_status in ('committed', 'failed', 'aborted')) is not true then
@@ -90,7 +95,10 @@ begin
     from kl_internal.apply_runs as a
     where a.state_id = v_state.id and a.id = p_apply_id and a.slice is not null;
     if v_run.principal is distinct from (kl_internal.caller()).principal then
-        perform kl_internal.require_permission('state:write');  -- kl recover, with a new token
+        -- kl recover, with a new token
+        perform kl_internal.require_permission(
+            'state:write', p_slice => coalesce(v_run.slice, v_slice)
+        );
     end if;
     update kl_internal.apply_runs as a
     set slice = null, finished_at = clock_timestamp(),

@@ -4,7 +4,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_place record := kl_internal.find_place(p_state, 'state:read');
+    v_place record := kl_internal.find_place(p_state, 'state:read', p_slice);
     v_state kl_internal.states%rowtype;
     v_paths kl_internal.paths;
 begin

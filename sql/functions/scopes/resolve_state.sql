@@ -34,7 +34,10 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_permissions text[] := (kl_internal.unexpired_caller()).permissions;
+    v_permissions text[] := (
+        select case when c.slice is null then c.permissions else '{}' end
+        from kl_internal.unexpired_caller() as c
+    );
     v_reads       boolean := v_permissions && '{state:read,admin}';
     v_writes      boolean := v_permissions && '{state:write,admin}';
 begin

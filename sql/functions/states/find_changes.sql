@@ -39,6 +39,7 @@ begin
     else
         v_outside := kl_internal.changes_outside(p_state_id, p_slice, v_found.gone);
         perform kl_internal.refuse_taken(p_state_id, v_outside.taken);
+        perform kl_internal.refuse_takeover(p_state_id, p_slice, v_outside.made);
         delete from kl_internal.staged_objects as s
         where s.xact = pg_current_xact_id()
             and not p_slice.writes @> kl_internal.object_path(s.address, s.deposed)

@@ -10,7 +10,7 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_place record := kl_internal.find_place(p_state, p_permission);
+    v_place record := kl_internal.find_place(p_state, p_permission, p_slice);
     v_state kl_internal.states%rowtype;
 begin
     select s.* into v_state
@@ -55,14 +55,15 @@ $$;
 create or replace function kl_internal.lock_state_row(
     p_state      text,
     p_create     boolean default false,
-    p_permission text default 'state:write'
+    p_permission text default 'state:write',
+    p_slice      text default ''
 )
 returns kl_internal.states
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_place record := kl_internal.find_place(p_state, p_permission);
+    v_place record := kl_internal.find_place(p_state, p_permission, p_slice);
     v_state kl_internal.states%rowtype;
 begin
     loop
@@ -92,6 +93,7 @@ $$;
 create or replace function kl_internal.find_place(
     p_state            text,
     p_permission       text,
+    p_slice            text default '',
     out environment_id uuid,
     out name           text
 )
@@ -103,7 +105,7 @@ declare
         when p_permission = 'outputs:read' and (kl_internal.caller()).permissions = '{finish}'
             then 'finish'
         else p_permission
-    end);
+    end, p_slice => p_slice);
     v_parts    text[] := regexp_match(p_state, '^(ws_[^/]+)/(env_[^/]+)/(.+)$');
     v_database text;
 begin
@@ -151,10 +153,13 @@ begin
             detail = json_build_object('principal', v_caller.principal);
     end if;
     perform kl_internal.require_here(v_database);
+    if v_caller.slice is not null then
+        perform kl_internal.require_own_slice(v_caller, environment_id, name);
+    end if;
     if v_caller.permissions = '{finish}' then
         perform kl_internal.require_locked_state(v_caller, environment_id, name, p_permission);
     end if;
-    if p_permission not in ('state:read', 'outputs:read') then
+    if p_permission not in ('state:view', 'state:read', 'outputs:read') then
         perform kl_internal.keep_environment(environment_id);
     end if;
 end;
@@ -178,10 +183,15 @@ end is not null;
 -- The environments and the prefix of names that the caller may read. No row: nothing.
 create or replace function kl_internal.readable_places()
 returns table (environment_ids uuid[], state_prefix text)
-language sql stable rows 1 security definer
+language plpgsql stable rows 1 security definer
 set search_path = pg_catalog, pg_temp
 as $$
-    select c.environment_ids, c.state_prefix
-    from kl_internal.unexpired_caller() as c
-    where c.permissions && '{state:read,admin}';
+declare
+    v_caller kl_internal.caller := kl_internal.unexpired_caller();
+begin
+    perform kl_internal.refuse_slice_token(v_caller);
+    return query
+    select v_caller.environment_ids, v_caller.state_prefix
+    where v_caller.permissions && '{state:view,state:read,admin}';
+end;
 $$;

@@ -8,8 +8,9 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read', p_slice);
-    v_paths kl_internal.paths := kl_internal.readable_paths(v_state.id, p_slice);
+    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:view', p_slice);
+    v_slice kl_internal.slice_paths := kl_internal.find_slice(v_state.id, p_slice);
+    v_paths kl_internal.paths := v_slice.writes + v_slice.reads + v_slice.seen;
     v_ids   bigint[];
 begin
     perform kl_internal.find_clear_version(v_state, 'current');

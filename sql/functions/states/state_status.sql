@@ -5,7 +5,7 @@ set search_path = pg_catalog, pg_temp
 set timezone = 'UTC'
 as $$
 declare
-    v_place    record := kl_internal.find_place(p_state, 'state:read');
+    v_place    record := kl_internal.find_place(p_state, 'state:view');
     v_state_id uuid;
     v_status   json;
 begin

@@ -67,7 +67,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    perform kl_internal.require_permission('state:read');
+    perform kl_internal.require_permission('state:view');
     return query
     select
         kl_internal.short_name(s), s.id, s.version_no, v.object_count, s.deleted_at, (

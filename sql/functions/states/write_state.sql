@@ -15,7 +15,9 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state   kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, true, 'finish');
+    v_state   kl_internal.states%rowtype := kl_internal.lock_state_row(
+        p_state, true, 'finish', p_slice
+    );
     v_head    kl_internal.document_head := (p_serial, p_lineage, p_terraform_version, p_rest);
     v_lock    kl_internal.reservations%rowtype;
     v_run_id  text;
@@ -110,7 +112,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_place   record := kl_internal.find_place(p_state, 'finish');
+    v_place   record := kl_internal.find_place(p_state, 'finish', p_slice);
     v_state_id uuid := (
         select s.id
         from kl_internal.states as s

@@ -1,0 +1,85 @@
+"""Commands that get a token: login for people, token for jobs."""
+
+import os
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from cli import client, identity
+from cli.http_client import open_http
+from cli.options import TEXT, Command
+from cli.output import cell
+from pyengine.errors import KilolockError
+from pyengine.settings import Settings, load, trust
+from pyengine.settings.values import parse_server_url
+
+
+@click.command(cls=Command)
+@click.argument("url", type=TEXT)
+@click.option("-rule", metavar="NAME", type=TEXT, help="Sign in with a browser, under this rule.")
+def login(url: str, rule: str | None) -> None:
+    """Trust the server at URL with your token, or sign in to it.
+
+    kl takes the token from KL_TOKEN, from TF_HTTP_PASSWORD, or from your last sign-in. If only a
+    directory names a server, kl sends the token after you have run this command once.
+    """
+    server = parse_server_url(url)
+    if rule is not None:
+        issued = _exchange(_settings(server), rule=rule, **identity.authorize(server, rule))
+        trust.save_token(server, issued["token"])
+        click.echo(f"signed in until {cell(issued['expires_at'])}")
+    trust.approve(server)
+    click.echo(f"kl sends your token to {cell(server)} from now on")
+
+
+@click.command(cls=Command)
+@click.argument("url", type=TEXT)
+@click.argument("rule", type=TEXT, required=False)
+@click.option(
+    "-id-token-file",
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    help="The job's identity token [KL_ID_TOKEN, or the one of GitHub Actions].",
+)
+def token(url: str, rule: str | None, id_token_file: Path | None) -> None:
+    """Print a token for the server at URL, to put into TF_HTTP_PASSWORD.
+
+    With RULE, exchange the identity token of this CI job, and trust the server as kl login does.
+    Without it, print the token of your last sign-in.
+    """
+    server = parse_server_url(url)
+    if rule is None:
+        saved = trust.saved_token(server)
+        if saved is None or id_token_file:
+            raise click.UsageError(f"name a RULE, or first run: kl login {server} -rule NAME")
+        click.echo(saved)
+        return
+    id_token = identity.find_id_token(server, id_token_file, os.environ)
+    issued = _exchange(_settings(server), rule=rule, id_token=id_token)
+    try:
+        trust.approve(server)
+    except OSError as exc:  # many containers have a read-only home directory
+        click.echo(f"kl: cannot remember that you trust {server}: {exc}", err=True)
+    click.echo(issued["token"])
+
+
+def _settings(server: str) -> Settings:
+    return replace(load({"state_url": f"{server}/"}), token=None)
+
+
+def _exchange(settings: Settings, **proof: str) -> Any:  # noqa: ANN401 - any JSON
+    async def work() -> bytes:
+        async with open_http(settings) as http:
+            try:
+                return await http.exchange(proof)
+            except KilolockError as exc:
+                if exc.code != "unauthenticated":
+                    raise
+                # open_http would advise setting KL_TOKEN.
+                raise KilolockError("sign_in_failed", exc.message) from exc
+
+    return client.decode(client.run(work))
+
+
+COMMANDS: Final[tuple[click.Command, ...]] = (login, token)

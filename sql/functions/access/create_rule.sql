@@ -1,0 +1,144 @@
+create or replace function kl.create_rule(
+    p_name          text,
+    p_issuer        text,
+    p_audience      text,
+    p_claims        jsonb,
+    p_permissions   text[],
+    p_environment   text default null,
+    p_state_prefix  text default null,
+    p_slice         text default null,
+    p_lifetime      interval default '4 hours',
+    p_keys          jsonb default null,
+    p_scopes        text default null,
+    p_client_secret text default null
+)
+returns void
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_problem text;
+begin
+    perform kl.require_admin();
+    perform kl_internal.require_name(p_name);
+    perform kl_internal.check_permissions(p_permissions, p_slice);
+    v_problem := case
+        when coalesce(p_issuer, '')
+            !~ '^(https://[^/?#@\s]+|http://(localhost|127\.0\.0\.1)(:\d+)?)(/[^?#\s]*)?$'
+            then 'the issuer must be an https URL, exactly as in the claim iss'
+        when coalesce(p_audience, '') = '' then 'a rule needs an audience'
+        when jsonb_typeof(p_claims) is distinct from 'object'
+            then 'the claims must be an object, such as {"repository_id": "74"}'
+        when p_claims - '{iss,aud}'::text[] = '{}'
+            then 'a rule needs a claim besides iss and aud, or it admits every user of the issuer'
+        when p_claims @? 'strict $.* ? (@.type() != "string" || @ == "")'
+            then 'the value of each claim must be a string that is not empty'
+        when (p_lifetime > '0' and p_lifetime <= '7 days') is not true
+            then 'the lifetime must be longer than 0, and at most 7 days'
+        when not p_keys @? '$.keys[*].kty' or p_keys @? '$.keys[*] ? (exists (@.d) || exists (@.k))'
+            then 'the keys must be a JSON Web Key Set of public keys'
+        when p_scopes !~ '(^| )openid( |$)' then 'the scopes must include openid'
+        when p_client_secret is not null and p_scopes is null
+            then 'only a rule for people has a client secret'
+    end;
+    if v_problem is not null then
+        raise exception using errcode = 'KL001', detail = '{}', message = v_problem;
+    end if;
+    insert into kl_internal.rules (
+        name, issuer, audience, claims, keys, scopes, client_secret, permissions, environment_id,
+        state_prefix, slice, lifetime, created_by
+    )
+    values (
+        p_name, p_issuer, p_audience, p_claims, p_keys, p_scopes, p_client_secret, p_permissions,
+        case when p_environment is not null then kl_internal.find_environment(p_environment) end,
+        nullif(p_state_prefix, ''), p_slice, p_lifetime, kl_internal.actor()
+    )
+    on conflict (name) do nothing;
+    if not found then
+        raise exception using
+            errcode = 'KL001', detail = json_build_object('rule', p_name),
+            message = format('rule "%s" exists already; delete it first', p_name);
+    end if;
+    perform kl_internal.record_event(null, 'create_rule', to_json(r))
+    from kl.list_rules() as r
+    where r.name = p_name;
+end;
+$$;
+
+comment on function kl.create_rule(
+    text, text, text, jsonb, text[], text, text, text, interval, jsonb, text, text
+) is
+'Create a rule that gives a short-lived token to OpenID Connect identities with certain claims.
+
+p_claims: each must equal the identity''s claim, or be in it if that is a list. Permissions and
+limits are those of kl.create_token. p_keys: a JSON Web Key Set, if the server cannot fetch the
+issuer''s. p_scopes: makes it a rule for people with a browser; p_audience is then the client ID.
+Raises: KL001, KL101, KL102, KL206.';
+
+create or replace function kl.list_rules()
+returns table (
+    name          text,
+    issuer        text,
+    audience      text,
+    claims        jsonb,
+    scopes        text,
+    permissions   text[],
+    environment   text,
+    state_prefix  text,
+    slice         text,
+    lifetime      interval,
+    created_at    timestamptz,
+    created_by    text
+)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    perform kl.require_admin();
+    return query
+    select
+        r.name, r.issuer, r.audience, r.claims, r.scopes, r.permissions,
+        w.public_id || '/' || e.public_id, r.state_prefix, r.slice, r.lifetime, r.created_at,
+        r.created_by
+    from kl_internal.rules as r
+    left join kl_internal.environments as e on e.id = r.environment_id
+    left join kl_internal.workspaces as w on w.id = e.workspace_id
+    order by r.name;
+end;
+$$;
+
+comment on function kl.list_rules() is
+'List the OpenID Connect rules, without their client secrets.
+
+scopes: null in a rule for jobs.
+Raises: KL101, KL102.';
+
+create or replace function kl.delete_rule(p_name text, p_keep_tokens boolean default false)
+returns void
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    perform kl.require_admin();
+    delete from kl_internal.rules as r where r.name = p_name;
+    if not found then
+        raise exception using
+            errcode = 'KL001', detail = json_build_object('rule', p_name),
+            message = format('rule "%s" not found', p_name);
+    end if;
+    -- First, because the caller's own token may come from this rule.
+    perform kl_internal.record_event(
+        null, 'delete_rule', json_build_object('name', p_name, 'keep_tokens', p_keep_tokens)
+    );
+    update kl_internal.tokens as t
+    set revoked_at = clock_timestamp()
+    where t.name = p_name and t.identity is not null and t.revoked_at is null
+        and p_keep_tokens is not true;
+end;
+$$;
+
+comment on function kl.delete_rule(text, boolean) is
+'Delete an OpenID Connect rule, and revoke the tokens that it has issued.
+
+p_keep_tokens: let them expire instead, so that running applies can finish.
+Raises: KL001, KL101, KL102.';

@@ -1,0 +1,139 @@
+create or replace function kl.exchange_token(p_rule text, p_claims jsonb)
+returns table (token text, expires_at timestamptz)
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_rule     kl_internal.rules%rowtype;
+    v_token    kl_internal.tokens%rowtype;
+    v_identity jsonb := kl_internal.identity_of(p_claims);
+    v_claim    text;
+begin
+    perform kl_internal.require_server_itself();
+    -- The lock lets kl.delete_rule see, and revoke, this token.
+    select r.* into v_rule from kl_internal.rules as r where r.name = p_rule for share;
+    if not found then
+        raise exception using
+            errcode = 'KL101', detail = '{}', message = format('rule "%s" not found', p_rule);
+    end if;
+    select c.key into v_claim
+    from (
+        values ('iss', v_rule.issuer), ('aud', v_rule.audience)
+        union all
+        select e.key, e.value from jsonb_each_text(v_rule.claims) as e
+    ) as c (key, value)
+    where (p_claims ->> c.key = c.value or p_claims -> c.key @> to_jsonb(c.value)) is not true
+    limit 1;
+    if found then
+        -- Not the expected value: the caller may be a stranger with the same issuer.
+        raise exception using
+            errcode = 'KL102', detail = json_build_object('rule', p_rule, 'claim', v_claim),
+            message = format(
+                'rule "%s" does not admit this identity: its claim %s is %s', p_rule, v_claim,
+                coalesce(left((p_claims -> v_claim)::text, 200), 'missing')
+            );
+    end if;
+
+    -- A day is longer than an expired token may take to finish its apply.
+    delete from kl_internal.tokens as t
+    where t.id in (
+        select o.id
+        from kl_internal.tokens as o
+        where o.identity is not null and o.expires_at < now() - interval '1 day'
+        for update skip locked
+    );
+
+    token := kl_internal.new_token();
+    expires_at := clock_timestamp() + v_rule.lifetime;
+    insert into kl_internal.tokens (
+        name, hash, hint, permissions, environment_id, state_prefix, slice, identity, created_by,
+        expires_at
+    )
+    values (
+        p_rule, sha256(convert_to(token, 'UTF8')), left(token, 9), v_rule.permissions,
+        v_rule.environment_id, v_rule.state_prefix, v_rule.slice, v_identity,
+        v_identity ->> 'person', exchange_token.expires_at
+    )
+    returning * into v_token;
+    perform set_config('kl.actor', v_token.created_by, true);
+    perform kl_internal.record_event(
+        null, 'exchange_token',
+        to_json(v_identity || jsonb_build_object('token_id', v_token.id, 'name', p_rule))
+    );
+    return next;
+end;
+$$;
+
+comment on function kl.exchange_token(text, jsonb) is
+'Issue a token if the claims of a verified identity token match a rule. For servers.
+
+It trusts p_claims, so no client can call it. It deletes the tokens of rules that expired over a day
+ago.
+Raises: KL002, KL101, KL102.';
+
+create or replace function kl.identity_providers()
+returns table (
+    rule           text,
+    issuer         text,
+    audience       text,
+    keys           jsonb,
+    scopes         text,
+    client_secret  text
+)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    perform kl_internal.require_server_itself();
+    return query
+    select r.name, r.issuer, r.audience, r.keys, r.scopes, r.client_secret
+    from kl_internal.rules as r
+    order by r.name;
+end;
+$$;
+
+comment on function kl.identity_providers() is
+'List how to verify an identity token for each rule. For servers; no client can call it.
+
+Raises: KL002, KL102.';
+
+-- With --auth database, every transaction for a client has that client's token.
+create or replace function kl_internal.require_server_itself()
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if current_setting('kl.auth', true) is distinct from 'database' then
+        raise exception using
+            errcode = 'KL002', detail = '{}',
+            message = 'OpenID Connect needs: kld serve --auth database';
+    elsif (kl_internal.caller()).permissions <> '{}' then
+        raise exception using
+            errcode = 'KL102', detail = '{}', message = 'only the server may call this function';
+    end if;
+end;
+$$;
+
+-- What history keeps of the claims of GitHub Actions, GitLab, Kubernetes or a person. Users can
+-- often edit their own name and an unverified address, so those prove nothing.
+create or replace function kl_internal.identity_of(p_claims jsonb)
+returns jsonb
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select jsonb_strip_nulls(jsonb_build_object(
+        'issuer', p_claims ->> 'iss',
+        'subject', p_claims ->> 'sub',
+        'person', coalesce(
+            p_claims ->> 'actor', p_claims ->> 'user_login',
+            case when p_claims ->> 'email_verified' = 'true' then p_claims ->> 'email' end,
+            p_claims ->> 'upn', p_claims ->> 'sub'
+        ),
+        'repository', coalesce(p_claims ->> 'repository', p_claims ->> 'project_path'),
+        'git_commit', p_claims ->> 'sha',
+        'ci_run', coalesce(
+            p_claims ->> 'run_id', p_claims ->> 'job_id', p_claims #>> '{kubernetes.io,pod,name}'
+        )
+    ));
+$$;

@@ -1,0 +1,107 @@
+-- A token for one slice is refused unless a function passes that slice to the permission check. A
+-- function that does so must read and change nothing outside of the slice. Views refuse it.
+
+create or replace function kl.slice_access(p_state text, p_slice text)
+returns json
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_place record := kl_internal.find_place(p_state, 'state:read', p_slice);
+begin
+    return json_build_object(
+        'limited', (kl_internal.caller()).slice is not null,
+        'locks', array(
+            select json_build_object(
+                'lock_id', r.holder, 'who', r.info ->> 'Who', 'slice', r.slice, 'apply_id', a.id,
+                'addresses', array(
+                    select h.address from kl_internal.held_scopes(r.writes, '{}') as h
+                ),
+                'age_seconds', extract(epoch from now() - r.created_at)::bigint
+            )
+            from kl_internal.states as s
+            join kl_internal.reservations as r on r.state_id = s.id
+            left join kl_internal.apply_runs as a
+                on a.state_id = r.state_id and a.slice = r.slice and a.lock_id = r.holder
+            where s.environment_id = v_place.environment_id and s.name = v_place.name
+                and s.deleted_at is null and r.slice = p_slice and not r.waits
+            order by r.created_at
+        )
+    );
+end;
+$$;
+
+comment on function kl.slice_access(text, text) is
+'Show whether the caller''s token is limited to a slice, and the active locks of that slice.
+
+Such a token cannot call kl.state_status.
+Raises: KL001, KL101, KL102, KL206.';
+
+create or replace function kl_internal.refuse_slice_token(p_caller kl_internal.caller)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if p_caller.slice is not null then
+        raise exception using
+            errcode = 'KL102',
+            message = format('%s may use only the slice "%s"', p_caller.principal, p_caller.slice),
+            detail = json_build_object('principal', p_caller.principal, 'slice', p_caller.slice);
+    end if;
+end;
+$$;
+
+-- Only a permanent slice counts: every reader can create a temporary one, with any name and scope.
+create or replace function kl_internal.require_own_slice(
+    p_caller         kl_internal.caller,
+    p_environment_id uuid,
+    p_name           text
+)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if not exists (
+        select
+        from kl_internal.states as s
+        join kl_internal.slices as c on c.state_id = s.id
+        where s.environment_id = p_environment_id and s.name = p_name and s.deleted_at is null
+            and c.name = p_caller.slice and c.permanent
+    ) then
+        raise exception using
+            errcode = 'KL102',
+            message = format(
+                '%s may use only states that have the slice "%s"', p_caller.principal,
+                p_caller.slice
+            ),
+            detail = json_build_object('principal', p_caller.principal, 'slice', p_caller.slice);
+    end if;
+end;
+$$;
+
+-- A resource created through a slice joins it with all its instances. Without this check, a token
+-- could take over another team's resource by adding one instance. Raises: KL308.
+create or replace function kl_internal.refuse_takeover(
+    p_state_id uuid,
+    p_slice    kl_internal.slice_paths,
+    p_made     text[]
+)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if p_made <> '{}' and (kl_internal.caller()).slice is not null then
+        perform kl_internal.refuse_taken(p_state_id, array(
+            select m.address
+            from unnest(p_made) as m (address)
+            cross join lateral kl_internal.instance_paths(p_state_id, array[m.address]) as i (paths)
+            where i.paths && p_slice.taken or exists (
+                select from kl_internal.open_objects(p_state_id, i.paths - p_slice.writes)
+            )
+        ));
+    end if;
+end;
+$$;

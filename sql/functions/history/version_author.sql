@@ -1,0 +1,53 @@
+create or replace function kl.version_author(p_state text, p_version text default 'current')
+returns table (token_name text, person text, git_commit text, ci_run text, proven text[])
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state_id   uuid := kl.state_id(p_state);
+    v_version_no bigint := kl.version_no(p_state, p_version);
+begin
+    return query
+    select a.*
+    from kl_internal.state_versions as v
+    cross join lateral kl_internal.author_of(v) as a
+    where v.state_id = v_state_id and v.version_no = v_version_no;
+end;
+$$;
+
+comment on function kl.version_author(text, text) is
+'Show who wrote a version: the name of the token, the person, the git commit and the CI run.
+
+proven: the names of the columns that an identity provider has proven. The client reported the
+others.
+Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
+
+-- Versions from before migration sign_in have only the ID of their token. Inlined.
+create or replace function kl_internal.author_of(p_version kl_internal.state_versions)
+returns table (token_name text, person text, git_commit text, ci_run text, proven text[])
+language sql stable
+as $$
+    select
+        coalesce(p_version.identity ->> 'token_name', (
+            select t.name
+            from kl_internal.tokens as t
+            where t.id = kl_internal.uuid_or_null(substr(p_version.principal, length('token:') + 1))
+        )),
+        coalesce(p_version.identity ->> 'person', p_version.actor),
+        coalesce(p_version.identity ->> 'git_commit', a.git_commit),
+        coalesce(p_version.identity ->> 'ci_run', a.info ->> 'ci_run'),
+        array(
+            select c.name
+            from unnest('{person,git_commit,ci_run}'::text[]) as c (name)
+            where p_version.identity ? c.name
+        )
+    from (select kl_internal.uuid_or_null(p_version.run_id)) as r (id)
+    left join kl_internal.apply_runs as a on a.state_id = p_version.state_id and a.id = r.id;
+$$;
+
+create or replace function kl_internal.uuid_or_null(p_text text)
+returns uuid
+language sql immutable strict
+as $$
+    select case when p_text ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' then p_text::uuid end;
+$$;

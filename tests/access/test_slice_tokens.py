@@ -1,0 +1,78 @@
+"""A token for one slice does all the work of that slice, and reaches nothing else."""
+
+import pytest
+
+from tests.support.documents import instance, lock_info, resource, state
+
+
+@pytest.fixture
+def backend(guarded):
+    backend = guarded.server.backend()
+    backend.post(state(1, resource("mine"), resource("theirs", instance(index_key=0))))
+    backend.slice("mine", "terraform_data.mine")
+    return backend
+
+
+@pytest.fixture
+def send(guarded, backend, kld):
+    permissions = ("--permission=state:read", "--permission=state:write")
+    token = kld("token", "create", "team", "--slice=mine", *permissions)
+
+    def send(method, body=None, path=backend.path, **params):
+        return guarded.request(token, method, path, json=body, params={"slice": "mine"} | params)
+
+    return send
+
+
+def with_resource(document, added):
+    return document | {"serial": 9, "resources": [*document["resources"], added]}
+
+
+def test_it_locks_reads_and_writes_its_slice(backend, send, kld):
+    assert send("LOCK", lock_info("a")).is_success
+    document = send("GET").json()
+    assert [each["name"] for each in document["resources"]] == ["mine"]
+    assert send("POST", with_resource(document, resource("new")), ID="a").is_success
+    assert send("UNLOCK", lock_info("a")).is_success
+    assert len(backend.get().json()["resources"]) == 3
+    assert send("GET", version="v1").status_code == 403
+    assert "*?slice=mine" in kld("token", "list")
+
+
+@pytest.mark.parametrize("key", [0, 1])
+def test_it_cannot_take_over_a_resource(backend, send, key):
+    added = resource("theirs", instance({"id": "other"}, index_key=key))
+    response = send("POST", with_resource(send("GET").json(), added), force="true")
+    assert response.json()["error"] == "outside_slice"
+    assert backend.versions() == 1
+
+
+def test_it_cannot_release_another_lock(guarded, backend, send):
+    backend.slice("rest").lock(lock_info("other"))
+    body = {"state": backend.name, "slice": "mine", "lock_id": "other"}
+    assert send("POST", body, "/v1/call/force_unlock").status_code == 403
+    send("LOCK", lock_info("other"))
+    send("UNLOCK", lock_info("other"))
+    send("UNLOCK")
+    (lock,) = guarded.server.call("state_status", state=backend.name)["locks"]
+    assert lock["slice"] == "rest"
+
+
+def test_a_temporary_slice_of_the_same_name_does_not_count(guarded, send):
+    other = guarded.server.backend()
+    assert send("LOCK", lock_info("a"), other.path).status_code == 403
+    other.post(state(1, resource()))
+    scope = {"slice": "mine", "writes": ["terraform_data.a"], "permanent": False}
+    guarded.server.call("create_slice", state=other.name, **scope)
+    assert send("GET", path=other.path).status_code == 403
+
+
+def test_it_finishes_an_apply_after_it_expires(guarded, send):
+    send("LOCK", lock_info("a"))
+    document = with_resource(send("GET").json(), resource("new"))
+    guarded.server.rows(
+        "update kl_internal.tokens set expires_at = now() where name = 'team' returning 1"
+    )
+    assert send("POST", document, ID="a", slice="rest").status_code == 403
+    assert send("POST", document, ID="a").is_success
+    assert send("UNLOCK", lock_info("a")).is_success

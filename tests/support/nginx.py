@@ -1,0 +1,37 @@
+"""nginx and other programs that listen on loopback."""
+
+import socket
+import subprocess
+from contextlib import contextmanager
+
+from tests.support.daemons import require
+from tests.support.waiting import wait_for
+
+
+@contextmanager
+def listening(command, port, **options):
+    """Run a program inside the block, which begins once it accepts connections."""
+
+    def accepts():
+        assert process.poll() is None, f"{command[0]} exited"
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    with subprocess.Popen(command, **options) as process:
+        try:
+            wait_for(accepts)
+            yield
+        finally:
+            process.kill()
+
+
+def running_nginx(directory, servers, port):
+    """Return a context that runs nginx with some server blocks."""
+    kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+    paths = "".join(f"{kind}_temp_path {kind};" for kind in kinds)
+    (directory / "nginx.conf").write_text(
+        "daemon off; master_process off; pid nginx.pid; events {}\n"
+        f"http {{ access_log off; {paths}\n{servers}\n}}"
+    )
+    words = ["-p", directory, "-c", directory / "nginx.conf", "-e", "stderr"]
+    return listening([require("nginx"), *words], port)
