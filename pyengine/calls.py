@@ -15,6 +15,8 @@ from pyengine.states import stage_objects
 TAKE_RESOURCES: Final = ("commit_refresh",)
 # Each database masks what it knows to be sensitive.
 _EVERYWHERE: Final = ("cache_provider_schema",)
+# They follow dependencies between states. Only the main database sees those of all databases.
+_IN_MAIN: Final = ("blast_radius_across_states", "output_consumers")
 
 
 class _Named(Struct):
@@ -44,6 +46,8 @@ async def call(places: Places, caller: db.Caller, function: str, arguments: byte
     state = _state(text)
     if function in _EVERYWHERE and state is None:
         result, *_ = await places.run_everywhere(caller, run)
+    elif function in _IN_MAIN:
+        result = await run(places.main, caller)
     else:
         result = await places.run(state, caller, run)
     return (result or "null").encode()

@@ -1,11 +1,13 @@
 """A separate pool for the web UI and for reports, so that Terraform never waits behind them."""
 
+import asyncio
 from typing import Any, Final
 
 from sanic import Request, Sanic
 
 from pyengine import db
 from pyengine.places import Places
+from server.cache import keep_filled
 
 SESSIONS: Final = 8
 # Functions of /v1/call that can run long, and that no plan or apply needs.
@@ -34,7 +36,7 @@ _REPORTS: Final = frozenset(
 
 
 def attach(app: Sanic[Any, Any]) -> None:
-    """Give the application the pool, as `app.ctx.readers`."""
+    """Give the application the pool, as `app.ctx.readers`, and keep the query cache filled."""
     pool = db.Database(app.ctx.database.conninfo, max_size=SESSIONS, application_name="kld reader")
     app.ctx.readers = Places(pool, max_size=SESSIONS)
     app.register_listener(_open, "before_server_start")
@@ -49,8 +51,11 @@ def places_for(request: Request, function: str) -> Places:
 
 async def _open(app: Sanic[Any, Any]) -> None:
     await app.ctx.readers.main.open_later()
+    app.ctx.filling = asyncio.create_task(keep_filled(app.ctx.readers))
 
 
 async def _close(app: Sanic[Any, Any]) -> None:
+    app.ctx.filling.cancel()
+    await asyncio.wait([app.ctx.filling], timeout=1)
     await app.ctx.readers.aclose()
     await app.ctx.readers.main.close()

@@ -101,7 +101,7 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
     await _deploy_objects(conn, sql, statements)
     warnings = await conn.execute("select kl_internal.connect_databases()")
     await _run(conn, tree.GRANTS, sql.functions[tree.GRANTS])
-    await conn.execute(
+    deployed = await conn.execute(
         "insert into kl_internal.deployed_functions as d (checksum, release) values (%s, %s)"
         " on conflict (only_row) do update set checksum = excluded.checksum,"
         " release = excluded.release, applied_at = excluded.applied_at"
@@ -114,6 +114,10 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
         await _run(conn, repair, sql.migrations[repair])
     elif "0009_masking" in applied and "0001_schemas" not in applied:
         await conn.execute("select kl_internal.abbreviate_stored()")
+    if applied or deployed.rowcount:  # this release may mask differently
+        await conn.execute(
+            "select kl_internal.invalidate_states(array(select s.id from kl_internal.states as s))"
+        )
     created = [statement for statement in statements if statement.kind != "comment"]
     return Outcome(applied, len(created), advice, tuple(w for (w,) in await warnings.fetchall()))
 

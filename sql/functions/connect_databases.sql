@@ -53,11 +53,13 @@ begin
                     v_view.name, v_view.parent
                 );
                 execute format(
-                    'create or replace view kl.%I with (security_barrier) as (%s) union all'
+                    -- A union at the top level would compute even the columns that are not read.
+                    'create or replace view kl.%I with (security_barrier) as'
+                        ' select u.* from ((%s) union all'
                         ' select %s from kl_internal.%I as r'
                         ' cross join kl_internal.readable_elsewhere(%L) as p'
                         ' where starts_with(r.state_name, p.state_prefix)'
-                        ' and not kl_internal.is_local()',
+                        ' and not kl_internal.is_local()) as u',
                     v_view.name, rtrim(pg_get_viewdef(v_view.id), ';'), v_view.columns,
                     v_view.parent, v_server.id
                 );

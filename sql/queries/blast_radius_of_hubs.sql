@@ -2,12 +2,15 @@
 -- depth: how many steps away it is.
 with hub as (
     select
-        d.state_id,
+        r.state_id,
         d.depends_on
-    from kl.resource_dependencies as d
-    where d.depends_on_address is not null
-    group by d.state_id, d.depends_on
-    order by count(distinct d.address) desc, d.depends_on
+    from kl.resources as r
+    -- Each resource also lists itself, which shows that the state has it.
+    cross join lateral unnest(r.dependencies || r.config_address) as d (depends_on)
+    where r.deposed_key is null
+    group by r.state_id, d.depends_on
+    having bool_or(d.depends_on = r.config_address)
+    order by count(*) filter (where d.depends_on <> r.config_address) desc, d.depends_on
     limit 1
 )
 select

@@ -1,10 +1,12 @@
 -- What do most other resources depend on?
 -- dependents: how many instances depend on it, also indirectly.
 select
-    d.state_name,
+    r.state_name,
     d.depends_on,
-    count(distinct d.address) as dependents
-from kl.resource_dependencies as d
-group by d.state_name, d.depends_on
-order by dependents desc, d.state_name, d.depends_on
+    count(*) as dependents
+from kl.resources as r
+cross join lateral unnest(r.dependencies) as d (depends_on)
+where r.deposed_key is null
+group by r.state_id, r.state_name, d.depends_on
+order by dependents desc, r.state_name, d.depends_on
 limit 20;

@@ -1,13 +1,13 @@
 -- Which ARNs are managed in more than one place?
 -- places: the state and the address of each resource with this ARN.
 select
-    r.attributes ->> 'arn' as arn,
+    r.arn,
     count(*) as objects,
     array_agg(r.state_name || ': ' || r.address order by r.state_name, r.address) as places
 from kl.resources as r
 where r.mode = 'managed'
     and r.deposed_key is null
-    and r.attributes ->> 'arn' <> '(sensitive value)'
-group by r.attributes ->> 'arn'
+    and r.arn <> '(sensitive value)'
+group by r.arn
 having count(*) > 1
 order by objects desc, arn;

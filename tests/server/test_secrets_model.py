@@ -193,6 +193,19 @@ class Estate:
             self.document | {"serial": serial + 2}, source="import"
         ).raise_for_status()
 
+    @write
+    def mark_while_the_cache_fills(self):
+        self.move_to_other_state()
+        self.choose()
+        self.server.rows("select kl.reset_cache(state) from kl.states")
+        with self.server.database.connect() as filler, filler.transaction():
+            filler.execute("select kl.fill_cache()")
+            self.mark()
+
+    def check_cache(self):
+        self.server.rows("select kl.fill_cache()")
+        assert not self.server.rows("select v.* from kl.states, kl.verify_state(state) as v")
+
     def cache_schema(self):
         block = {"attributes": [{"name": "password", "sensitive": True}], "block_types": []}
         source = {"source": "terraform.io/builtin/terraform", "hash": "1", "provider": {}}
@@ -233,9 +246,11 @@ def test_no_sequence_of_writes_shows_a_secret(newest_cluster, capfd, seed, round
             step(estate)
             estate.search([*query_results(analyst), ("response", str(estate.responses))], done)
             estate.responses.clear()
+            estate.check_cache()
         estate.search(pages(server), done)
         estate.cache_schema()  # last, since it masks every password whatever the writes did
         estate.search(query_results(analyst), done)
+        estate.check_cache()
         ((directory,),) = server.rows("show data_directory")
     log = "".join(capfd.readouterr())
     assert "POST /v1/call/scrub_state 200" in log

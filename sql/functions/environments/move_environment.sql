@@ -30,7 +30,8 @@ as $$
             t.columns, t.name, t.key, p_environment_id
         ),
         format('copy kl_internal.%I (%s) from stdin (format binary)', t.name, t.columns)
-    from kl_internal.state_tables as t;
+    from kl_internal.state_tables as t
+    where t.name not in ('resource_cache', 'cache_backlog');  -- other schemas apply there
 $$;
 
 create or replace function kl_internal.delete_states(p_environment_id uuid)
@@ -125,6 +126,9 @@ begin
         end if;
     end loop;
 
+    perform kl_internal.invalidate_states(array(
+        select s.id from kl_internal.states as s where s.environment_id = p_environment_id
+    ));
     analyze kl_internal.states, kl_internal.state_versions, kl_internal.objects,
         kl_internal.blocks, kl_internal.dependency_sets;
 

@@ -170,6 +170,7 @@ begin
         delete from kl_internal.slices as s where s.state_id = p_state_id;
         delete from kl_internal.provider_configs as c where c.state_id = p_state_id;
         delete from kl_internal.sensitive_marks as m where m.state_id = p_state_id;
+        perform kl_internal.drop_cache(p_state_id);
     end if;
     -- A slice counts changes since its last write. From now on, since the first version that stays.
     update kl_internal.slices as s

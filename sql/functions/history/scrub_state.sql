@@ -16,6 +16,7 @@ begin
         if p_apply then
             select s.* into v_state from kl_internal.states as s where s.id = v_state.id for update;
             perform kl_internal.scrub_objects(v_state, v_forms);
+            perform kl_internal.drop_cache(v_state.id);
             update kl_internal.state_versions as v
             set rest = kl_internal.scrub_json(v.rest, v_forms)
             where v.state_id = v_state.id and kl_internal.scrub_json(v.rest, v_forms) is not null
@@ -225,7 +226,8 @@ begin
         select t.name, string_agg(format('t.%I', a.attname), ', ') as columns
         from kl_internal.state_tables as t
         join pg_attribute as a on a.attrelid = ('kl_internal.' || t.name)::regclass
-        where t.key = 'state_id' and t.name <> 'objects' and a.attnum > 0 and not a.attisdropped
+        where t.key = 'state_id' and a.attnum > 0 and not a.attisdropped
+            and t.name not in ('objects', 'resource_cache', 'cache_backlog')
             and a.atttypid <> all ('{uuid,bytea,timestamptz}'::regtype[])
         group by t.name
         order by t.name

@@ -10,6 +10,9 @@ begin
     select d.* from kl_internal.damage(v_state) as d
     union all
     select d.* from kl_internal.unreadable_resources(v_state.id) as d;
+    if not found then  -- a corrupt object also differs from its cached row
+        return query select d.* from kl_internal.damaged_cache(v_state) as d;
+    end if;
 end;
 $$;
 

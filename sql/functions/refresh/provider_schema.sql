@@ -70,6 +70,9 @@ begin
             case r.key when '' then '[]' else kl_internal.schema_marks(r.value -> 'block') end
         from jsonb_each(p_resources || jsonb_build_object('', p_provider)) as r
         on conflict (state_id, type, source, hash) do nothing;
+        if found then
+            perform kl_internal.invalidate_states(array[v_state_id]);
+        end if;
 
         -- Without a schema, earlier refreshes took every change for drift.
         update kl_internal.drift as d
@@ -94,6 +97,13 @@ begin
     select p_source, p_hash, r.key, r.value, kl_internal.schema_marks(r.value -> 'block')
     from jsonb_each(p_resources) as r
     on conflict (source, hash, type) do nothing;
+    if found then
+        perform kl_internal.invalidate_states(array(
+            select distinct c.state_id
+            from kl_internal.resource_cache as c
+            where c.type in (select jsonb_object_keys(p_resources))
+        ));
+    end if;
 end;
 $$;
 

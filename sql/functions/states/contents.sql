@@ -7,11 +7,7 @@ select
     o.dependencies, coalesce(o.provider, b.provider) as provider,
     b.config_path, b.module, b.mode, b.type, b.name,
     v.serial, v.created_at, v.source, v.actor, v.run_id,
-    d.document,
-    kl_internal.masked_attributes(
-        d.document, b.type, o.unmarked or kl_internal.omits_marks(v.terraform_version),
-        d.marks, d.schema_marks
-    ) as attributes,
+    d.document, d.attributes,
     kl_internal.masked_attributes(
         d.document, b.type, o.unmarked or kl_internal.omits_marks(v.terraform_version),
         d.marks, d.schema_marks, p_digests => true
@@ -20,21 +16,28 @@ from kl_internal.objects as o
 join kl_internal.blocks as b on b.state_id = o.state_id and b.digest = o.block
 left join kl_internal.state_versions as v on v.state_id = o.state_id and v.version_no = o.opened_no
 cross join lateral (
-    -- Parsed once for all columns, and only if one is read.
-    select
-        coalesce(o.abbreviated, kl_internal.projected(o.body)) as document,
-        array(
-            select m.marks
-            from kl_internal.sensitive_marks as m
-            where m.state_id = o.state_id and m.config_path = b.config_path
-        ) as marks,
-        array(
-            select r.marks from kl_internal.resource_schemas as r where r.type = b.type
-            union all
-            select r.marks
-            from kl_internal.state_schemas as r
-            where r.state_id = o.state_id and r.type = b.type
-        ) as schema_marks
+    -- Parsed and masked once for all columns, and only if one is read.
+    select p.*, kl_internal.masked_attributes(
+        p.document, b.type, o.unmarked or kl_internal.omits_marks(v.terraform_version),
+        p.marks, p.schema_marks
+    ) as attributes
+    from (
+        select
+            coalesce(o.abbreviated, kl_internal.projected(o.body)) as document,
+            array(
+                select m.marks
+                from kl_internal.sensitive_marks as m
+                where m.state_id = o.state_id and m.config_path = b.config_path
+            ) as marks,
+            array(
+                select r.marks from kl_internal.resource_schemas as r where r.type = b.type
+                union all
+                select r.marks
+                from kl_internal.state_schemas as r
+                where r.state_id = o.state_id and r.type = b.type
+            ) as schema_marks
+        offset 0
+    ) as p
     offset 0
 ) as d;
 
@@ -52,7 +55,15 @@ $$;
 -- The current objects of all states that the caller may read, except encrypted states.
 create or replace view kl_internal.current_contents as
 select s.name as state_name, s.environment_id, c.*
-from kl_internal.visible_states as s
-join kl_internal.state_versions as n
-    on n.state_id = s.id and n.version_no = s.version_no and not n.encrypted
+from kl_internal.clear_states as s
 join kl_internal.contents as c on c.state_id = s.id and c.closed_no is null;
+
+-- The visible states that their clients do not encrypt.
+create or replace view kl_internal.clear_states as
+select s.id, s.name, s.environment_id
+from kl_internal.visible_states as s
+where not exists (
+    select
+    from kl_internal.state_versions as v
+    where v.state_id = s.id and v.version_no = s.version_no and v.encrypted
+);

@@ -32,7 +32,15 @@ begin
                 -- Everything is sensitive: the whole output, or each attribute.
                 v_path := case p_type when '' then '[]' else '[{}]' end;
             end if;
-            v_value := kl_internal.mask_path(v_value, v_path, p_digests);
+            v_value := case
+                -- A sensitive password must not hide which state is read.
+                when p_type = 'terraform_remote_state' and v_path #>> '{0,value}' = 'config'
+                    and jsonb_typeof(v_value #> '{config,value}') = 'object'
+                then jsonb_set(v_value, '{config,value}', kl_internal.mask_path(
+                    v_value #> '{config,value}', v_path - 0, p_digests
+                ))
+                else kl_internal.mask_path(v_value, v_path, p_digests)
+            end;
         end loop;
     end loop;
     if p_type = 'terraform_remote_state' then

@@ -3,13 +3,8 @@ with (security_barrier)
 as
 select
     c.state_id, c.state_name, c.address, c.module, c.mode, c.type, c.name,
-    kl_internal.projected(c.index_key::json) as index_key, c.deposed as deposed_key, c.provider,
-    c.document @> '{"status": "tainted"}' as tainted,
-    case jsonb_typeof(c.document -> 'schema_version')
-        when 'number' then (c.document -> 'schema_version')::numeric else 0
-    end as schema_version,
-    c.attributes,
-    coalesce(c.document -> 'sensitive_attributes', '[]') as sensitive_attributes,
+    c.index_key, c.deposed as deposed_key, c.provider, c.tainted, c.schema_version, c.attributes,
+    c.sensitive_attributes,
     array(
         select kl_internal.path_address(p.path)
         from kl_internal.dependency_sets as d
@@ -17,11 +12,11 @@ select
         where d.state_id = c.state_id and d.digest = c.dependencies
         order by p.path
     ) as dependencies,
-    c.document @> '{"create_before_destroy": true}' as create_before_destroy,
-    c.opened_no as create_version_no, c.serial as create_serial, c.created_at,
-    c.actor as create_actor, kl_internal.path_address(c.config_path) as config_address, c.path
-from kl_internal.current_contents as c
-where c.mode <> 'output';
+    c.create_before_destroy, c.opened_no as create_version_no, v.serial as create_serial,
+    v.created_at, v.actor as create_actor,
+    kl_internal.path_address(c.config_path) as config_address, c.path, c.resource_id, c.arn
+from kl_internal.current_resources as c
+left join kl_internal.state_versions as v on v.state_id = c.state_id and v.version_no = c.opened_no;
 
 comment on view kl.resources is
 'One row for each resource object of each state, with secrets masked. Start here.
@@ -36,6 +31,9 @@ comment on column kl.resources.create_version_no is
 'The version that made the object what it is now.';
 comment on column kl.resources.config_address is 'The address without instance keys.';
 comment on column kl.resources.path is 'Sorts like a document; see kl.address_path.';
+comment on column kl.resources.resource_id is
+'The attribute id, masked like attributes. Indexed for equality. Null beyond 2,500 bytes.';
+comment on column kl.resources.arn is 'The attribute arn, in the same way as resource_id.';
 
 create or replace view kl.resource_history
 with (security_barrier)

@@ -11,10 +11,13 @@ returns table (
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- drops the branches and columns that are not needed
 as $$
 declare
     v_state_id uuid := case when p_state is not null then kl.state_id(p_state) end;
     v_words    text[] := regexp_split_to_array(trim(p_text), '\s+');
+    -- An ID or ARN is one word with a digit or a sign.
+    v_is_id    boolean := cardinality(v_words) = 1 and v_words[1] ~ '[0-9:/-]';
     -- For LIKE. Paths have control characters in place of "[" and ".".
     v_patterns text[] := array(
         select '%' || regexp_replace(
@@ -24,40 +27,10 @@ declare
     );
 begin
     return query
-    with searched as materialized (
-        select s.id
-        from kl_internal.visible_states as s
-        join kl_internal.state_versions as v
-            on v.state_id = s.id and v.version_no = s.version_no and not v.encrypted
-        where v_state_id is null or s.id = v_state_id
-    ),
-    blocks as materialized (
-        select b.state_id, b.digest, b.type, kl_internal.config_module(b) as module
-        from searched as s
-        join kl_internal.blocks as b on b.state_id = s.id and b.mode <> 'output'
-    )
-    select
-        o.state_id, o.address, b.module, b.type, o.opened_no, v.created_at, v.actor, o.path
-    from searched as s
-    join kl_internal.objects as o
-        on o.state_id = s.id and o.closed_no is null and o.deposed is null
-    join blocks as b on b.state_id = o.state_id and b.digest = o.block
-    join kl_internal.state_versions as v
-        on v.state_id = o.state_id and v.version_no = o.opened_no
-    where lower(o.path) like all (v_patterns) or o.id in (
-        -- An ID or ARN is one word with a digit or a sign. Look for the text first: it is faster
-        -- than reading JSON. What is masked is not found.
-        select c.id
-        from kl_internal.objects as f
-        cross join lateral kl_internal.content_of(f.state_id, f.id) as c
-        where cardinality(v_words) = 1 and v_words[1] ~ '[0-9:/-]'
-            and f.state_id in (select s.id from searched as s) and f.closed_no is null
-            and strpos(f.body::text, v_words[1]) > 0
-            and (
-                strpos(c.attributes ->> 'id', v_words[1]) > 0
-                or strpos(c.attributes ->> 'arn', v_words[1]) > 0
-            )
-    );
+    select r.state_id, r.address, r.module, r.type, r.version_no, r.changed_at, r.actor, r.path
+    from kl_internal.searched_resources(v_state_id) as r
+    where lower(r.path) like all (v_patterns)
+        or v_is_id and (strpos(r.resource_id, v_words[1]) > 0 or strpos(r.arn, v_words[1]) > 0);
 end;
 $$;
 
@@ -68,3 +41,89 @@ p_text: all words must be in the address, in upper or lower case. One word with 
 ":/-" is also looked up in IDs and ARNs, unless they are masked. An empty text finds everything.
 p_state: only this state. actor, changed_at: who changed the resource last, and when.
 Raises: KL001, KL101, KL102, KL201, KL206.';
+
+create or replace function kl.locate_resources(
+    p_text    text,
+    p_state   text default null,
+    p_partial boolean default false
+)
+returns table (
+    state       text,
+    state_id    uuid,
+    address     text,
+    module      text,
+    type        text,
+    version_no  bigint,
+    changed_at  timestamptz,
+    actor       text,
+    path        text,
+    exact       boolean
+)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+    v_state_id uuid := case when p_state is not null then kl.state_id(p_state) end;
+    v_id       text := trim(p_text);
+begin
+    perform kl_internal.require_permission('state:read');
+    if not p_partial and v_id not in ('', '(sensitive value)') then
+        return query
+        select
+            coalesce(p_state, (
+                select s.short_name from kl.states as s where s.state_id = r.state_id
+            )),
+            r.state_id, r.address, r.module, r.type, r.version_no, r.changed_at, r.actor, r.path,
+            true
+        from kl_internal.searched_resources(v_state_id) as r
+        where r.resource_id = v_id or r.arn = v_id;
+        if found then
+            return;
+        end if;
+    end if;
+    return query
+    select coalesce(p_state, s.short_name), r.*, false
+    from kl.search_resources(p_text, p_state) as r
+    left join kl.states as s on p_state is null and s.state_id = r.state_id;
+end;
+$$;
+
+comment on function kl.locate_resources(text, text, boolean) is
+'Find the resources that have an ID or ARN, by index. If there are none, search for the string.
+
+The search and the columns are those of kl.search_resources. p_partial: search in any case. state:
+the name for commands. exact: the row comes from the index. Masked values are not found.
+Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- The instances of a state of this database or, for null, of all states in all databases. Inlined.
+create or replace function kl_internal.searched_resources(p_state_id uuid)
+returns table (
+    state_id uuid, address text, module text, type text, version_no bigint, changed_at timestamptz,
+    actor text, path text, resource_id text, arn text
+)
+language sql stable
+as $$
+    select
+        r.state_id, r.address,
+        case
+            when strpos(r.module, '[') = 0 then r.module
+            else kl_internal.path_address(kl_internal.config_path(r.module))
+        end,
+        r.type, r.opened_no, r.created_at, r.actor, r.path, r.resource_id, r.arn
+    from (
+        select
+            c.state_id, c.address, c.module, c.type, c.opened_no, v.created_at, v.actor, c.path,
+            c.resource_id, c.arn
+        from kl_internal.current_resources as c
+        left join kl_internal.state_versions as v
+            on v.state_id = c.state_id and v.version_no = c.opened_no
+        where c.state_id = p_state_id and c.deposed is null
+        union all
+        select
+            r.state_id, r.address, r.module, r.type, r.create_version_no, r.created_at,
+            r.create_actor, r.path, r.resource_id, r.arn
+        from kl.resources as r
+        where p_state_id is null and r.deposed_key is null
+    ) as r;
+$$;

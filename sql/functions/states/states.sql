@@ -6,11 +6,15 @@ select
     w.public_id || '/' || e.public_id || '/' || s.name as state,
     w.public_id as workspace_id, e.public_id as env_public_id, v.id as version_id, v.version_no,
     v.serial, v.lineage, v.terraform_version, v.object_count, v.output_count, v.encrypted, v.source,
-    v.actor, s.created_at, v.created_at as updated_at, s.id, v.encrypted as opaque
+    v.actor, s.created_at, v.created_at as updated_at, s.id, v.encrypted as opaque,
+    case when e.is_default then '' else w.public_id || '/' || e.public_id || '/' end || s.name
+        as short_name
 from kl_internal.visible_states as s
-join kl_internal.environments as e on e.id = s.environment_id
-join kl_internal.workspaces as w on w.id = e.workspace_id
-join kl_internal.state_versions as v on v.state_id = s.id and v.version_no = s.version_no;
+-- These always match. As outer joins they keep the row estimate, and cost nothing if unused.
+left join kl_internal.environments as e on e.id = s.environment_id
+left join kl_internal.workspaces as w on w.id = e.workspace_id
+left join kl_internal.state_versions as v on v.state_id = s.id and v.version_no = s.version_no
+where s.version_no > 0;
 
 comment on view kl.states is
 'One row for each state, with its current version.
@@ -20,6 +24,8 @@ comment on column kl.states.object_count is
 'How many resource objects it has, deposed ones included.';
 comment on column kl.states.encrypted is
 'Its client encrypts the state, so nobody can query its resources.';
+comment on column kl.states.short_name is
+'The name in kl list: state_name in the default environment, otherwise state.';
 comment on column kl.states.id is 'The same as state_id.';
 comment on column kl.states.opaque is 'An older name for encrypted.';
 
@@ -44,15 +50,14 @@ begin
     perform kl_internal.require_permission('state:read');
     return query
     select
-        case when e.is_default then s.state_name else s.state end, s.state_id, s.version_no,
+        s.short_name, s.state_id, s.version_no,
         s.serial, s.object_count, s.source, s.actor, s.updated_at, s.encrypted, (
             select string_agg(coalesce(nullif(l.who, ''), l.lock_id), ', ' order by l.acquired_at)
             from kl.state_locks as l
             where l.state_id = s.state_id
         ), s.encrypted
     from kl.states as s
-    join kl_internal.environments as e on e.public_id = s.env_public_id
-    order by not e.is_default, 1;
+    order by s.short_name = s.state, 1;
 end;
 $$;
 

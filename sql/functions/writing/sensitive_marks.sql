@@ -23,6 +23,7 @@ begin
     )
     select array_agg(a.config_path) into v_paths from added as a;
     if v_paths is not null then
+        perform kl_internal.invalidate_paths(p_state_id, v_paths);
         perform kl_internal.share_marks(p_state_id, v_paths);
     end if;
 end;
@@ -36,6 +37,8 @@ set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
 as $$
 declare
+    v_own_paths      text[];
+    v_other_states   uuid[];
     v_crosses_states boolean := (
         select bool_or(r.other_state_id <> p_state_id)
         from kl_internal.renames as r
@@ -63,16 +66,26 @@ begin
                 and exists (select from kl_internal.states as t where t.id = r.other_state_id)
             offset 0  -- by index, whatever the planner believes of the sizes
         ) as r
+    ),
+    added as (
+        insert into kl_internal.sensitive_marks (state_id, config_path, digest, marks)
+        select s.state_id, s.config_path, kl_internal.text_digest(s.marks::text), s.marks
+        from shared as s
+        where not exists (
+            select
+            from kl_internal.sensitive_marks as m
+            where m.state_id = s.state_id and m.config_path = s.config_path and m.marks = s.marks
+            offset 0
+        )
+        returning state_id, config_path
     )
-    insert into kl_internal.sensitive_marks (state_id, config_path, digest, marks)
-    select s.state_id, s.config_path, kl_internal.text_digest(s.marks::text), s.marks
-    from shared as s
-    where not exists (
-        select
-        from kl_internal.sensitive_marks as m
-        where m.state_id = s.state_id and m.config_path = s.config_path and m.marks = s.marks
-        offset 0
-    );
+    select
+        array_agg(a.config_path) filter (where a.state_id = p_state_id),
+        array_agg(a.state_id) filter (where a.state_id <> p_state_id)
+    into v_own_paths, v_other_states
+    from added as a;
+    perform kl_internal.invalidate_paths(p_state_id, v_own_paths);
+    perform kl_internal.invalidate_states(v_other_states);
 end;
 $$;
 

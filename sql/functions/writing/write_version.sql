@@ -39,12 +39,12 @@ begin
         set closed_no = v_version.version_no
         where o.state_id = p_state_id and o.id = any (p_closed) and o.closed_no is null
             and o.digest not in (select s.digest from same as s)
-        returning o.digest, starts_with(o.address, 'output.') as is_output
+        returning o.id, o.digest, starts_with(o.address, 'output.') as is_output
     )
     select
         count(*) filter (where not c.is_output) as objects,
         count(*) filter (where c.is_output) as outputs,
-        coalesce(bit_xor(kl_internal.digest_bits(c.digest)), 0) as bits
+        coalesce(bit_xor(kl_internal.digest_bits(c.digest)), 0) as bits, array_agg(c.id) as ids
     into v_closed
     from closed as c;
 
@@ -61,12 +61,12 @@ begin
             s.provider, s.body, s.unmarked, kl_internal.abbreviated(s.body)
         from kl_internal.staged_objects as s
         where s.xact = pg_current_xact_id()
-        returning digest, starts_with(address, 'output.') as is_output
+        returning id, digest, starts_with(address, 'output.') as is_output
     )
     select
         count(*) filter (where not o.is_output) as objects,
         count(*) filter (where o.is_output) as outputs,
-        coalesce(bit_xor(kl_internal.digest_bits(o.digest)), 0) as bits
+        coalesce(bit_xor(kl_internal.digest_bits(o.digest)), 0) as bits, array_agg(o.id) as ids
     into v_opened
     from opened as o;
     delete from kl_internal.staged_objects as s where s.xact = pg_current_xact_id();
@@ -98,10 +98,15 @@ begin
 
     perform kl_internal.keep_encrypted(p_state_id, v_version.version_no);
     update kl_internal.states as s set version_no = v_version.version_no where s.id = p_state_id;
-    if p_origin.source in ('http_backend', 'import', 'apply') and p_closed <> '{}' then
+    if p_closed <> '{}' and (
+        p_origin.source in ('http_backend', 'import', 'apply')
+        or p_scopes <> '{}'  -- a document that was pushed with the source refresh
+    ) then
         perform kl_internal.carry_masks(v_version);
     end if;
     perform kl_internal.settle_drift(p_state_id, v_version.version_no, p_origin.source, p_scopes);
+    perform kl_internal.invalidate_objects(p_state_id, v_closed.ids || v_opened.ids);
+    perform kl_internal.fill_if_small(p_state_id);
     perform kl_internal.refresh_statistics(
         v_opened.objects, v_version.object_count - coalesce(v_base.object_count, 0)
     );
@@ -200,7 +205,7 @@ begin
         select c.reltuples from pg_class as c where c.oid = 'kl_internal.objects'::regclass
     )) then
         analyze (skip_locked) kl_internal.objects (
-            state_id, id, opened_no, closed_no, block, dependencies, path
+            state_id, id, opened_no, closed_no, block, dependencies, path, deposed
         );
         analyze (skip_locked) kl_internal.blocks;
         analyze (skip_locked) kl_internal.dependency_sets (state_id, digest);

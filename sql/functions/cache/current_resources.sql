@@ -1,0 +1,75 @@
+-- The current resource objects that the caller may read, except those of encrypted states. They
+-- come from the cache, unless their state has a backlog (fill_cache.sql).
+create or replace view kl_internal.current_resources as
+select s.name as state_name, c.*
+from kl_internal.clear_states as s
+join kl_internal.resource_cache as c on c.state_id = s.id
+-- Not an anti-join, whose estimate would depend on the statistics of a queue.
+where s.id not in (select b.state_id from kl_internal.cache_backlog as b)
+union all
+select s.name, c.*
+from kl_internal.clear_states as s
+join kl_internal.computed_resources as c on c.state_id = s.id
+where exists (select from kl_internal.cache_backlog as b)
+    and s.id = any (array(select distinct b.state_id from kl_internal.cache_backlog as b));
+
+-- What kl_internal.resource_cache must contain, in the order of its columns.
+create or replace view kl_internal.computed_resources as
+select
+    c.state_id, c.id, c.opened_no, c.address, c.module, c.mode, c.type, c.name,
+    kl_internal.projected(c.index_key::json) as index_key, c.deposed, c.provider, c.dependencies,
+    c.config_path, c.path,
+    c.document @> '{"status": "tainted"}' as tainted,
+    c.document @> '{"create_before_destroy": true}' as create_before_destroy,
+    case jsonb_typeof(c.document -> 'schema_version')
+        when 'number' then (c.document -> 'schema_version')::numeric else 0
+    end as schema_version,
+    coalesce(c.document -> 'sensitive_attributes', '[]') as sensitive_attributes,
+    kl_internal.indexable(c.attributes ->> 'id') as resource_id,
+    kl_internal.indexable(c.attributes ->> 'arn') as arn,
+    case
+        when c.mode = 'data' and c.type = 'terraform_remote_state'
+            and c.attributes @> '{"backend": "http"}'
+        then kl_internal.indexable(kl_internal.read_state_url(coalesce(
+            c.attributes #>> '{config,value,address}', c.attributes #>> '{config,address}'
+        )))
+    end as reads_state,
+    c.attributes
+from kl_internal.contents as c
+where c.closed_no is null and c.mode <> 'output';
+
+-- Null for a string that may not fit into an index row. Inlined.
+create or replace function kl_internal.indexable(p_text text)
+returns text
+language sql immutable parallel safe
+as $$
+    select case when pg_catalog.octet_length(p_text) <= 2500 then p_text end;
+$$;
+
+-- The cached rows that differ from their objects, unless the backlog accounts for them.
+create or replace function kl_internal.damaged_cache(p_state kl_internal.states)
+returns table (version_no bigint, address text, deposed_key text, problem text)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with backlog as (
+        select b.object_ids from kl_internal.cache_backlog as b where b.state_id = p_state.id
+    )
+    select
+        min(r.opened_no), min(r.address), min(r.deposed),
+        'the query cache does not match the object; repair it in SQL with kl.reset_cache(STATE)'
+    from (
+        select c.id, c.opened_no, c.address, c.deposed, kl_internal.text_digest(c::text) as digest
+        from kl_internal.resource_cache as c
+        where c.state_id = p_state.id
+        union all
+        select c.id, c.opened_no, c.address, c.deposed, kl_internal.text_digest(c::text)
+        from kl_internal.computed_resources as c
+        where c.state_id = p_state.id
+        union all
+        select unnest(b.object_ids), null, null, null, null from backlog as b
+    ) as r
+    where not exists (select from backlog as b where b.object_ids is null)
+    group by r.id
+    having count(r.digest) = count(*) and (count(*) = 1 or count(distinct r.digest) > 1);
+$$;

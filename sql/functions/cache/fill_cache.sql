@@ -1,0 +1,210 @@
+-- Why a stale row of kl_internal.resource_cache is never shown:
+-- 1. A transaction that changes an object or its masks also adds the object to cache_backlog.
+-- 2. Views ignore the cache of a state that has a backlog in their snapshot.
+-- 3. A filler removes a batch first, and computes its rows in a later snapshot. A change that this
+--    snapshot misses has a batch of its own. Only one filler works on a state at a time.
+-- Writers never wait for a filler.
+create or replace function kl.fill_cache()
+returns integer
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_until   constant timestamptz := clock_timestamp() + interval '0.5 seconds';
+    v_state   record;
+    v_batches integer := 0;
+begin
+    if current_setting('kl.token', true) <> '' then
+        perform kl_internal.require_permission('admin', p_everywhere => true);
+    end if;
+    perform kl_internal.require_read_committed();
+    for v_state in
+        select s.id, s.environment_id
+        from kl_internal.states as s
+        where s.id in (select b.state_id from kl_internal.cache_backlog as b)
+        order by random()  -- several servers then work on different states
+        limit 50
+    loop
+        exit when v_batches > 0 and clock_timestamp() > v_until;
+        if pg_try_advisory_xact_lock_shared(
+            kl_internal.environment_key(v_state.environment_id)
+        ) then
+            v_batches := v_batches + kl_internal.fill_state(v_state.id, v_until);
+        end if;
+    end loop;
+    if v_batches > 0 and not exists (select from kl_internal.cache_backlog as b) and (
+        v_batches > 5 or pg_stat_get_mod_since_analyze('kl_internal.resource_cache'::regclass) > 999
+    ) then  -- autovacuum would come too late for the next query
+        analyze (skip_locked) kl_internal.resource_cache;
+    end if;
+    return v_batches;
+end;
+$$;
+
+comment on function kl.fill_cache() is
+'Bring the cache behind kl.resources up to date, for about half a second.
+
+Returns the number of batches that it finished: call it in new transactions until that is 0. kld
+serve does this in the background. The cache affects only the speed of queries. A token needs admin.
+Raises: KL002, KL101, KL102.';
+
+create or replace function kl.reset_cache(p_state text)
+returns void
+language sql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+    select kl_internal.drop_cache((kl_internal.find_state(p_state, 'admin')).id);
+$$;
+
+comment on function kl.reset_cache(text) is
+'Discard the cached rows of a state, for example after kl verify has reported them.
+
+Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- The caller holds the row lock of the state, so no other objects can appear meanwhile.
+create or replace function kl_internal.invalidate_objects(p_state_id uuid, p_ids bigint[])
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    insert into kl_internal.cache_backlog (state_id, object_ids)
+    select p_state_id, p_ids[n.first:n.first + 199]
+    from generate_series(1, cardinality(p_ids), 200) as n (first);
+end;
+$$;
+
+-- The same for the current objects of configuration paths.
+create or replace function kl_internal.invalidate_paths(p_state_id uuid, p_paths text[])
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    select kl_internal.invalidate_objects(p_state_id, array(
+        select o.id
+        from (select distinct unnest(p_paths)) as p (path)
+        cross join lateral kl_internal.instances_of(p_state_id, p.path) as o
+    ));
+$$;
+
+-- Needs no lock.
+create or replace function kl_internal.invalidate_states(p_state_ids uuid[])
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    insert into kl_internal.cache_backlog (state_id) select distinct unnest(p_state_ids);
+$$;
+
+-- For values that must leave the database, and not only the views.
+create or replace function kl_internal.drop_cache(p_state_id uuid)
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    select pg_advisory_xact_lock(kl_internal.filler_key(p_state_id));
+    delete from kl_internal.resource_cache as c where c.state_id = p_state_id;
+    select kl_internal.invalidate_states(array[p_state_id]);
+$$;
+
+-- States share 1,024 locks, so that a transaction over all states cannot fill the lock table.
+create or replace function kl_internal.filler_key(p_state_id uuid)
+returns bigint
+language sql immutable
+as $$
+    select hashtextextended('kl_internal.resource_cache', uuid_hash(p_state_id) & 1023);
+$$;
+
+-- After a write: fill the cache now if the backlog has at most 200 objects and 1 MiB.
+create or replace function kl_internal.fill_if_small(p_state_id uuid)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_ids constant bigint[] := array(
+        select unnest(coalesce(b.object_ids, array(
+            select o.id
+            from kl_internal.objects as o
+            where o.state_id = p_state_id and o.closed_no is null
+            limit 201
+        )))
+        from kl_internal.cache_backlog as b
+        where b.state_id = p_state_id
+        limit 201
+    );
+begin
+    if cardinality(v_ids) <= 200 and (
+        select coalesce(sum((
+            select case when o.abbreviated is null then octet_length(o.body::text) else 4194304 end
+            from kl_internal.objects as o
+            where o.state_id = p_state_id and o.id = i.id
+        )), 0)
+        from unnest(v_ids) as i (id)
+    ) <= 1048576 then
+        perform kl_internal.fill_state(p_state_id, 'infinity');
+    end if;
+end;
+$$;
+
+-- Work through a state's backlog until p_until, and return the number of batches.
+create or replace function kl_internal.fill_state(p_state_id uuid, p_until timestamptz)
+returns integer
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a plan that was made while a table was small outlives that
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+    v_ids     bigint[];
+    v_id      bigint;
+    v_batches integer := 0;
+begin
+    if not pg_try_advisory_xact_lock(kl_internal.filler_key(p_state_id)) then
+        return 0;
+    end if;
+    -- A new schema invalidates the rows that it can see, so none may be uncommitted at that time.
+    lock table kl_internal.resource_schemas in share mode nowait;
+    while v_batches = 0 or clock_timestamp() < p_until loop
+        delete from kl_internal.cache_backlog as b
+        where b.state_id = p_state_id and b.batch = (
+            select n.batch from kl_internal.cache_backlog as n where n.state_id = p_state_id limit 1
+        )
+        returning b.object_ids into v_ids;
+        exit when not found;
+        v_batches := v_batches + 1;
+        if v_ids is null then  -- concurrent writers add batches for their own objects
+            delete from kl_internal.cache_backlog as b where b.state_id = p_state_id;
+            delete from kl_internal.resource_cache as c where c.state_id = p_state_id;
+            perform kl_internal.invalidate_objects(p_state_id, array(
+                select o.id
+                from kl_internal.objects as o
+                where o.state_id = p_state_id and o.closed_no is null
+            ));
+            continue;
+        end if;
+        foreach v_id in array v_ids loop  -- a generic plan for "= any" may scan the whole state
+            delete from kl_internal.resource_cache as c
+            where c.state_id = p_state_id and c.id = v_id;
+        end loop;
+        insert into kl_internal.resource_cache
+        select c.*
+        from unnest(v_ids) as i (id)
+        cross join lateral (
+            select c.*
+            from kl_internal.computed_resources as c
+            where c.state_id = p_state_id and c.id = i.id
+            offset 0  -- by index, whatever the planner believes of the sizes
+        ) as c;
+    end loop;
+    return v_batches;
+exception
+    when lock_not_available then
+        return 0;
+    when others then  -- a cache must not fail a write; the message could contain values
+        raise warning 'state % stays uncached after SQLSTATE %', p_state_id, sqlstate;
+        return 0;
+end;
+$$;

@@ -1,0 +1,87 @@
+-- Reads only views of kl, because they include the environments in other databases.
+create or replace function kl.blast_radius_across_states(p_state text, p_address text)
+returns table (state text, address text, config_address text, type text, hops integer)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+declare
+    v_state   constant kl.states := kl_internal.find_anywhere(p_state);
+    v_seen    uuid[] := array[v_state.state_id];
+    v_names   text[] := array[v_state.state, v_state.short_name];
+    v_hops    integer := 0;
+    v_ids     uuid[];
+    v_sources text[];
+begin
+    select array_agg(r.state_id), array_agg(r.config_address) into v_ids, v_sources
+    from kl.resources as r
+    where r.state_id = v_state.state_id and (
+        (select kl_internal.paths_below(array[p_address])) @> r.path or r.config_address = p_address
+    );
+    if v_ids is null then
+        raise exception using
+            errcode = 'KL203', detail = json_build_object('addresses', array[p_address]),
+            message = format('state %s has no readable resource %s', p_state, p_address);
+    end if;
+    while v_ids is not null loop
+        return query
+        select s.short_name, d.address, d.config_address, d.type, v_hops
+        from (
+            select u.id, array_agg(distinct u.source) as sources
+            from unnest(v_ids, v_sources) as u (id, source)
+            group by u.id
+        ) as u
+        join kl.states as s on s.state_id = u.id and s.state_id = any (v_ids)
+        cross join lateral kl_internal.with_dependents(u.id, u.sources) as d
+        where v_hops > 0 or d.config_address <> all (u.sources)
+        order by 1, 2;
+
+        v_hops := v_hops + 1;
+        select array_agg(r.state_id), array_agg(r.config_address) into v_ids, v_sources
+        from kl.remote_state_sources as r
+        where r.reads_state = any (v_names);
+        -- Each state's readers are followed once, which ends cycles.
+        select array_agg(s.state) || array_agg(s.short_name), v_seen || array_agg(s.state_id)
+        into v_names, v_seen
+        from kl.states as s
+        where s.state_id = any (array(select unnest(v_ids) except select unnest(v_seen)));
+    end loop;
+end;
+$$;
+
+comment on function kl.blast_radius_across_states(text, text) is
+'Continue kl.blast_radius into the states that read the outputs of this one, and into their readers.
+
+A state does not record what its outputs depend on, so every reader counts: its
+terraform_remote_state, and all that depends on that. hops: how many state boundaries lie between.
+A resource that is reached at several distances has a row for each.
+Raises: KL001, KL101, KL102, KL201, KL203, KL206.';
+
+-- The instances of some configuration addresses, and of all that depends on them.
+create or replace function kl_internal.with_dependents(p_state_id uuid, p_sources text[])
+returns table (address text, config_address text, type text)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return query
+    with recursive objects as materialized (
+        select r.address, r.config_address, r.type, r.dependencies
+        from kl.resources as r
+        where r.state_id = p_state_id and r.deposed_key is null
+    ),
+    edges as materialized (
+        select distinct o.config_address as source, unnest(o.dependencies) as target
+        from objects as o
+    ),
+    reached (name) as (
+        select unnest(p_sources) collate "C"
+        union
+        select e.source from reached as r join edges as e on e.target = r.name
+    )
+    select o.address, o.config_address, o.type
+    from objects as o
+    where (o.config_address in (select r.name from reached as r)) is true;  -- keeps it hashed
+end;
+$$;

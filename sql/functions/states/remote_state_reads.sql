@@ -1,0 +1,97 @@
+create or replace view kl.remote_state_reads
+with (security_barrier)
+as
+select
+    r.state_id, r.state_name, r.address, r.reads_state, t.state_id as reads_state_id, r.read_since
+from kl.remote_state_sources as r
+left join (
+    select s.state_id, s.state as name from kl.states as s
+    union all
+    select s.state_id, nullif(s.short_name, s.state) from kl.states as s
+) as t on t.name = r.reads_state;
+
+comment on view kl.remote_state_reads is
+'Which state reads the outputs of which other one: one row for each terraform_remote_state with a
+URL of Kilolock.
+
+The host is not compared, since a server may have several names. reads_state_id is null if there is
+no state with that name. A data source whose URL is itself sensitive is not listed.';
+
+create or replace view kl.remote_state_sources
+with (security_barrier)
+as
+select
+    c.state_id, c.state_name, c.address, c.reads_state, v.created_at as read_since,
+    kl_internal.path_address(c.config_path) as config_address
+from kl_internal.current_resources as c
+left join kl_internal.state_versions as v on v.state_id = c.state_id and v.version_no = c.opened_no
+-- The type spares uncached objects their masking. "is not null" keeps it out of the row estimate.
+where c.reads_state is not null
+    and case when c.type = 'terraform_remote_state' then true end is not null;
+
+comment on view kl.remote_state_sources is
+'The rows of kl.remote_state_reads, without the lookup of the state that each one names.';
+
+create or replace function kl.output_consumers(p_state text)
+returns table (state_id uuid, state_name text, address text, read_since timestamptz)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state constant kl.states := kl_internal.find_anywhere(p_state);
+begin
+    return query
+    select r.state_id, r.state_name, r.address, r.read_since
+    from kl.remote_state_sources as r
+    where r.reads_state in (v_state.state, v_state.short_name);
+end;
+$$;
+
+comment on function kl.output_consumers(text) is
+'List the states that read the outputs of a state, with their terraform_remote_state data sources.
+
+In the main database, this covers the environments in other databases too.
+Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- A state of this database, or of an environment in another one.
+create or replace function kl_internal.find_anywhere(p_state text)
+returns kl.states
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_name  constant text := regexp_replace(p_state, '^ws_[^/]+/env_[^/]+/', '');
+    v_state kl.states;
+begin
+    select s.* into v_state
+    from kl.states as s
+    where s.state_name = v_name and p_state in (s.state, s.short_name);
+    if not found then
+        perform kl.state_id(p_state);  -- raises the reason
+    end if;
+    return v_state;
+end;
+$$;
+
+-- The name of the state in a URL of the HTTP backend. Null for any other URL.
+create or replace function kl_internal.read_state_url(p_url text)
+returns text
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_name text := substring(p_url from '^https?://[^?#]*?/v1/states/([^?#]+)');
+begin
+    return convert_from(string_agg(
+        case
+            when p.part[1] ~ '^%.' then decode(substr(p.part[1], 2), 'hex')
+            else convert_to(p.part[1], 'UTF8')
+        end,
+        '' order by p.no
+    ), 'UTF8')
+    from regexp_matches(v_name, '%[0-9a-fA-F]{2}|[^%]+|%', 'g') with ordinality as p (part, no);
+exception
+    when character_not_in_repertoire or untranslatable_character or invalid_parameter_value then
+        return null;  -- no name has such characters
+end;
+$$;

@@ -1,0 +1,143 @@
+"""The cache behind kl.resources never changes a result, also when filling races with marking."""
+
+import asyncio
+import json
+
+import pytest
+
+from pyengine import install
+from tests.support.documents import instance, resource, state
+from tests.support.readers import marks
+from tests.support.writing import put
+
+pytestmark = pytest.mark.thorough
+
+MASK = "(sensitive value)"
+_BLOCK = {"block": {"attributes": [{"name": "arn", "sensitive": True}], "block_types": []}}
+_SCHEMA = "select kl.cache_provider_schema('p', 'h', '{}', %s, p_state => %s)"
+_BACKLOG = "select distinct state_id from kl_internal.cache_backlog"
+_SHOWN = "select arn, attributes ->> 'arn' from resources where state_name = 's' and name = 'a'"
+
+
+@pytest.fixture
+def root(database):
+    with database.connect("postgres") as conn:
+        conn.execute("set lock_timeout = '20s'")
+        yield conn
+
+
+def rows(conn, query, *values):
+    return conn.execute(query, values or None).fetchall()
+
+
+def fill(conn):
+    while rows(conn, "select kl.fill_cache()") != [(0,)]:
+        pass
+    assert rows(conn, _BACKLOG) == []
+    assert rows(conn, "select v.* from states as s, kl.verify_state(s.state) as v") == []
+
+
+def pair(*sensitive):
+    """Return a resource whose first instance never changes, but shares the second one's marks."""
+    first = instance({"id": "i-0", "arn": "arn:0"}, index_key=0)
+    second = instance({"id": "i-1", "arn": "arn:1"}, index_key=1)
+    return resource("a", first, second | {"sensitive_attributes": marks(*sensitive)})
+
+
+def cache_schema(conn, name=None):
+    conn.execute(_SCHEMA, (json.dumps({"terraform_data": _BLOCK}), name))
+
+
+def test_small_writes_fill_the_cache_and_large_ones_do_not(database, root):
+    put(database, "s", state(1, pair(), resource("gone")), state(2, pair("arn")))
+    assert rows(root, _BACKLOG) == []
+    assert rows(root, "select arn from resources") == [(MASK,)] * 2
+    many = resource("many", *(instance({"id": f"m-{n}"}, index_key=n) for n in range(450)))
+    put(database, "s", state(3, many))
+    assert rows(root, _BACKLOG)
+    assert rows(root, "select * from kl.verify_state('s')") == []
+    computed = rows(root, "select * from resources order by path")
+    fill(root)
+    assert len(computed) == 450
+    assert rows(root, "select * from resources order by path") == computed
+
+
+@pytest.mark.parametrize("source", ["own mark", "mark in another state", "state schema"])
+def test_a_mask_that_arrives_during_filling(database, root, source):
+    put(database, "s", state(1, pair()))
+    put(database, "other", state(1))
+    if source == "mark in another state":
+        moves = json.dumps([{"address": "terraform_data.a[1]", "to": "terraform_data.a[1]"}])
+        root.execute("select kl.move_resources('s', %s, 'other', true)", (moves,))
+    root.execute("select kl.reset_cache('s')")
+    with database.connect() as filler, filler.transaction():
+        while rows(filler, "select kl.fill_cache()") != [(0,)]:
+            pass
+        assert ("arn:0", "arn:0") in rows(filler, _SHOWN)
+        if source == "state schema":
+            cache_schema(root, "s")
+        else:
+            put(database, "s" if source == "own mark" else "other", state(9, pair("arn")))
+    assert set(rows(root, _SHOWN)) == {(MASK, MASK)}
+    assert rows(root, "select * from kl.locate_resources('arn:0')") == []
+    fill(root)
+    assert set(rows(root, _SHOWN)) == {(MASK, MASK)}
+
+
+def test_a_state_that_appears_while_a_schema_is_cached(database, root):
+    put(database, "earlier", state(1, pair()))
+    with root.transaction():
+        cache_schema(root)
+        put(database, "s", state(1, pair()))
+    assert rows(root, "select arn from resources") == [(MASK,)] * 4
+    fill(root)
+    assert rows(root, "select arn from resources") == [(MASK,)] * 4
+
+
+def test_verify_finds_a_wrong_cache_and_reset_repairs_it(database, root):
+    put(database, "s", state(1, pair()))
+    for corruption in (
+        "update kl_internal.resource_cache set attributes = '{}' where arn = 'arn:0'",
+        "update kl_internal.resource_cache set id = -id where arn = 'arn:0'",
+        "delete from kl_internal.resource_cache where arn = 'arn:0'",
+    ):
+        root.execute(corruption)
+        ((address, problem),) = rows(
+            root, "select distinct address, problem from verify_state('s')"
+        )
+        assert address == "terraform_data.a[0]"
+        assert "kl.reset_cache" in problem
+        root.execute("select kl.reset_cache('s')")
+        fill(root)
+
+
+def test_scrub_and_prune_leave_no_copy(database, root):
+    for removal in (
+        "scrub_state('s', 'hunter22', true)",
+        "prune_state('s', '0s', p_apply => true)",
+    ):
+        put(database, "s", state(1, resource("a", instance({"note": "hunter22"}))))
+        root.execute("select kl.delete_state('s')")
+        copies = "select from kl_internal.resource_cache as c where c::text ~ 'hunter22'"
+        assert rows(root, copies)
+        root.execute(f"select kl.{removal}")
+        assert not rows(root, copies)
+
+
+def test_ids_of_any_shape_are_cached(database, root):
+    ids = {"a": "".join(str(n**5) for n in range(2000)), "b": 7, "c": None}
+    put(database, "s", state(1, *(resource(n, instance({"id": v})) for n, v in ids.items())))
+    assert rows(root, _BACKLOG) == []
+    assert rows(root, "select resource_id from resources order by name") == [
+        (None,),
+        ("7",),
+        (None,),
+    ]
+
+
+def test_a_new_release_masks_again(database, root):
+    put(database, "s", state(1, pair("arn")))
+    root.execute("update kl_internal.resource_cache set arn = 'shown by the old release'")
+    root.execute("update kl_internal.deployed_functions set checksum = 'old'")
+    asyncio.run(install.migrate(database.conninfo("postgres")))
+    assert set(rows(root, _SHOWN)) == {(MASK, MASK)}
