@@ -4,48 +4,60 @@ from collections import Counter
 from typing import Any, Final
 
 from server.web.frame import Arguments, Page, Reader
+from server.web.states import READERS
+from server.web.text import like_patterns, read_number
 
 _ROW: Final = 34  # px
 _ACCEPTED: Final = 10
+_PAGE_READS: Final = 100
 
 _DRIFT: Final = """
-    select d.*, l.name as state
+    select d.*, (select s.short_name from kl.states as s where s.state_id = d.state_id) as state
     from kl.list_drift(%(state)s) as d
-    join kl.list_states() as l on l.state_id = d.state_id
-    order by d.is_older, l.name, d.path collate "C"
+    order by d.is_older, state, d.path collate "C"
 """
 _ACCEPTED_DRIFT: Final = """
-    select h.*, l.name as state
+    select h.*, (select s.short_name from kl.states as s where s.state_id = h.state_id) as state
     from kl.drift_history as h
-    join kl.list_states() as l on l.state_id = h.state_id
-    where h.settled_by = 'accepted' and (%(state)s::text is null or l.name = %(state)s)
+    where h.settled_by = 'accepted' and (%(id)s::uuid is null or h.state_id = %(id)s)
     order by h.settled_at desc
     limit %(most)s
 """
 _NEVER_REFRESHED: Final = """
-    select l.name
-    from kl.list_states() as l
-    join kl.freshness as f on f.state_id = l.state_id
-    where f.last_refresh_at is null and l.objects > 0 and not l.encrypted
-        and (%(state)s::text is null or l.name = %(state)s)
+    select s.short_name as name
+    from kl.states as s
+    where s.object_count > 0 and not s.encrypted and (%(id)s::uuid is null or s.state_id = %(id)s)
+        and (select f.last_refresh_at from kl.freshness as f where f.state_id = s.state_id) is null
+    order by name
 """
 _READS: Final = """
-    select distinct l.name as reader, s.name as source
-    from kl.remote_state_reads as r
-    join kl.list_states() as l on l.state_id = r.state_id
-    join kl.list_states() as s on s.state_id = r.reads_state_id
-    where r.state_id <> r.reads_state_id
+    with states as materialized (
+        select s.state_id, s.state, s.short_name collate "C" as name from kl.states as s
+    ),
+    reads as (
+        select distinct t.name as source, s.name as reader, t.state_id as source_id
+        from kl.remote_state_sources as r
+        join states as s on s.state_id = r.state_id
+        join (
+            select t.state_id, t.name, unnest(array[t.state, t.name]) as url_name from states as t
+        ) as t on t.url_name = r.reads_state and t.state_id <> r.state_id
+        where t.name || ' ' || s.name ilike all (%(patterns)s)
+    )
+    select
+        r.*, (select count(*) from reads) as total,
+        (select count(distinct a.source) from reads as a) as sources
+    from reads as r
+    order by r.source, r.reader
+    limit %(rows)s offset %(skip)s
 """
 _OUTPUT_COUNTS: Final = """
-    select l.name, count(o.name) as outputs
-    from kl.list_states() as l
-    left join kl.outputs as o on o.state_id = l.state_id
-    group by l.name
+    select s.short_name as name, s.output_count as outputs
+    from kl.states as s
+    where s.state_id = any (%(ids)s)
 """
 _VERSIONS: Final = """
-    select s.terraform_version as version, array_agg(l.name order by l.name) as states
+    select s.terraform_version as version, array_agg(s.short_name order by s.short_name) as states
     from kl.states as s
-    join kl.list_states() as l on l.state_id = s.state_id
     group by s.terraform_version
     order by
         string_to_array(substring(s.terraform_version from '^[0-9.]+[0-9]'), '.')::numeric[]
@@ -76,8 +88,8 @@ async def show_drift(reader: Reader, arguments: Arguments) -> Page:
         "state": state,
         "groups": groups,
         "found": sum(len(rows) for (older, _), rows in groups.items() if not older),
-        "accepted": await reader.rows(_ACCEPTED_DRIFT, state=name, most=_ACCEPTED),
-        "never_refreshed": await reader.rows(_NEVER_REFRESHED, state=name),
+        "accepted": await reader.rows(_ACCEPTED_DRIFT, id=state and state.state_id, most=_ACCEPTED),
+        "never_refreshed": await reader.rows(_NEVER_REFRESHED, id=state and state.state_id),
     }
 
 
@@ -91,10 +103,13 @@ async def show_outputs(reader: Reader, arguments: Arguments) -> Page:
                 "select * from kl.outputs as o where o.state_id = %(id)s order by o.name",
                 id=state.state_id,
             ),
-            "readers": [r.reader for r in await reader.rows(_READS) if r.source == name],
+            "readers": [r.name for r in await reader.rows_everywhere(READERS, name=name)],
         }
-    reads = [(read.source, read.reader) for read in await reader.rows(_READS)]
-    counts = {row.name: row.outputs for row in await reader.rows(_OUTPUT_COUNTS)}
+    words, skipped = arguments.get("q", "").strip(), read_number(arguments.get("skip"))
+    page = await reader.rows(_READS, patterns=like_patterns(words), rows=_PAGE_READS, skip=skipped)
+    reads = [(read.source, read.reader) for read in page]
+    sources = list({read.source_id for read in page})
+    counts = {row.name: row.outputs for row in await reader.rows(_OUTPUT_COUNTS, ids=sources)}
     readers = Counter(source for source, _ in reads)
     levels = _levels(reads)
     order = sorted(levels, key=lambda name: (levels[name], -readers[name], name))
@@ -105,6 +120,11 @@ async def show_outputs(reader: Reader, arguments: Arguments) -> Page:
         "readers": {n: sorted(r for source, r in reads if source == n) for n in order},
         "outputs": counts,
         "row": _ROW,
+        "total": page[0].total if page else 0,
+        "sources": page[0].sources if page else 0,
+        "q": words,
+        "skipped": skipped,
+        "page_size": _PAGE_READS,
     }
 
 

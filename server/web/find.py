@@ -4,16 +4,15 @@ from collections import Counter
 from typing import Any, Final
 
 from server.web.frame import Arguments, Page, Reader
-from server.web.text import ROOT, read_number
+from server.web.text import ROOT, like_patterns, read_number
 
 PAGE_ROWS: Final = 100
 
 # The first row also has the counts of all that was found.
 _FOUND: Final = """
     with chosen as materialized (
-        select f.*, l.name as state
-        from kl.search_resources(%(q)s, %(state)s) as f
-        join kl.list_states() as l on l.state_id = f.state_id
+        select f.*
+        from kl.locate_resources(%(q)s, %(state)s, %(partial)s) as f
         where (%(type)s::text is null or f.type = %(type)s)
             and (%(module)s::text is null or coalesce(f.module, %(root)s) = %(module)s)
     ),
@@ -41,6 +40,13 @@ _FOUND: Final = """
     )
     order by row_number() over page_order
 """
+_NAMED_STATES: Final = """
+    select s.short_name as name, count(*) over () as total
+    from kl.states as s
+    where s.short_name ilike all (%(patterns)s)
+    order by s.short_name collate "C"
+    limit 8
+"""
 
 
 async def show_found(reader: Reader, arguments: Arguments) -> Page:
@@ -49,14 +55,19 @@ async def show_found(reader: Reader, arguments: Arguments) -> Page:
     words = (arguments.get("q") or "").strip()
     skipped = read_number(arguments.get("skip"))
     state = await reader.state(chosen["state"]) if chosen["state"] else None
-    given = chosen | {"q": words, "root": ROOT}
+    partial = bool(arguments.get("partial"))
+    given = chosen | {"q": words, "root": ROOT, "partial": partial}
     rows = await reader.rows(_FOUND, rows=PAGE_ROWS, skip=skipped, **given)
+    named = []
+    if words and not state:
+        named = await reader.rows(_NAMED_STATES, patterns=like_patterns(words))
     counts = rows[0].counts if rows else []
     total = sum(count["resources"] for count in counts)
     return "found.html" if state is None else "resources.html", {
         "state": state,
         "words": words,
-        "chosen": {"q": words} | chosen,
+        "chosen": {"q": words, "partial": int(partial)} | chosen,
+        "named": named,
         "total": total,
         "rows": rows,
         "next": skipped + PAGE_ROWS if total > skipped + PAGE_ROWS else None,

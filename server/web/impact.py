@@ -65,7 +65,7 @@ async def show_impact(reader: Reader, arguments: Arguments) -> Page:
         "types": _name_types(followers),
         "holders": sorted({holder.who for holder in holders}),
         "marks": " ".join(box.marks for column in columns for _, boxes in column for box in boxes),
-        "readers": await reader.rows(
+        "readers": await reader.rows_everywhere(
             "select distinct c.state_name from kl.output_consumers(%(state)s) as c order by 1",
             state=state.name,
         ),

@@ -5,25 +5,51 @@ from typing import Any, Final
 
 from server.web import pictures
 from server.web.frame import Arguments, Page, Reader
-from server.web.text import read_number
+from server.web.text import like_patterns, read_number
 
 _SHOWN_DAYS: Final = 45
-_SHOWN_CHANGES: Final = 40
 _LISTED_CHANGES: Final = 12
 _ALL_CHANGES: Final = 200
 _PAGE_CHANGES: Final = 100
+_PAGE_STATES: Final = 50
+_SHOWN_DIRECTORIES: Final = 30
+_SHOWN_CHANGES: Final = 40
 
+# A directory with one state is no group.
+_MATCHES: Final = """
+    with matches as materialized (
+        select s.state_id, s.short_name collate "C" as name, s.object_count
+        from kl.states as s
+        where starts_with(s.short_name, %(prefix)s) and s.short_name ilike all (%(patterns)s)
+    )
+    select
+        count(*) as total, coalesce(sum(m.object_count), 0)::bigint as objects,
+        array(
+            select p.state_id from matches as p order by p.name limit %(rows)s offset %(skip)s
+        ) as page,
+        array(
+            select json_build_array(d.name, count(*))
+            from matches as g
+            cross join lateral (select substr(g.name, length(%(prefix)s) + 1)) as r (rest)
+            cross join lateral (select left(r.rest, strpos(r.rest, '/'))) as d (name)
+            group by d.name
+            having count(*) > 1 and d.name <> ''
+            order by d.name
+        ) as directories
+    from matches as m
+"""
 _STATES: Final = """
     select
-        l.name, l.state_id, l.objects, l.encrypted, coalesce(f.last_apply_at, l.written_at) as at,
-        coalesce(f.last_apply_actor, l.actor) as actor, f.last_refresh_at, s.terraform_version,
+        s.short_name as name, s.state_id, s.object_count as objects, s.encrypted,
+        coalesce(f.last_apply_at, s.updated_at) as at,
+        coalesce(f.last_apply_actor, s.actor) as actor, f.last_refresh_at, s.terraform_version,
         (
-            select count(*) from kl.current_resource_drift as d where d.state_id = l.state_id
+            select count(*) from kl.current_resource_drift as d where d.state_id = s.state_id
         ) as drift
-    from kl.list_states() as l
-    join kl.states as s on s.state_id = l.state_id
-    join kl.freshness as f on f.state_id = l.state_id
-    order by l.name collate "C"
+    from kl.states as s
+    join kl.freshness as f on f.state_id = s.state_id
+    where s.state_id = any (%(ids)s) and f.state_id = any (%(ids)s)
+    order by s.short_name collate "C"
 """
 _SET_LOCAL: Final = "select set_config('kl.local', %(value)s, true)"
 _CHANGES: Final = """
@@ -32,14 +58,15 @@ _CHANGES: Final = """
         coalesce(h.added + h.changed + h.removed, 1) as objects
     from kl.states as s
     cross join lateral kl.state_history(s.state, %(most)s) as h
-    where h.version_no > 1 and h.created_at > %(since)s and s.updated_at > %(since)s
+    where s.state_id = any (%(ids)s) and s.version_no > 1 and s.updated_at > %(since)s
+        and h.version_no > 1 and h.created_at > %(since)s
 """
 _HOLDERS: Final = """
     select
-        h.*, l.name, extract(epoch from h.expires_at - clock_timestamp())::integer as seconds_left,
+        h.*, (select s.short_name from kl.states as s where s.state_id = h.state_id) as name,
+        extract(epoch from h.expires_at - clock_timestamp())::integer as seconds_left,
         ceil(extract(epoch from h.expires_at - h.since))::integer as seconds
     from kl.holders as h
-    left join kl.list_states() as l on l.state_id = h.state_id
     where %(state_id)s::uuid is null or h.state_id = %(state_id)s
     order by h.waits, h.since
 """
@@ -63,33 +90,51 @@ _HISTORY: Final = """
     where h.place > %(first)s
     order by h.version_no desc
 """
-_READERS: Final = """
-    select l.name, min(c.read_since) as since
+READERS: Final = """
+    select
+        (select s.short_name from kl.states as s where s.state_id = c.state_id) as name,
+        min(c.read_since) as since
     from kl.output_consumers(%(name)s) as c
-    join kl.list_states() as l on l.state_id = c.state_id
-    group by l.name
-    order by l.name
+    group by c.state_id
+    order by name
 """
 _READS: Final = """
-    select distinct coalesce(l.name, r.reads_state) as name, l.name is not null as known
-    from kl.remote_state_reads as r
-    left join kl.list_states() as l on l.state_id = r.reads_state_id
-    where r.state_id = %(state_id)s and r.reads_state is not null
+    select distinct coalesce(t.name, r.reads_state) as name, t.name is not null as known
+    from kl.remote_state_sources as r
+    cross join lateral regexp_replace(r.reads_state, '^ws_[^/]+/env_[^/]+/', '') as n (name)
+    left join lateral (
+        select s.short_name as name
+        from kl.states as s
+        where s.state_name = n.name and r.reads_state in (s.state, s.short_name)
+        offset 0  -- by index: a join would not pass the security barrier
+    ) as t on true
+    where r.state_id = %(state_id)s
     order by name
 """
 
 
-async def show_states(reader: Reader, _: Arguments) -> Page:
-    """Show who holds what now, and all states."""
+async def show_states(reader: Reader, arguments: Arguments) -> Page:
+    """Show the active locks, and one page of the states that match `prefix` and `q`."""
+    prefix, words = arguments.get("prefix", ""), arguments.get("q", "").strip()
+    skipped = read_number(arguments.get("skip"))
+    matches = await reader.row(
+        _MATCHES, prefix=prefix, patterns=like_patterns(words), rows=_PAGE_STATES, skip=skipped
+    )
     since = datetime.now(UTC) - timedelta(days=_SHOWN_DAYS)
     changes: dict[object, list[Any]] = {}
     await reader.rows(_SET_LOCAL, value="on")  # kl.state_history reads this database only
-    for change in await reader.rows(_CHANGES, most=_SHOWN_CHANGES, since=since):
+    for change in await reader.rows(_CHANGES, ids=matches.page, most=_SHOWN_CHANGES, since=since):
         changes.setdefault(change.state_id, []).append(change)
     await reader.rows(_SET_LOCAL, value="")
     return "states.html", {
         "holders": await reader.rows(_HOLDERS, state_id=None),
-        "states": await reader.rows(_STATES),
+        "states": await reader.rows(_STATES, ids=matches.page),
+        "matches": matches,
+        "directories": matches.directories[:_SHOWN_DIRECTORIES],
+        "prefix": prefix,
+        "q": words,
+        "skipped": skipped,
+        "page_size": _PAGE_STATES,
         "state": None,
         "changes": changes,
         "since": since,
@@ -131,8 +176,8 @@ async def show_state(reader: Reader, arguments: Arguments) -> Page:
         "outputs": await reader.rows(
             "select * from kl.outputs as o where o.state_id = %(state_id)s order by o.name", **shown
         ),
-        "readers": await reader.rows(_READERS, name=state.name),
-        "reads": await reader.rows(_READS, **shown),
+        "readers": await reader.rows_everywhere(READERS, name=state.name),
+        "reads": await reader.rows_everywhere(_READS, **shown),
     }
 
 

@@ -43,6 +43,11 @@ def read_number(parameter: str | None) -> int:
     return int(parameter) if parameter and re.fullmatch("[0-9]{1,9}", parameter) else 0
 
 
+def like_patterns(words: str) -> list[str]:
+    """Return a pattern for LIKE that finds each word."""
+    return ["%" + re.sub(r"[\\%_]", r"\\\g<0>", word) + "%" for word in words.split()]
+
+
 def split_address(address: str) -> Address:
     """Split an address into where it is and what it is called."""
     match = _ADDRESS.fullmatch(address)

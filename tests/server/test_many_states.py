@@ -1,0 +1,165 @@
+"""Lists, searches and dependencies across states."""
+
+import html
+import re
+
+import pytest
+from click.testing import CliRunner
+
+from server.commands import kld
+from tests.support.documents import instance, resource, state
+from tests.support.many_states import name, remote_state
+from tests.support.readers import marks
+from tests.support.service import running_server
+from tests.support.waiting import wait_for
+
+STATES = 104
+REMOTE = "data.terraform_remote_state.network"
+
+
+def reader(source, own_id="id"):
+    """Return a state in which a depends on the outputs of `source`, b on a, and c on nothing."""
+    return state(
+        1,
+        remote_state(source, token="hunter22"),
+        resource("a", instance({"id": own_id, "arn": f"arn:{own_id}"}, dependencies=[REMOTE])),
+        resource("b", instance(dependencies=["terraform_data.a"])),
+        resource("c"),
+    )
+
+
+@pytest.fixture(scope="module")
+def estate(newest_cluster):
+    with newest_cluster.clone() as database, running_server(database) as server:
+        for no in range(STATES):
+            server.backend(name(no)).post(reader(name(0), f"i-{no}")).raise_for_status()
+        yield server
+
+
+def listed(server, path):
+    """Return the state names on each page, following the links to the next one."""
+    text = server.client.get(path).raise_for_status().text
+    names = [re.sub("<.*?>", "", n) for n in re.findall(r'<a class="name".*?>(.*?)</a>', text)]
+    following = re.search(r'rel="next" href="(.*?)"', text)
+    return [names, *(listed(server, html.unescape(following[1])) if following else [])]
+
+
+def test_pages_list_each_state_once(estate):
+    names = sorted(map(name, range(STATES)))
+    assert listed(estate, "/ui") == [names[:50], names[50:100], names[100:]]
+    european = [n for n in names if "/eu/" in n]
+    assert listed(estate, "/ui?q=/EU/") == [european[:50], european[50:]]
+    first, second = listed(estate, "/ui/outputs")
+    assert sorted(first[1:] + second) == names
+
+
+def test_filters_and_directories(estate):
+    assert listed(estate, "/ui?prefix=prod/&q=0001+us") == [[name(12)]]
+    assert listed(estate, "/ui/find?q=prod/us/service-0001") == [[name(12)]]
+    assert listed(estate, "/ui/outputs?q=prod/us/service-0001") == [[name(0), name(12)]]
+    page = estate.client.get("/ui?prefix=prod/").text
+    groups = re.findall(r'prefix=([^"]+)"><span.*?"q">(\d+)<', page)
+    assert groups == [("prod%2Feu%2F", "13"), ("prod%2Fus%2F", "13")]
+    for query in ("q=%25", "q=_", "q=%5C", "prefix=pro_", "skip=999"):
+        assert "No state matches" in estate.client.get(f"/ui?{query}").text
+
+
+def test_a_whole_id_comes_before_partial_matches(estate):
+    for text in ("i-10", "arn:i-10"):
+        assert [r["state"] for r in estate.call("locate_resources", text=text)] == [name(10)]
+    assert "<h1>1 resource " in estate.client.get("/ui/find?q=i-10").text
+    assert "<h1>5 resources " in estate.client.get("/ui/find?q=i-10&partial=1").text
+
+
+def test_analysts_get_sound_estimates_and_index_lookups(estate):
+    estate.superuser.execute("analyze")
+    with estate.database.connect("kl_query") as analyst:
+        (([plan],),) = analyst.execute("explain (format json) select * from states")
+        assert plan["Plan"]["Plan Rows"] > 0.9 * STATES
+        for column in ("resource_id", "arn"):
+            lines = analyst.execute(f"explain select address from resources where {column} = 'x'")
+            assert f"resource_cache_{column}_idx" in str(lines.fetchall())
+
+
+def test_a_token_finds_only_its_states(estate):
+    ((token,),) = estate.rows(
+        "select token from kl.create_token('t', '{state:read}', p_state_prefix => 'prod/')"
+    )
+    with estate.database.connect() as conn:
+        conn.execute("select set_config('kl.token', %s, false)", (token,))
+        for query in (
+            "select state_name from resources",
+            "select state from locate_resources('a')",
+            "select state from locate_resources('i-')",
+            f"select state_name from output_consumers('{name(0)}')",
+            f"select state from blast_radius_across_states('{name(0)}', 'terraform_data.c')",
+        ):
+            assert {n for (n,) in conn.execute(query)} == set(map(name, range(0, STATES, 4)))
+
+
+@pytest.mark.parametrize("hidden", [["password"], ["address"], []])
+def test_only_a_sensitive_url_hides_a_reader(backend, hidden):
+    source = remote_state("hub", token="hunter22")
+    source["instances"][0]["sensitive_attributes"] = [[s for (s,) in marks("config", *hidden)]]
+    backend.post(state(1, source)).raise_for_status()
+    reads = backend.rows("select reads_state from remote_state_reads where state_name = %(name)s")
+    shown = str(backend.rows("select * from resources where state_name = %(name)s"))
+    assert (reads == [("hub",)]) == ("/hub" in shown) == (hidden == ["password"])
+    assert "hunter22" not in shown
+
+
+def radius(server, start, address):
+    found = server.call("blast_radius_across_states", state=start, address=address)
+    return [(row["hops"], row["state"], row["address"].rpartition(".")[2]) for row in found]
+
+
+def reached(*states):
+    return [(hops, s, r) for hops, s in enumerate(states, 1) for r in ("network", "a", "b")]
+
+
+def test_blast_radius_follows_readers_around_a_cycle(service):
+    one, two, three = (service.backend() for _ in range(3))
+    for backend, source in ((one, three), (two, one), (three, two)):
+        backend.post(reader(source.name)).raise_for_status()
+    assert radius(service, one.name, "terraform_data.a") == [
+        (0, one.name, "b"),
+        *reached(two.name, three.name, one.name),
+    ]
+    for missing in ({"state": one.name, "address": "a.b"}, {"state": "nope", "address": "a.b"}):
+        response = service.client.post("/v1/call/blast_radius_across_states", json=missing)
+        assert response.status_code == 404
+
+
+@pytest.mark.slow
+def test_readers_in_another_database(newest_cluster):
+    with (
+        newest_cluster.clone() as main,
+        newest_cluster.empty_database() as away,
+        running_server(main) as server,
+    ):
+
+        def run(*words):
+            env = {"KL_DATABASE_URL": main.conninfo("postgres")}
+            result = CliRunner().invoke(kld, words, env=env)
+            assert result.exit_code == 0, (result.output, result.exception)
+            return result.output
+
+        run("workspace", "create", "acme")
+        created = run("environment", "create", "acme", "far")
+        far = re.search(r"ws_\w+/env_\w+", created)[0] + "/middle"
+        for own, source in (("first", "none"), (far, "first"), ("last", far)):
+            server.backend(own).post(reader(source, f"id-{own}")).raise_for_status()
+        run("environment", "place", "acme/far", "--database-url", away.conninfo("postgres"))
+
+        for source, consumer in (("first", "middle"), (far, "last")):
+            page = server.client.get("/ui/state", params={"name": source}).raise_for_status()
+            assert f"{consumer}</a>" in page.text
+            found = server.call("output_consumers", state=source)
+            assert [row["state_name"] for row in found] == [consumer]
+        assert server.rows("select count(reads_state_id) from remote_state_reads") == [(2,)]
+        assert listed(server, "/ui/outputs") == [["first", far, "last"]]
+        assert listed(server, "/ui") == [["first", "last", far]]
+        assert radius(server, "first", "terraform_data.c") == reached(far, "last")
+        assert [row["state"] for row in server.call("locate_resources", text=f"id-{far}")] == [far]
+        with away.connect("postgres") as conn:  # the server fills the cache there too
+            wait_for(lambda: conn.execute("select from kl_internal.resource_cache").fetchall())
