@@ -63,6 +63,7 @@ _COMMANDS: Final[Mapping[str, tuple[str, str]]] = MappingProxyType(
         "tag": ("cli.commands.history", "Name versions of a state."),
         "verify": ("cli.commands.history", "Check states for damage."),
         "graph": ("cli.commands.graph", "Draw what the resources of a state depend on."),
+        "find": ("cli.commands.find", "Find the state that has an ID, ARN or address."),
         "query": ("cli.commands.query", "Run a query in SQL. It can only read."),
         "refresh": (
             "cli.commands.refresh",

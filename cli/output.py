@@ -44,15 +44,29 @@ def print_table(
     headings: Sequence[str],
     rows: Iterable[Sequence[object]],
     show: Callable[[Any], str] | None = None,
+    *,
+    optional: Sequence[str] | None = None,
 ) -> None:
-    """Print a table. If it is wider than the terminal, print one line per field instead."""
+    """Print a table. If it is wider than the terminal, print one line per field instead.
+
+    optional: keep one line per row, and drop these columns, in this order, until the table fits.
+    """
     cells = [list(map(show or cell, row)) for row in rows]
     lines = [[escaped(heading.upper()) for heading in headings], *cells]
     widths = [max(map(_width, column)) for column in zip(*lines, strict=True)]
     if cells and sys.stdout.isatty():
         from shutil import get_terminal_size
 
-        if sum(widths) + 2 * (len(widths) - 1) > get_terminal_size().columns:
+        def is_too_wide() -> bool:
+            return sum(widths) + 2 * (len(widths) - 1) > get_terminal_size().columns
+
+        for heading in optional or ():
+            if is_too_wide():
+                column = lines[0].index(heading.upper())
+                del widths[column]
+                for line in lines:
+                    del line[column]
+        if optional is None and is_too_wide():
             click.echo("\n\n".join(_list_pairs(lines[0], values) for values in cells))
             return
     click.echo("\n".join(_join(line, widths) for line in lines))

@@ -35,12 +35,17 @@ from pyengine.settings import approved_servers, split_state_url
 
 
 @click.command("list", cls=Command)
+@click.argument("prefix", required=False, type=TEXT)
 @click.option("-deleted", is_flag=True, help="List the deleted states instead.")
 @shared_options
 @click.pass_context
-def list_(ctx: click.Context, *, deleted: bool = False) -> None:
-    """List all states with their current version and who has locked them."""
+def list_(ctx: click.Context, prefix: str | None = None, *, deleted: bool = False) -> None:
+    """List all states with their current version and who has locked them.
+
+    With PREFIX, list only the names that start with it. A narrow terminal gets fewer columns.
+    """
     states = call(ctx, "list_deleted_states" if deleted else "list_states")
+    states = [item for item in states if item["name"].startswith(prefix or "")]
     if format_of(ctx) == "json":
         print_json(states)
         return
@@ -49,6 +54,7 @@ def list_(ctx: click.Context, *, deleted: bool = False) -> None:
         print_table(
             ("name", "id", "version", "objects", "deleted", "by"),
             [[item[name] for name in names] for item in states],
+            optional=("version", "objects", "by"),
         )
         return
     print_table(
@@ -66,6 +72,7 @@ def list_(ctx: click.Context, *, deleted: bool = False) -> None:
             )
             for item in states
         ],
+        optional=("source", "serial", "by", "version", "objects", "written"),
     )
 
 

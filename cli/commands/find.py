@@ -1,0 +1,35 @@
+"""kl find: which state has a resource."""
+
+from typing import Final
+
+import click
+
+from cli.client import call
+from cli.options import TEXT, Command, format_of, shared_options
+from cli.output import print_json, print_table
+
+
+@click.command(cls=Command)
+@click.argument("text", type=TEXT)
+@click.option("-partial", is_flag=True, help="Search even if TEXT is a whole ID or ARN.")
+@shared_options
+@click.pass_context
+def find(ctx: click.Context, text: str, *, partial: bool) -> None:
+    """Find the resources whose ID or ARN is TEXT, in all states.
+
+    If there are none, search addresses and parts of IDs and ARNs. Masked values are not found.
+    Exits with status 1 if nothing matches.
+    """
+    if not text.strip():
+        raise click.UsageError("TEXT is empty", ctx)
+    found = call(ctx, "locate_resources", text=text, partial=partial)
+    if not found:
+        raise click.ClickException("no resource matches; masked values are not searched")
+    found.sort(key=lambda row: (row["state"], row["path"]))
+    if format_of(ctx) == "json":
+        print_json(found)
+        return
+    print_table(("state", "address"), [(r["state"], r["address"]) for r in found], optional=())
+
+
+COMMANDS: Final[tuple[click.Command, ...]] = (find,)
