@@ -67,7 +67,7 @@ declare
     v_state_id uuid := case when p_state is not null then kl.state_id(p_state) end;
     v_id       text := trim(p_text);
 begin
-    perform kl_internal.require_permission('state:read');
+    perform kl_internal.require_permission('state:view');
     if not p_partial and v_id not in ('', '(sensitive value)') then
         return query
         select

@@ -47,7 +47,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    perform kl_internal.require_permission('state:read');
+    perform kl_internal.require_permission('state:view');
     return query
     select
         s.short_name, s.state_id, s.version_no,
@@ -73,7 +73,7 @@ returns uuid
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
-    select (kl_internal.find_state(p_state, 'state:read')).id;
+    select (kl_internal.find_state(p_state, 'state:view')).id;
 $$;
 
 comment on function kl.state_id(text) is
