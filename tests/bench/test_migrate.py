@@ -1,9 +1,10 @@
 """Time and memory of kl migrate with a directory, by the number of states."""
 
-import os
 import subprocess
 import time
+from contextlib import suppress
 
+import psutil
 import pytest
 
 from tests.bench.table import SizeTable
@@ -27,8 +28,12 @@ def test_migrate(server, tmp_path):
             quiet = dict.fromkeys(("stdout", "stderr"), subprocess.DEVNULL)
             begun = time.perf_counter()
             with start(*words, env={"KL_STATE_URL": server.url}, **quiet) as process:
-                _, status, usage = os.wait4(process.pid, 0)
-            assert status == 0
+                peak = 0  # sampled, because a child inherits pytest's ru_maxrss
+                while process.poll() is None:
+                    with suppress(psutil.Error, subprocess.TimeoutExpired):
+                        peak = max(peak, psutil.Process(process.pid).memory_info().rss)
+                        process.wait(0.05)
+            assert process.returncode == 0
             table.add(size, {f"{way}: ms per state": (time.perf_counter() - begun) * 1000 / size})
-            table.add(size, {f"{way}: peak MiB (Linux)": usage.ru_maxrss / 1024})
+            table.add(size, {f"{way}: peak MiB": peak / 2**20})
     table.show()

@@ -6,8 +6,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from cli.client import SqlClient
+from server.commands import kld
 from tests.support.documents import ENCRYPTED, encoded, instance, lock_info, resource, state
 
 ONE, TWO = state(1, resource("a")), state(2, resource("b"))
@@ -171,6 +173,20 @@ def test_the_report_says_what_to_do_next(kl, service, name):
     ]
     assert f"[1/1] {name}/app@prod: imported, 1 version\n" in done.err
     assert "terraform.workspace" in done.err
+
+
+@pytest.mark.slow
+def test_catching_up_after_the_environment_moved(migrate, newest_cluster, monkeypatch):
+    with newest_cluster.clone() as main, newest_cluster.empty_database() as other:
+        monkeypatch.setenv("KL_DATABASE_URL", main.conninfo("postgres"))
+        save("app.tfstate", ONE)
+        migrate("from", "old")
+        target = f"--database-url={other.conninfo('postgres')}"
+        moved = CliRunner().invoke(kld, ["environment", "place", "default/default", target])
+        assert moved.exit_code == 0, moved.output
+        save("app.tfstate", TWO)
+        assert migrate("from", "old")[0] == {"app": "imported"}
+        assert migrate("from", "old")[0] == migrate("to", "old")[0] == {"app": "unchanged"}
 
 
 def test_wrong_locations(here, monkeypatch):
