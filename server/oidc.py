@@ -4,6 +4,7 @@ The server contacts only the issuer of a rule, never an address that a token nam
 """
 
 import asyncio
+import math
 import ssl
 import time
 from collections import defaultdict
@@ -51,8 +52,8 @@ class _Document:
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     value: Json = field(default_factory=dict)
-    fetched_at: float = -float("inf")
-    tried_at: float = -float("inf")
+    fetched_at: float = -math.inf
+    tried_at: float = -math.inf
     problem: str = ""
 
 

@@ -31,7 +31,6 @@ from cli.output import (
     print_pairs,
     print_table,
 )
-from pyengine.settings import approved_servers, split_state_url
 
 
 @click.command("list", cls=Command)
@@ -232,28 +231,10 @@ def undelete(ctx: click.Context, name: str, state_id: UUID | None) -> None:
         click.echo(f"{cell(name)}: brought back")
 
 
-@click.command(cls=Command)
-@click.argument("url", type=TEXT)
-def login(url: str) -> None:
-    """Trust the server at URL with your token.
-
-    kl takes the token from KL_TOKEN or TF_HTTP_PASSWORD. If only a folder names a server, kl sends
-    the token after you have run this command once.
-    """
-    server, _ = split_state_url(url)
-    file = approved_servers()
-    known = file.read_text("utf-8").splitlines() if file.exists() else []
-    if server not in known:
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text("\n".join([*known, server, ""]), "utf-8")
-    click.echo(f"kl sends your token to {cell(server)} from now on")
-
-
 COMMANDS: Final[tuple[click.Command, ...]] = (
     list_,
     status,
     unlock,
     delete,
     undelete,
-    login,
 )

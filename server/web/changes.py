@@ -31,8 +31,9 @@ async def show_changes(reader: Reader, arguments: Arguments) -> Page:
     given = {"name": state.name, "to": arguments.get("to", last)}
     version = await reader.row(
         """
-        select v.*
+        select v.*, a.*
         from kl.state_versions as v
+        cross join kl.version_author(%(name)s, %(to)s) as a
         where v.state_id = kl.state_id(%(name)s) and v.version_no = kl.version_no(%(name)s, %(to)s)
         """,
         **given,

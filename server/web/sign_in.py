@@ -89,7 +89,7 @@ async def _finish(request: Request, given: Arguments) -> HTTPResponse:
     if given.get("iss", provider.issuer) != provider.issuer:  # RFC 9207
         raise KilolockError("unauthenticated", "the response comes from another identity provider")
     if attempt.port:
-        relayed = {name: given[name] for name in ("state", "code", "error") if name in given}
+        relayed = [item for item in given.items() if item[0] in ("state", "code", "error")]
         response = _redirect(f"http://127.0.0.1:{attempt.port}/login?{urlencode(relayed)}")
     elif "code" not in given:
         raise KilolockError(
@@ -145,6 +145,7 @@ def _keep_token(request: Request, response: HTTPResponse, token: str) -> None:
         COOKIE,
         quote(token.strip()),
         path=public_path(request, "/ui"),
+        max_age=None if token else 0,
         httponly=True,
         samesite="Strict",
         secure=needs_secure_cookies(request),

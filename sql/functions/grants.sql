@@ -16,7 +16,7 @@ declare
         'dependency_graph', 'diff_versions', 'find_resources', 'health_checks', 'holders_of',
         'list_drift', 'list_resources', 'list_states', 'list_tags', 'output_consumers', 'raw_state',
         'resource_at', 'resource_timeline', 'resources_at', 'search_resources', 'state_history',
-        'state_id', 'state_status', 'version_no',
+        'state_id', 'state_status', 'version_author', 'version_no',
         'blast_radius_across_states', 'locate_resources',
         'drift_history', 'known_path', 'list_current_drift'  -- names of format 1
     ];

@@ -131,15 +131,16 @@ begin
 end;
 $$;
 
--- The name for the audit trail: the one that the client gave, otherwise the credential.
+-- The name for the audit trail: a proven one, or the one that the client gave, or the credential.
 create or replace function kl_internal.actor()
 returns text
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select coalesce(
-        nullif(current_setting('kl.actor', true), ''), (kl_internal.caller()).principal
-    );
+        c.identity ->> 'person', nullif(current_setting('kl.actor', true), ''), c.principal
+    )
+    from kl_internal.caller() as c;
 $$;
 
 create or replace function kl_internal.record_event(p_state_id uuid, p_kind text, p_detail json)

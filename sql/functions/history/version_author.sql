@@ -33,7 +33,11 @@ as $$
             from kl_internal.tokens as t
             where t.id = kl_internal.uuid_or_null(substr(p_version.principal, length('token:') + 1))
         )),
-        coalesce(p_version.identity ->> 'person', p_version.actor),
+        coalesce(p_version.identity ->> 'person', case
+            when starts_with(p_version.actor, 'token:') and p_version.identity is not null
+                then 'unknown'
+            else p_version.actor
+        end),
         coalesce(p_version.identity ->> 'git_commit', a.git_commit),
         coalesce(p_version.identity ->> 'ci_run', a.info ->> 'ci_run'),
         array(

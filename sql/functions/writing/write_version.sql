@@ -73,14 +73,14 @@ begin
 
     insert into kl_internal.state_versions (
         state_id, version_no, serial, lineage, terraform_version, source, operation, run_id, actor,
-        principal, rest, rest_no, object_count, output_count, digest, encrypted, request
+        principal, identity, rest, rest_no, object_count, output_count, digest, encrypted, request
     )
     select
         p_state_id, v_version.version_no,
         coalesce(p_head.serial, v_base.serial + 1, 0), coalesce(p_head.lineage, v_base.lineage, ''),
         coalesce(p_head.terraform_version, v_base.terraform_version),
         p_origin.source, p_origin.operation, p_origin.run_id, kl_internal.actor(),
-        (kl_internal.caller()).principal,
+        (kl_internal.caller()).principal, (kl_internal.caller()).identity,
         r.rest, case when r.rest is null then v_base.rest_no else v_version.version_no end,
         coalesce(v_base.object_count, 0) - v_closed.objects + v_opened.objects,
         coalesce(v_base.output_count, 0) - v_closed.outputs + v_opened.outputs,
