@@ -34,6 +34,8 @@ nav:
       - Remove old versions: old-versions.md
   - Run a server:
       - Security: security.md
+      - OpenID Connect: oidc.md
+      - Reverse proxy: reverse-proxy.md
       - PostgreSQL: postgresql.md
       - Health checks: doctor.md
       - Backups: backup.md

@@ -16,6 +16,7 @@ from tests.support import sample
 from tests.support.certificates import self_signed
 from tests.support.clusters import Cluster
 from tests.support.documents import ENCRYPTED, lock_info, resource, state
+from tests.support.identity import running_issuer
 from tests.support.pages import PAGES, ROOT, blocks
 from tests.support.reader import Reader, reading
 from tests.support.service import Server, running_server
@@ -238,6 +239,18 @@ def test_security(reader: Reader, server: Server) -> None:
     reader.here["database kilolock"] = f"database {server.database.name}"
     reader.administrate()
     reader.read("docs/security.md")
+
+
+@pytest.mark.slow
+def test_oidc(reader: Reader, server: Server) -> None:
+    with running_issuer() as issuer, running_server(server.database, KL_AUTH="database") as guarded:
+        reader.here["https://token.actions.githubusercontent.com"] = issuer.url
+        reader.here["https://kilolock.example.com"] = guarded.url
+        claims = {"repository_id": "74", "ref": "refs/heads/main", "event_name": "push"}
+        reader.run(f"export KL_ID_TOKEN={issuer.sign(guarded.url, **claims)}")
+        reader.write("secret.txt", "made-up")
+        reader.administrate()
+        reader.read("docs/oidc.md")
 
 
 @pytest.mark.slow

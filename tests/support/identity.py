@@ -51,12 +51,23 @@ class _Handler(BaseHTTPRequestHandler):
             "/.well-known/openid-configuration": {
                 "issuer": issuer.url,
                 "jwks_uri": f"{issuer.url}/keys",
+                "token_endpoint": f"{issuer.url}/token",
+                "userinfo_endpoint": f"{issuer.url}/userinfo",
             },
+            "/userinfo": {"sub": "person", "groups": ["staff"], "email": "unverified@example.com"},
             "/keys": issuer.key_set(),
         }.get(url.path)
         if url.path == "/job" and self.headers["Authorization"] == f"Bearer {_RUNNER_TOKEN}":
             body = {"value": issuer.sign(**dict(parse_qsl(url.query)))}
-        self.send_response(502 if issuer.is_down else 200 if body else 404)
+        self._respond(body)
+
+    def do_POST(self):
+        """Return the authorization code as the ID token, without checking PKCE."""
+        form = dict(parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode()))
+        self._respond({"id_token": form["code"], "access_token": "any"})
+
+    def _respond(self, body):
+        self.send_response(502 if self.server.issuer.is_down else 200 if body else 404)
         self.end_headers()
         self.wfile.write(json.dumps(body).encode())
 

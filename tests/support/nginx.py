@@ -1,5 +1,6 @@
 """nginx and other programs that listen on loopback."""
 
+import os
 import socket
 import subprocess
 from contextlib import contextmanager
@@ -29,8 +30,9 @@ def running_nginx(directory, servers, port):
     """Return a context that runs nginx with some server blocks."""
     kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
     paths = "".join(f"{kind}_temp_path {kind};" for kind in kinds)
+    user = "user root;" if os.geteuid() == 0 else ""  # the default group may not exist
     (directory / "nginx.conf").write_text(
-        "daemon off; master_process off; pid nginx.pid; events {}\n"
+        f"{user} daemon off; master_process off; pid nginx.pid; events {{}}\n"
         f"http {{ access_log off; {paths}\n{servers}\n}}"
     )
     words = ["-p", directory, "-c", directory / "nginx.conf", "-e", "stderr"]
