@@ -1,16 +1,15 @@
-"""`kl plan -f` of one file beside `terraform plan` of everything."""
+"""`kl plan -f` and `kl plan -changed` beside `terraform plan`, without a provider plugin."""
 
+import shutil
 import subprocess
 import sys
-from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
-import msgspec
 import pytest
-from msgspec import Struct
 
 from tests.bench.table import SizeTable
+from tests.support.costs import Cost, cost
 from tests.support.measuring import sizes
 from tests.support.scoped_plans import kl
 from tests.support.service import Backend, Server
@@ -21,32 +20,29 @@ pytestmark = pytest.mark.bench
 SIZES = sizes(1_000, 10_000, 100_000)
 RESOURCES = 100  # in each file
 ROUNDS = 3
-_LIMITS = {"kl plan -f / terraform plan, CPU": 0.1, "beside the first size, CPU": 2}
+_LIMITS = {
+    "kl plan -f / terraform plan, CPU": 0.1,
+    "beside the first size, CPU": 2,
+    "-changed / terraform plan, CPU": 0.067,
+    "-changed, fresh checkout / terraform plan, CPU": 0.2,
+    "-changed, first run / terraform plan, CPU": 1.2,
+    "-changed, MiB": 300,
+}
 _LARGEST_PLAN = 10_000  # of ten times as many, terraform has no plan after 20 minutes
 _GENERATOR = Path("examples/big-state/generate.py").resolve()
 _EDITED = ('default = "1.0"', 'default = "1.1"')
-# Runs a command, and prints what it and all its children took.
-_MEASURE = """
-import json, resource, subprocess, sys, time
-start = time.perf_counter()
-code = subprocess.run(sys.argv[1:], stdout=subprocess.DEVNULL).returncode
-used = resource.getrusage(resource.RUSAGE_CHILDREN)
-cost = {"wall": time.perf_counter() - start, "cpu": used.ru_utime + used.ru_stime}
-print(json.dumps(cost | {"memory": used.ru_maxrss / 1024}))
-sys.exit(code)
+# Stores receipts as a first plan would, where Terraform cannot finish one.
+_SEED = """
+from pathlib import Path
+from cli.configuration.variables import Variables
+from cli.planning.prior_state import PriorState
+from cli.planning.project import Project
+from cli.planning.receipts import Receipts
+from cli.planning.terraform import find_program
+from pyengine.settings import load
+receipts = Receipts(Project(find_program(Path.cwd()), load(of_folder=True)), Variables(Path(), []))
+receipts.record(receipts.digests, PriorState.from_shown({}), 1)
 """
-
-
-class Cost(Struct):
-    """Seconds, CPU seconds of all processes, and the memory of the largest process in MiB."""
-
-    wall: float
-    cpu: float
-    memory: float
-
-    def named(self, name: str) -> Mapping[str, float]:
-        """Return the numbers for a table."""
-        return {f"{name}, CPU s": self.cpu, f"{name}, s": self.wall, f"{name}, MiB": self.memory}
 
 
 def test_plan_of_one_file(service: Server, tmp_path: Path) -> None:
@@ -55,18 +51,42 @@ def test_plan_of_one_file(service: Server, tmp_path: Path) -> None:
         backend = service.backend()
         folder = _project(backend, tmp_path / str(size), size // RESOURCES)
         words = ("plan", "-f", "service_001.tf", "-refresh=false")
-        table.add(size, _cost(kl(folder), *words).named("kl plan -f, first time"))
-        rounds = [_cost(kl(folder), *words) for _ in range(ROUNDS)]
-        warm[size] = sorted(rounds, key=lambda cost: cost.cpu)[ROUNDS // 2]
+        table.add(size, cost(kl(folder), *words).named("kl plan -f, first time"))
+        rounds = [cost(kl(folder), *words) for _ in range(ROUNDS)]
+        warm[size] = sorted(rounds, key=lambda each: each.cpu)[ROUNDS // 2]
         table.add(size, warm[size].named("kl plan -f, again"))
         table.add(size, {"beside the first size, CPU": warm[size].cpu / warm[SIZES[0]].cpu})
         table.add(size, {"size of the state, KiB": len(backend.get().content) / 1024})
         table.add(size, {"size of the slice, KiB": _size_of_slice(folder, backend) / 1024})
+        names = ["database", *(f"task_{number}" for number in range(1, RESOURCES))]
+        targets = [f"-target=terraform_data.service_001_{name}" for name in names]
+        costs = _changed(folder, size)
+        for name, each in costs.items():
+            table.add(size, each.named(name))
         if size <= _LARGEST_PLAN:
-            full = _cost(folder, "plan", "-refresh=false")
+            full = cost(folder, "plan", "-refresh=false")
             table.add(size, full.named("terraform plan"))
-            table.add(size, {"kl plan -f / terraform plan, CPU": warm[size].cpu / full.cpu})
+            table.add(size, cost(folder, "plan", "-refresh=false", *targets).named("with -target"))
+            for name, each in (costs | {"kl plan -f": warm[size]}).items():
+                table.add(size, {f"{name} / terraform plan, CPU": each.cpu / full.cpu})
     table.show()
+
+
+def _changed(terraform, size):
+    """Take back the edit of the file, store receipts, and edit one block."""
+    costs, program = {}, kl(terraform)
+    path, cache = terraform.folder / "service_001.tf", terraform.folder / ".terraform/kl/cache"
+    path.write_text(path.read_text().replace(*reversed(_EDITED)))
+    if size <= _LARGEST_PLAN:
+        shutil.rmtree(cache)
+        costs["-changed, first run"] = cost(program, "plan", "-changed")
+    else:
+        replace(program, program=(sys.executable,))("-c", _SEED)
+    path.write_text(path.read_text().replace('"service_001:', '"edited:', 1))
+    rounds = [cost(program, "plan", "-changed") for _ in range(ROUNDS)]
+    costs["-changed"] = sorted(rounds, key=lambda each: each.cpu)[ROUNDS // 2]
+    shutil.rmtree(cache)
+    return costs | {"-changed, fresh checkout": cost(program, "plan", "-changed")}
 
 
 def _project(backend: Backend, folder: Path, files: int) -> Terraform:
@@ -80,11 +100,6 @@ def _project(backend: Backend, folder: Path, files: int) -> Terraform:
     terraform = Terraform(folder, next(iter(programs().values())))
     terraform("init")
     return terraform
-
-
-def _cost(terraform: Terraform, *words: str) -> Cost:
-    program = (sys.executable, "-c", _MEASURE, *terraform.program)
-    return msgspec.json.decode(replace(terraform, program=program)(*words), type=Cost)
 
 
 def _size_of_slice(terraform: Terraform, backend: Backend) -> int:

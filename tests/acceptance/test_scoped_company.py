@@ -1,0 +1,56 @@
+"""Everyday edits of a realistic configuration, with the real AWS provider on moto."""
+
+import pytest
+
+from cli.planning.plan_file import read_plan
+from tests.support.cloud import running_cloud
+from tests.support.company import EDITS, FILES, PROVIDERS
+from tests.support.scoped_plans import block_of, files_of, install_providers, named, run
+from tests.support.terraform import Terraform, programs
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def prod(service, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("company") / "envs" / "prod"
+    terraform = Terraform(folder, next(iter(programs().values())))
+    terraform.variables["AWS_EC2_METADATA_DISABLED"] = "true"
+    terraform.point_at(service.backend().address)
+    install_providers(terraform, "aws", "archive")
+    with running_cloud() as url:
+        for name, text in (files_of(FILES, 1) | {"providers.tf": PROVIDERS % url}).items():
+            terraform.write(text, name)
+        terraform("init")
+        terraform.apply()
+        run(terraform, "plan -changed -detailed-exitcode")
+        yield terraform
+
+
+def _changes(terraform, name):
+    """test_plan_file.py checks this reader. `show -json` would double the time."""
+    plan = read_plan(
+        terraform.folder / name,
+        lambda: terraform("show", "-json", name).encode(),
+        tofu="tofu" in terraform.program[0],
+    )
+    return {each.address: (each.actions, each.moved_from, each.detail) for each in plan.changes}
+
+
+@pytest.mark.parametrize(("name", "old", "new", "is_complete"), EDITS.values(), ids=EDITS)
+def test_an_edit(prod, request, name, old, new, is_complete):
+    path = prod.folder / name
+    before = path.read_text() if old else ""
+    request.addfinalizer(lambda: path.write_text(before) if old else path.unlink())
+    path.write_text(before.replace(old, new, 1))
+    done = run(prod, f"plan -f {name} -refresh=false -allow-incomplete -out=file.plan")
+    automatic = run(prod, "plan -changed -out=changed.plan")
+    prod("plan", "-refresh=false", "-out=full.plan")
+    full, scoped = _changes(prod, "full.plan"), _changes(prod, "file.plan")
+
+    assert "fallback" not in done.err + automatic.err
+    assert _changes(prod, "changed.plan") == full != {}
+    assert scoped == {address: full[address] for address in scoped}
+    left_out = {block_of(address) for address in full.keys() - scoped.keys()}
+    assert named(done.err, left_out) == left_out, done.err
+    assert (not left_out) == is_complete, left_out
