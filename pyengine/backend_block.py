@@ -47,7 +47,7 @@ def connection_settings(found: Mapping[str, Any], env: Mapping[str, str]) -> dic
 
 def initialized_backend(cwd: Path, env: Mapping[str, str]) -> dict[str, Any] | None:
     """Return what `terraform init` has recorded."""
-    path = cwd / env.get("TF_DATA_DIR", ".terraform") / "terraform.tfstate"
+    path = cwd / (env.get("TF_DATA_DIR") or ".terraform") / "terraform.tfstate"
     try:
         backend = json.loads(path.read_bytes(), parse_float=str)["backend"]
         if backend["type"] != "http":

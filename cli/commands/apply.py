@@ -83,7 +83,7 @@ def _apply_scope(ctx: click.Context, request: Request, *, auto_approve: bool) ->
             end_unapplied("failed", exc.message)
         raise
     last = planned.last
-    manifest = saved_plan.describe(project, last, request.flags, planner.fallback)
+    manifest = saved_plan.describe(project, last, planner.fallback)
     if planned.objection and (auto_approve or not request.changed):
         end_unapplied("failed", planned.objection)
         raise KilolockError("invalid_request", planned.objection)

@@ -21,8 +21,9 @@ from cli.output import escaped, kl_command
 from cli.planning import flags, saved_plan
 from cli.planning.hints import print_notice, print_output
 from cli.planning.planner import Planner
+from cli.planning.project import Project
 from cli.planning.request import Request, plan_request
-from cli.planning.rounds import CHANGES, PlanFailedError
+from cli.planning.rounds import CHANGES, PlanFailedError, Round
 from cli.planning.summary import as_markdown
 from pyengine.errors import EXIT_FAILED, KilolockError
 
@@ -79,6 +80,13 @@ def request_of(
     return Request(**scope | parsed, will_apply=will_apply)
 
 
+def _in_a_directory(_ctx: click.Context, _option: click.Parameter, name: str | None) -> str | None:
+    """Refuse a file that cannot be written before the plan, not after it."""
+    if name and (Path(name).is_dir() or not Path(name).parent.is_dir()):
+        raise click.BadParameter(f"{name} is not a file in an existing directory")
+    return name
+
+
 def ask_variable(name: str, description: str, is_secret: bool) -> str | None:
     """Prompt as Terraform does."""
     click.echo(f"var.{name}" + (f"\n  {escaped(description)}\n" if description else ""))
@@ -98,10 +106,13 @@ def ask_variable(name: str, description: str, is_secret: bool) -> str | None:
 @click.option("-verify", is_flag=True, help="Also run the full plan; exit with 1 if it disagrees.")
 @click.option(
     "-summary",
-    type=click.Path(dir_okay=False, path_type=Path),
+    metavar="FILE",
+    callback=_in_a_directory,
     help="Write a Markdown summary without values.",
 )
-@click.option("-out", type=click.Path(dir_okay=False), help="Save the plan, for kl apply FILE.")
+@click.option(
+    "-out", metavar="FILE", callback=_in_a_directory, help="Save the plan, for kl apply FILE."
+)
 @click.option("-detailed-exitcode", is_flag=True, help="Exit with 2 if there are changes.")
 @terraform_flags
 @click.pass_context
@@ -110,7 +121,7 @@ def plan(
     /,
     more_files: tuple[str, ...],
     out: str | None,
-    summary: Path | None,
+    summary: str | None,
     *,
     verify: bool,
     detailed_exitcode: bool,
@@ -134,7 +145,9 @@ def plan(
         planned = plan_request(project, planner, request, ask_variable)
         if summary:
             notices = [*filter(None, [planned.objection]), *planned.notices]
-            summary.write_text(as_markdown(project.state, planned.last, notices), encoding="utf-8")
+            Path(summary).write_text(
+                as_markdown(project.state, planned.last, notices), encoding="utf-8"
+            )
         if verify and not planned.verify():
             return EXIT_FAILED
     except PlanFailedError as exc:
@@ -145,13 +158,18 @@ def plan(
     if planned.objection:
         print_notice(f"kl apply would stop: {planned.objection}")
     if out:
-        manifest = saved_plan.describe(project, planned.last, request.flags, planner.fallback)
-        saved_plan.save(planned.last.run.plan, manifest, project.program.folder / out)
-        project.end_run(planned.last.run, keep_slice=True)
-        apply = kl_command("apply", f"./{out}" if out.startswith("-") else out)
-        print_notice(f"saved the plan; to apply exactly that, run: {apply}")
+        _save(project, planned.last, planner.fallback, request.flags, out)
     detailed_exitcode = detailed_exitcode or flags.is_on(request.flags, "-detailed-exitcode")
     return CHANGES if detailed_exitcode and planned.last.has_changes else 0
+
+
+def _save(
+    project: Project, last: Round, reason: str | None, words: Sequence[str], out: str
+) -> None:
+    saved_plan.save(project, last, saved_plan.describe(project, last, reason), words, Path(out))
+    project.end_run(last.run, keep_slice=True)
+    apply = kl_command("apply", f"./{out}" if out.startswith("-") else out)
+    print_notice(f"saved the plan; to apply exactly that, run: {apply}")
 
 
 def run_plain(ctx: click.Context, name: str, *words: str) -> int:

@@ -191,6 +191,12 @@ def _findings(
         yield "location", ""
     if b"precondition" in text or b"postcondition" in text:
         yield "condition", ""
+    if re.search(rb"\btemplatestring\s*\(", text):
+        yield "uncuttable", "renders a template whose text is unknown"
+    if b"path.module" in text and re.search(
+        rb"\bfor\s+(\w+\s*,\s*)?path\s*(,|in\b)[^:]*:.*path\.module", text
+    ):
+        yield "uncuttable", "binds the name path"
     for function, pattern in files:
         if function not in ("fileset", "fileexists") and pattern.endswith(
             expressions.CONFIGURATION

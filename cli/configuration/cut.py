@@ -79,7 +79,9 @@ def cut(
         raise FallbackError(f"{configuration.unreadable[0]} cannot be read")
     # All root variables stay as they are declared, so that none has an invented value.
     start = [*scope.also, *configuration.root("terraform", "var")]
-    keep = configuration.closure([*start, *(n for n in scope.nodes if not is_root_output(n))])
+    # Terraform stores all that a resource waits for, and later destroys in that order.
+    keep = configuration.closure([n for n in scope.nodes if is_object(n[1])], order=True)
+    configuration.add_needs(keep, [*start, *(n for n in scope.nodes if not is_root_output(n))])
     addresses = _complete(configuration, statements, keep, scope)
     needed = set(keep)
     configuration.add_needs(keep, scope.nodes)

@@ -3,12 +3,20 @@
 import os
 import re
 from collections.abc import Iterator
-from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
 from cli.configuration.addresses import Node
-from cli.configuration.expressions import ANY, FILE_CALL, MODULE, PATH, path_pattern
+from cli.configuration.expressions import (
+    ANY,
+    CONFIGURATION,
+    FILE_CALL,
+    MODULE,
+    PATH,
+    path_pattern,
+    template_code,
+)
 from cli.configuration.graph import Configuration
 from cli.configuration.items import kind_of
 from cli.configuration.variables import Variables
@@ -17,6 +25,8 @@ from cli.configuration.variables import Variables
 PATH_NAME: Final = re.compile(
     r"(?:^|_)(?:dir|directory|folder|path|context|chart|source|file|filename)s?$"
 )
+_MOST_FILES: Final = 10_000
+_NO_TEMPLATES: Final = (*CONFIGURATION, ".zip", ".jar", ".gz", ".tfstate")
 _STRING: Final = re.compile(rb'(?:([\w-]+)"?\s*[=:]\s*)?(%s)' % PATH)
 
 
@@ -77,11 +87,31 @@ def _items(
             yield ("", f"var.{name}"), texts[-1], ()
 
 
+def templates(configuration: Configuration, module: str, pattern: str) -> list[bytes] | None:
+    """Return the templates in the repository that a pattern can mean. None: they are unknown."""
+    paths = [literal_path(configuration, module, pattern)]
+    if ANY in pattern:
+        root, head = configuration.folder, pattern.partition(ANY)[0].rpartition("/")[0]
+        repository = next((p for p in (root, *root.parents) if (p / ".git").exists()), None)
+        start = literal_path(configuration, module, head or MODULE)
+        places = {start} if head.strip(f"./{MODULE}") else {start, repository or root}
+        found = list(islice((path for place in places for path in _walk(place)), _MOST_FILES))
+        paths = [path for path in found if matches(configuration, module, pattern, path)]
+        if len(found) == _MOST_FILES or not (paths or repository):
+            return None
+    return [path.read_bytes() for path in paths if path.is_file()]
+
+
+def _walk(top: Path) -> Iterator[Path]:
+    for directory, below, names in os.walk(top):
+        below[:] = [name for name in below if name not in (".git", ".terraform", "node_modules")]
+        yield from (Path(directory, name) for name in names if not name.endswith(_NO_TEMPLATES))
+
+
 def _includes(configuration: Configuration, module: str, pattern: str) -> bool:
-    """Tell whether a template reads further files."""
-    with suppress(OSError, ValueError):
-        return bool(FILE_CALL.search(literal_path(configuration, module, pattern).read_bytes()))
-    return False
+    """Tell whether a template may read further files."""
+    found = templates(configuration, module, pattern)
+    return found is None or any(FILE_CALL.search(template_code(text)) for text in found)
 
 
 def _named_paths(key: str, text: bytes) -> Iterator[str]:

@@ -33,6 +33,8 @@ _REFERENCE: Final = re.compile(
 # Names that mean something only where they stand.
 _BOUND: Final = frozenset({b"each", b"count", b"self", b"path", b"terraform", b"tofu"})
 _PATH_ARGUMENT: Final = re.compile(rb"(?:(%s)|[\w.-]+)\s*[,)]\s*" % PATH)
+_OPENING: Final = re.compile(rb"[$%]\{")
+_BRACE: Final = re.compile(rb"[{}\n]")
 _GLOB: Final = re.compile(r"\*+/?|\?|\[.*\]|\{.*\}")
 _PROVIDER_FUNCTION: Final = re.compile(rb"provider\s*::\s*([\w-]+)\s*::(?:\s*([\w-]+)\s*::)?")
 
@@ -84,6 +86,20 @@ def may_name_configuration(pattern: str) -> bool:
     """Tell whether a computed path can end as the name of a configuration file does."""
     tail = pattern.rpartition(ANY)[2]
     return ANY in pattern and any(ending.endswith(tail) for ending in CONFIGURATION)
+
+
+def template_code(text: bytes) -> bytes:
+    """Return the interpolations and directives of a template, each up to the end of its line."""
+    pieces, position = [], 0
+    while start := _OPENING.search(text, position):
+        depth, position = 0, len(text)
+        for brace in _BRACE.finditer(text, start.start()):
+            depth += {b"{": 1, b"}": -1}.get(brace[0], 0)
+            if depth <= 0 and brace[0] == b"\n":
+                position = brace.end()
+                break
+        pieces.append(text[start.start() : position])
+    return b"".join(pieces)
 
 
 def provider_functions(text: bytes) -> list[str]:

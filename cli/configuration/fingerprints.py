@@ -99,7 +99,7 @@ class Fingerprints:
             for node in nodes
         }
 
-    def waits_deeply(self, node: Node) -> bool:
+    def _waits_deeply(self, node: Node) -> bool:
         """Tell whether any change upstream of a data source defers it, not only a direct one."""
         configuration = self._configuration
         around = [node, *map(parent, enclosing(node[0]))]
@@ -156,7 +156,7 @@ class Fingerprints:
         configuration, kind = self._configuration, kind_of(node[1])
         if kind not in ("resource", "data") or (
             node[1].startswith(_PURE)
-            and not self.waits_deeply(node)
+            and not self._waits_deeply(node)
             and not self._is_listed(node[1].split(".")[1])
         ):
             return None

@@ -15,6 +15,7 @@ from typing import Final
 
 from cli.client import decode
 from cli.http_client import open_http
+from cli.output import kl_command
 from cli.planning.hints import print_notice
 from cli.planning.project import Project
 from cli.planning.saved_plan import Manifest
@@ -26,6 +27,8 @@ _POLL_SECONDS: Final = 1
 def begin(project: Project, manifest: Manifest, *, locks: bool = True) -> str:
     """Record an apply, and return its ID. locks: whether Terraform will lock the state."""
     apply_id, settings = str(uuid.uuid4()), project.settings
+    ci_run = os.environ.get("GITHUB_RUN_ID") or os.environ.get("CI_JOB_ID")
+    info = {"fallback_reason": manifest.reason, "ci_run": ci_run}
     project.call(
         "begin_scoped_apply",
         apply_id=apply_id,
@@ -36,18 +39,19 @@ def begin(project: Project, manifest: Manifest, *, locks: bool = True) -> str:
         blocks=manifest.blocks,
         resources_planned=manifest.changes,
         git_commit=manifest.commit,
-        info={"fallback_reason": manifest.reason} if manifest.reason else {},
+        info={name: value for name, value in info.items() if value},
     )
     return apply_id
 
 
-def finish(
-    project: Project, apply_id: str, status: str, error: str | None = None, *, unlock: bool = False
-) -> None:
-    """Record the outcome. unlock: Terraform may have died with its lock."""
-    project.call(
-        "finish_scoped_apply", apply_id=apply_id, status=status, error=error, unlock=unlock
-    )
+def finish(project: Project, apply_id: str, status: str, error: str | None = None) -> None:
+    """Record the outcome."""
+    left = project.call("finish_scoped_apply", apply_id=apply_id, status=status, error=error)
+    if left:  # only its name ties it to the run, which is no proof that its holder is dead
+        print_notice(
+            f"the state is still locked by {_who()}; if no other Terraform runs under that name,"
+            f" run: {kl_command('unlock', left)}"
+        )
 
 
 @contextmanager

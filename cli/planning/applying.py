@@ -21,7 +21,7 @@ from cli.planning.planner import Planner
 from cli.planning.project import RETRIES, Project
 from cli.planning.rounds import NATIVE, PlanFailedError
 from cli.planning.runs import ERRORED, Run
-from cli.planning.saved_plan import Manifest
+from cli.planning.saved_plan import Manifest, inputs_of_outputs
 from pyengine.errors import EXIT_FAILED, KilolockError
 
 _ROUNDS: Final = 5
@@ -77,9 +77,7 @@ def apply_plan(
             outputs = _skipped_outputs(project, run, manifest).union(manifest.outputs)
             _compute_outputs(project, apply_id, outputs, manifest, flags)
         error = f"{name} exited with status {code}" if code else None
-        apply_run.finish(
-            project, apply_id, "failed" if code else "committed", error, unlock=code < 0
-        )
+        apply_run.finish(project, apply_id, "failed" if code else "committed", error)
         if code > 0:
             project.print_locks()  # a colleague may have been faster
         # If the state was locked, a saved plan is still good.
@@ -140,8 +138,12 @@ def _compute_outputs(
 ) -> None:
     """Write outputs that were left out. Everything that they read stays as it is."""
     flags = ["-lock-timeout=60s", "-refresh=false", *terraform_flags.without(flags, "-replace")]
-    # Without the variables of a saved plan, their defaults would give wrong values.
-    can_plan = terraform_flags.values(flags, "-var", "-var-file") or not manifest.had_variables
+    # Other files or variables than those of a saved plan would give values that nobody reviewed.
+    can_plan = (
+        not names
+        or manifest.output_inputs is None
+        or (inputs_of_outputs(project, names, flags).items() <= manifest.output_inputs.items())
+    )
     for _ in range(_ROUNDS if can_plan else 0):
         if not names:
             return

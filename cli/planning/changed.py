@@ -24,6 +24,9 @@ from pyengine.errors import KilolockError
 
 _CHEAP: Final = 300  # instances that cost less than one more round
 _LARGE: Final = 1000  # blocks; beyond that, cutting away less than half is not worth a slice
+# Their values change with every edit of a function.
+_READ_CODE: Final = ("data.archive_file.", "data.external.")
+DOWNSTREAM: Final = "it reads something that may change"
 _MOST_ROUNDS: Final = 6
 
 
@@ -59,6 +62,8 @@ class ChangedScope:
         if not self.outline.may_write:
             self.flags.insert(0, "-lock=false")  # a lock needs state:write
         self._full = self.orphans.unknown or find_doubt(project, variables)
+        if project.has_slice_token:
+            self._full = "the token is limited to a slice"
         self._receipts = None if self._full else Receipts(project, variables)
         if self._receipts:
             self._choose(self._receipts)
@@ -72,7 +77,11 @@ class ChangedScope:
         for address in terraform_flags.values(self.flags, "-replace"):
             self._add([parse_target(address, "-replace").node], "-replace names it")
         # A reader of a data source has a receipt for its values, so it seldom needs a second round.
-        start = [n for n in self.reasons if n in missing or kind_of(n[1]) != "data"]
+        start = [
+            n
+            for n in self.reasons
+            if n in missing or kind_of(n[1]) != "data" or n[1].startswith(_READ_CODE)
+        ]
         cone, cost = [], 0
         for node in self.project.readers.reach(start, through_resources=True):
             cone.append(node)
@@ -81,7 +90,7 @@ class ChangedScope:
                 nearest = self.project.readers.reach(start)
                 cone = [node for node in nearest if not is_object(node[1])]
                 break
-        self._add(cone, "it reads something that may change")
+        self._add(cone, DOWNSTREAM)
 
     def cut(self) -> Cut:
         """Cut to the units that have a reason, and to all that only the state has."""
@@ -95,11 +104,9 @@ class ChangedScope:
             raise FallbackError("the scope keeps changing")
         outputs = {("", address) for address in self.outline.outputs}
         removed = orphans.all | outputs.difference(configuration.root("output"))
-        data = {node for node in self.reasons if kind_of(node[1]) == "data"}
-        waiting = filter(self._receipts.fingerprints.waits_deeply, data)
         # What used a deleted resource decides the order of its destruction.
         users = {node for node in orphans.dependents(orphans.deleted) if node in configuration}
-        also = orphans.providers(removed) | users | configuration.closure(waiting, order=True)
+        also = orphans.providers(removed) | users
         scope = Scope(frozenset(self.reasons), frozenset(removed), frozenset(also))
         return cut(configuration, self.project.statements, scope)
 
@@ -124,10 +131,11 @@ class ChangedScope:
             if has_moved:
                 more |= receipts.missing()
                 self.orphans = Orphans(self.project)
+            self.reasons |= {n: more[n] for n in more if self.reasons.get(n) == DOWNSTREAM}
             more = {node: reason for node, reason in more.items() if node not in last.cut.keep}
             self.reasons |= more
             cone = self.project.readers.reach(more, through_resources=True)
-            self._add(cone, "it reads something that may change")
+            self._add(cone, DOWNSTREAM)
             if more or self.orphans.all - known or self.outline.outputs != before.outputs:
                 return True
             if self._will_apply and last.has_changes and not self._narrow(last, last.cut):

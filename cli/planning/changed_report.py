@@ -6,7 +6,7 @@ from cli.configuration.addresses import Node, is_root_output, show
 from cli.configuration.items import is_object
 from cli.output import count, kl_command, shorten
 from cli.planning import git
-from cli.planning.changed import ChangedScope
+from cli.planning.changed import DOWNSTREAM, ChangedScope
 from cli.planning.hints import names, print_notice
 from cli.planning.project import addresses
 from cli.planning.rounds import Round
@@ -20,10 +20,7 @@ def notices(changed: ChangedScope, last: Round, *, explain: bool) -> Iterator[st
     objects = project.configuration.objects
     planned = sum(is_object(key) for _, key in last.cut.keep) if last.cut else len(objects)
     if explain and last.cut:
-        reasons = changed.reasons | dict.fromkeys(deleted, "its block was deleted")
-        for node in sorted(last.cut.keep | deleted):
-            if is_object(node[1]) or is_root_output(node):
-                yield (f"  {show(node)}: {reasons.get(node, 'a planned block needs it')}")
+        yield from _explain(changed, last.cut.keep)
     yield (
         f"{project.program.name} planned {planned + len(deleted)} of {len(objects) + len(deleted)}"
         f" blocks ({last.lane})"
@@ -39,6 +36,22 @@ def notices(changed: ChangedScope, last: Round, *, explain: bool) -> Iterator[st
             f" assumes that they exist. If they are gone, run: {accept}"
         )
     yield from _warn_of_reverts(changed, last)
+
+
+def _explain(changed: ChangedScope, kept: set[Node]) -> Iterator[str]:
+    """Yield the causes first, and then the other blocks with one line for each module."""
+    reasons = changed.reasons | dict.fromkeys(changed.orphans.deleted, "its block was deleted")
+    others: dict[tuple[str, str], list[str]] = {}
+    for node in sorted(kept | changed.orphans.deleted):
+        if is_object(node[1]) or is_root_output(node):
+            reason = reasons.get(node, "a planned block needs it")
+            if node not in reasons or reason.startswith(("always", DOWNSTREAM)):
+                others.setdefault((reason, node[0]), []).append(node[1])
+            else:
+                yield f"  {show(node)}: {reason}"
+    for (reason, module), keys in sorted(others.items()):
+        place = f"in {show((module, ''))}, " if module else ""
+        yield f"  {place}{', '.join(keys)}: {reason}"
 
 
 def find_objection(changed: ChangedScope, last: Round) -> str | None:
@@ -85,7 +98,7 @@ def verify(changed: ChangedScope, last: Round) -> bool:
 def _warn_of_reverts(changed: ChangedScope, last: Round) -> Iterator[str]:
     folder = changed.project.program.folder
     blocks = addresses({change.node for change in last.plan.changes})
-    if not blocks or not changed.outline.version_no:
+    if not blocks or not changed.outline.version_no or changed.project.has_slice_token:
         return
     for run in changed.project.call("last_applies", blocks=blocks):
         if not git.contains(folder, run["git_commit"]):

@@ -139,17 +139,22 @@ class NamedScope:
         refreshed = {node: plan.state.refreshed(node) for node in scope.nodes}
         hits = self._input_readers | find_hits(readers, changes, evaluated, refreshed)
         # Terraform has planned these, and found nothing to do.
-        settled = evaluated - self.held - {change.node for change in self.outside}
+        settled = evaluated - self.held - scope.partial - {change.node for change in self.outside}
         hits = {node: hit for node, hit in hits.items() if node not in settled}
         hits |= find_broken(readers, changes)
         for node in {change.node for change in changes if change.destroys}:
             hit = Hit(f"still uses {show(node)}, which is destroyed", breaks=True)
             before = self.project.statements.earlier([node]) & scope.removed
             hits |= dict.fromkeys(self.orphans.dependents(before), hit)
+        # Inside one instance of a module, a reference never leads to another instance.
+        is_one = len(scope.targets) == 1 and scope.nodes <= scope.partial
+        inside = (
+            scope.nodes if is_one and not scope.targets[0].node[1] else scope.nodes - scope.partial
+        )
         return {
             node: hit
             for node, hit in hits.items()
-            if _is_block(node) and node not in scope.nodes and node in readers.configuration
+            if _is_block(node) and node not in inside and node in readers.configuration
         }
 
 

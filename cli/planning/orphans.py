@@ -25,10 +25,10 @@ class Orphans:
         """Ask the server. Raises `state_not_found` if the state was deleted."""
         self._configuration, self._statements = project.configuration, project.statements
         self.unknown: str | None = None
-        known = [show(node) for node in self._configuration.objects]
+        self._project = project
         rows = []
         try:
-            rows = project.call("unconfigured_resources", addresses=known, slice=project.slice_name)
+            rows = self._ask(self._configuration.objects)
         except KilolockError as exc:
             if exc.code == "state_not_found":
                 project.call("require_not_deleted")  # a plan would create everything again
@@ -38,7 +38,7 @@ class Orphans:
                 raise
         if self._configuration.unreadable:
             rows, self.unknown = [], f"{self._configuration.unreadable[0]} cannot be read"
-        self._found = {node_of(row.address): row for row in msgspec.convert(rows, list[_Orphan])}
+        self._found = {node_of(row.address): row for row in rows}
         self.all = set(self._found)
         # Those that no `moved` block leads to a block of the configuration.
         self.deleted = {node for node in self.all if not self.destinations(node)}
@@ -65,6 +65,22 @@ class Orphans:
             for dependent in map(node_of, self._found[node].dependents)
             for place in self.destinations(dependent) or [dependent]
         }
+
+    def users_of(self, nodes: set[Node]) -> set[Node]:
+        """Return the orphans that used some blocks of the configuration when they were applied."""
+        if not nodes or not self.deleted:
+            return set()
+        rows = self._ask(node for node in self._configuration.objects if node not in nodes)
+        asked = (row for row in rows if node_of(row.address) in nodes)
+        return {node_of(address) for row in asked for address in row.dependents} & self.deleted
+
+    def _ask(self, known: Iterable[Node]) -> list[_Orphan]:
+        rows = self._project.call(
+            "unconfigured_resources",
+            addresses=list(map(show, known)),
+            slice=self._project.slice_name,
+        )
+        return msgspec.convert(rows, list[_Orphan])
 
     def providers(self, nodes: Iterable[Node]) -> set[Node]:
         """Return the provider blocks that destroy some orphans. Raises FallbackError."""

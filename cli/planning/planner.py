@@ -14,8 +14,7 @@ from typing import Final, Protocol
 
 from cli.configuration.addresses import Node
 from cli.configuration.cut import Cut
-from cli.configuration.items import FallbackError, is_object
-from cli.output import count
+from cli.configuration.items import FallbackError
 from cli.planning import flags as terraform_flags
 from cli.planning.hints import print_notice, print_output
 from cli.planning.project import Project
@@ -58,13 +57,13 @@ class Planner:
         """Return the final round. Raises PlanFailedError."""
         if not self._quiet and terraform_flags.values(strategy.flags, "-lock-timeout"):
             self._project.print_locks()  # the plan may have to wait for them
-        while True:
-            last = self._round(strategy)
-            if not strategy.revise(last):
-                return last
+        last = self._round(strategy, is_again=False)
+        while strategy.revise(last):
             self._project.end_run(last.run)
+            last = self._round(strategy, is_again=True)
+        return last
 
-    def _round(self, strategy: Strategy) -> Round:
+    def _round(self, strategy: Strategy, *, is_again: bool) -> Round:
         progress: Progress = None if self._quiet else self._print_progress
 
         def flags(*, native: bool) -> list[str]:
@@ -73,8 +72,8 @@ class Planner:
         if self.fallback is None:
             try:
                 cut = strategy.cut()
-                size = count(sum(is_object(key) for _, key in cut.keep), "block")
-                self._announce(f"{NATIVE}: planning {size}, dependencies included")
+                held = " with pending dependencies held" if strategy.held else " with a wider scope"
+                self._announce(f"{NATIVE}: planning{f' again{held}' if is_again else ''}")
                 return plan_cut(self._project, cut, strategy.held, flags(native=True), progress)
             except FallbackError as reason:
                 self.fallback = str(reason)
@@ -104,7 +103,7 @@ def _find_obstacle(project: Project) -> str | None:
         )
     if protocol == "http":
         return f"{setting} is http"
-    if project.slice_name not in ("", "rest"):
+    if project.slice_name not in ("", "rest") or project.has_slice_token:
         return f"the backend address is the slice {project.slice_name}"
     if project.program.is_tofu and re.search(r"\bstate\b", os.environ.get("TF_ENCRYPTION", "")):
         return "TF_ENCRYPTION encrypts the state"

@@ -18,6 +18,7 @@ from cli.configuration.graph import Configuration
 from cli.configuration.readers import Readers
 from cli.configuration.statements import Statements
 from cli.http_client import open_http
+from cli.options import TERRAGRUNT_HINT
 from cli.output import age, kl_command, name_part
 from cli.planning import flags
 from cli.planning.hints import print_notice
@@ -45,10 +46,7 @@ class Project:
         self._runs: dict[Run, BinaryIO] = {}  # with their lock files
         self._folder_lock: BinaryIO | None = None
         if settings.state_url is None and (program.folder / "terragrunt.hcl").exists():
-            raise KilolockError(
-                "invalid_configuration",
-                "this is a Terragrunt unit; run: terragrunt exec --in-download-dir -- kl ...",
-            )
+            raise KilolockError("invalid_configuration", TERRAGRUNT_HINT)
         if settings.state_url is None:
             raise KilolockError(
                 "invalid_configuration",
@@ -76,6 +74,11 @@ class Project:
     def readers(self) -> Readers:
         """Return its reversed graph."""
         return Readers(self.configuration)
+
+    @cached_property
+    def has_slice_token(self) -> bool:
+        """Tell whether the token is limited to this slice: no temporary slices, no receipts."""
+        return bool(self.slice_name and self.call("slice_access", slice=self.slice_name)["limited"])
 
     def call(self, function: str, **arguments: Any) -> Any:  # noqa: ANN401 - any JSON
         """Call a function of `kl` for the state."""
@@ -113,7 +116,7 @@ class Project:
         keep_slice: for a saved plan, or for a state that is still to be saved.
         """
         self.abandon(run)
-        if not keep_slice:
+        if not keep_slice and not self.has_slice_token:
             self.delete_slice(run.name)
         shutil.rmtree(run.folder, ignore_errors=True)
 
@@ -174,6 +177,8 @@ class Project:
 
     def status(self) -> dict[str, Any]:
         """Return kl.state_status, or nothing if the state does not exist yet."""
+        if self.has_slice_token:
+            return dict(self.call("slice_access", slice=self.slice_name))  # only its locks
         try:
             return dict(self.call("state_status"))
         except KilolockError as exc:

@@ -33,11 +33,11 @@ def recover(project: Project) -> None:
         print_notice("nothing to recover")
     for apply_id, status in outcomes.items():
         error = None if status == "committed" else "the apply was cut off; ended by kl recover"
-        apply_run.finish(project, apply_id, status or "failed", error, unlock=True)
+        apply_run.finish(project, apply_id, status or "failed", error)
     for run in unfinished:
         project.end_run(run)
     if unfinished:
-        print_notice(f"ended {count(len(unfinished), 'unfinished run')}, and released the locks")
+        print_notice(f"ended {count(len(unfinished), 'unfinished run')}")
 
 
 def _save(project: Project, document: bytes, apply_ids: set[str]) -> None:

@@ -48,6 +48,13 @@ def find_objection(named: NamedScope, last: Round, *, allow_incomplete: bool) ->
             f"this plan would leave dependents behind: {names(broken)}; add -with-dependents to"
             " plan them, or -allow-incomplete to go on without them"
         )
+    destroyed = {change.node for change in last.plan.managed if change.destroys}
+    if stranded := named.orphans.users_of(destroyed) - named.scope.removed:
+        return (
+            f"this plan destroys a dependency of {names(stranded)}, which the state has and this"
+            " checkout has not; update the checkout, destroy them with -target, or add"
+            " -allow-incomplete"
+        )
     unreadable = named.project.configuration.unreadable
     if unreadable and any(change.actions != ("create",) for change in last.plan.managed):
         return (

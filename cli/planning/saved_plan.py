@@ -3,7 +3,7 @@
 import re
 import shutil
 import zipfile
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -12,7 +12,9 @@ import msgspec
 from msgspec import Raw, Struct
 
 from cli.configuration.addresses import is_root_output
-from cli.planning import flags as terraform_flags
+from cli.configuration.fingerprints import Fingerprints, Surroundings, with_values
+from cli.configuration.items import kind_of
+from cli.configuration.variables import Variables
 from cli.planning import git
 from cli.planning.project import Project, addresses
 from cli.planning.rounds import NATIVE, Round
@@ -24,7 +26,7 @@ class Manifest(Struct, frozen=True):
     """The lane and the contents of a plan.
 
     slice: the one in its backend address. changes: how many objects change. blocks: where. outputs:
-    those to compute after the apply. had_variables: flags or prompts gave values.
+    those to compute after the apply. output_inputs: of a saved plan, `inputs_of_outputs`.
     needs_variables: the plan file lacks the values of some.
     """
 
@@ -36,11 +38,11 @@ class Manifest(Struct, frozen=True):
     changes: int | None = None
     blocks: list[str] = []
     outputs: list[str] = []
-    had_variables: bool = False
+    output_inputs: dict[str, str] | None = None
     needs_variables: bool = True
 
 
-def describe(project: Project, last: Round, flags: Sequence[str], reason: str | None) -> Manifest:
+def describe(project: Project, last: Round, reason: str | None) -> Manifest:
     """Return the manifest of a final round. reason: of the fallback."""
     configuration = project.configuration
     return Manifest(
@@ -52,7 +54,7 @@ def describe(project: Project, last: Round, flags: Sequence[str], reason: str | 
         len(last.plan.managed),
         addresses({c.node for c in last.plan.changes if c.is_managed or is_root_output(c.node)}),
         last.cut.skipped_outputs if last.cut else [],
-        bool(terraform_flags.values(flags, "-var", "-var-file")),
+        None,
         # OpenTofu evaluates the backend, encryption and module sources before it opens the plan.
         project.program.is_tofu
         or any(
@@ -63,14 +65,39 @@ def describe(project: Project, last: Round, flags: Sequence[str], reason: str | 
     )
 
 
-def save(plan: Path, manifest: Manifest, destination: Path) -> None:
+def inputs_of_outputs(
+    project: Project, names: Iterable[str], flags: Sequence[str]
+) -> dict[str, str]:
+    """Hash the texts, files and variables from which Terraform computes some root outputs."""
+    configuration = project.configuration
+    variables = Variables(project.program.folder, flags)
+    prints = Fingerprints(
+        configuration, project.statements, variables, Surroundings((), (), {}, ())
+    )
+    found = {}
+    for name in names:
+        output = ("", f"output.{name}")
+        data = sorted(
+            node for node in configuration.closure([output]) if kind_of(node[1]) == "data"
+        )
+        found[name] = with_values(b"", (prints.of(node).digest for node in [output, *data])).hex()
+    return found
+
+
+def save(
+    project: Project, last: Round, manifest: Manifest, flags: Sequence[str], destination: Path
+) -> None:
     """Move a plan file to where the user wants it."""
+    plan, written = last.run.plan, last.cut.writes if last.cut else ()
+    names = [key.removeprefix("output.") for _, key in filter(is_root_output, written)]
+    inputs = inputs_of_outputs(project, [*names, *manifest.outputs], flags)
+    manifest = msgspec.structs.replace(manifest, output_inputs=inputs)
     if zipfile.is_zipfile(plan):
         with zipfile.ZipFile(plan, "a") as parts:
             parts.writestr(_ENTRY, msgspec.json.encode(manifest))
     else:  # OpenTofu has encrypted it, and the envelope is JSON
         envelope = msgspec.json.decode(plan.read_bytes(), type=dict[str, Raw])
-        public = msgspec.structs.replace(manifest, blocks=[], reason=None)
+        public = msgspec.structs.replace(manifest, blocks=[], reason=None, output_inputs={})
         plan.write_bytes(msgspec.json.encode({**envelope, _ENTRY: public}))
     plan.chmod(0o600)  # it has secrets
     shutil.move(plan, destination)

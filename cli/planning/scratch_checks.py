@@ -6,7 +6,13 @@ from typing import Any, Final
 
 from cli.configuration.addresses import Node, show
 from cli.configuration.cut import Cut
-from cli.configuration.data_files import PATH_NAME
+from cli.configuration.data_files import PATH_NAME, templates
+from cli.configuration.expressions import (
+    CONFIGURATION,
+    file_calls,
+    may_name_configuration,
+    template_code,
+)
 from cli.configuration.graph import ALL, Configuration
 from cli.configuration.items import FallbackError
 from cli.configuration.scratch import Scratch
@@ -26,6 +32,7 @@ def before_plan(configuration: Configuration, cut: Cut, scratch: Scratch) -> Non
     # Go takes the working directory from PWD, so abspath() keeps the links in it.
     logical, real = os.environ.get("PWD", ""), str(configuration.folder)
     is_linked = logical not in ("", real) and os.path.realpath(logical) == real
+    checked: set[tuple[str, str]] = set()
     for node in sorted(cut.keep):
         if node[1].startswith(_RUN_PROGRAMS):
             raise FallbackError(f"{show(node)} runs a program, which could notice the copy")
@@ -33,9 +40,32 @@ def before_plan(configuration: Configuration, cut: Cut, scratch: Scratch) -> Non
             raise FallbackError(f"{show(node)} uses an absolute path, and {logical} has a symlink")
         if scratch.mirror.unlisted and any(item.files for item in configuration.items(node)):
             raise FallbackError(f"{scratch.mirror.unlisted[0]} cannot be listed")
+        _check_templates(configuration, node, checked)
         for other, attribute in configuration.edges(node) if scratch.redirected else ():
             if other in scratch.redirected and attribute in (ALL, "working_dir"):
                 raise FallbackError(f"{show(node)} reads all attributes of {show(other)}")
+
+
+def _check_templates(
+    configuration: Configuration, node: Node, checked: set[tuple[str, str]]
+) -> None:
+    """We cannot rewrite the paths in a template as we do in the configuration."""
+    for function, pattern in (use for item in configuration.items(node) for use in item.files):
+        place = (configuration.directory(node[0]), pattern)
+        if function != "templatefile" or place in checked:
+            continue
+        checked.add(place)
+        found = templates(configuration, node[0], pattern)
+        if found is None:
+            raise FallbackError(f"the template of {show(node)} has a path that cannot be resolved")
+        for code in map(template_code, found):
+            if b"abspath" in code or any(
+                inner == "templatefile"
+                or path.endswith(CONFIGURATION)
+                or may_name_configuration(path)
+                for inner, path in file_calls(code)
+            ):
+                raise FallbackError(f"a template of {show(node)} computes paths")
 
 
 def after_plan(cut: Cut, scratch: Scratch, plan: Plan) -> None:

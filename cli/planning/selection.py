@@ -55,6 +55,8 @@ class Selection:
             self._require_named(name)
         chosen = self._nodes | self._instances
         removed = chosen & self._orphans.all
+        # A module can pass a value from its variables straight to its outputs.
+        self.inputs.update(node for node in chosen if kind_of(node[1]) == "var")
         if not chosen and not self._targets:
             message = self._orphans.unknown or "nothing in the configuration reads it"
             if self._orphans.deleted:
@@ -162,7 +164,11 @@ class Selection:
         declared = self._configuration.root("var")
         self._add_readers({node for node in declared if node[1][4:] in self._variables.files[path]})
         # A line that was deleted from the file leaves no trace.
-        self.inputs.update(node for node in declared if node[1][4:] not in self._variables.texts)
+        files = list(self._variables.files)
+        later = {
+            name for file in files[files.index(path) :] for name in self._variables.files[file]
+        }
+        self.inputs.update(node for node in declared if node[1][4:] not in later)
         if not self._variables.files[path]:
             print_notice(f"{name} sets no variables")
 

@@ -95,7 +95,7 @@ class Program:
 
 def data_folder(folder: Path) -> Path:
     """Return the folder `.terraform` of a configuration."""
-    return folder / os.environ.get("TF_DATA_DIR", ".terraform")
+    return folder / (os.environ.get("TF_DATA_DIR") or ".terraform")
 
 
 def find_program(started_in: Path) -> Program:

@@ -4,7 +4,7 @@ import pytest
 
 from cli.planning.plan_file import read_plan
 from tests.support.cloud import running_cloud
-from tests.support.company import EDITS, FILES, PROVIDERS
+from tests.support.company import ALIAS, EDITS, FILES, PROVIDER, cloud_variables
 from tests.support.scoped_plans import block_of, files_of, install_providers, named, run
 from tests.support.terraform import Terraform, programs
 
@@ -15,11 +15,11 @@ pytestmark = pytest.mark.slow
 def prod(service, tmp_path_factory):
     folder = tmp_path_factory.mktemp("company") / "envs" / "prod"
     terraform = Terraform(folder, next(iter(programs().values())))
-    terraform.variables["AWS_EC2_METADATA_DISABLED"] = "true"
     terraform.point_at(service.backend().address)
     install_providers(terraform, "aws", "archive")
     with running_cloud() as url:
-        for name, text in (files_of(FILES, 1) | {"providers.tf": PROVIDERS % url}).items():
+        terraform.variables.update(cloud_variables(url), GOGC="400")
+        for name, text in (files_of(FILES, 1) | {"providers.tf": PROVIDER + ALIAS}).items():
             terraform.write(text, name)
         terraform("init")
         terraform.apply()

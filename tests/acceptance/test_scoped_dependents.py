@@ -150,3 +150,39 @@ R "a" { input = { {{old=>new}} = 1 } }
 """
     applied(terraform, text)
     assert "add -target=terraform_data.a" in run(terraform, "plan -f main.tf", 1).err
+
+
+@pytest.mark.slow
+def test_other_instances_and_resources_without_a_block_are_dependents(terraform):
+    readers = 'R "b" {\ncount = 2\ninput = T.a.id\n}\n{{R "theirs" { input = T.a.id }=>}}'
+    applied(terraform, REPLACED + readers)
+    line = "plan -out=saved -target=T.a -target=T.b"
+    assert "behind: terraform_data.b" in run(terraform, f"{line}[0]", 1).err
+    assert "dependency of terraform_data.theirs" in run(terraform, line, 1).err
+
+
+@pytest.mark.slow
+def test_readers_of_a_deleted_line_are_dependents(terraform):
+    text = """
+module "m" {
+  source = "./m"
+  {{v = 2=>}}
+}
+-- other.tf --
+variable "x" {}
+variable "y" {}
+R "of_module" { input = module.m.o }
+R "of_x" { input = var.x }
+R "of_y" { input = var.y }
+-- m/main.tf --
+variable "v" { default = 1 }
+output "o" { value = var.v }
+-- terraform.tfvars --
+x = 1
+-- p.auto.tfvars --
+{{x = 2=>}}
+y = 2
+"""
+    applied(terraform, text)
+    assert "terraform_data.of_module" in run(terraform, "plan -f main.tf").err
+    assert "terraform_data.of_x" in run(terraform, "plan -f p.auto.tfvars").err

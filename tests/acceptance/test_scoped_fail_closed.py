@@ -128,9 +128,20 @@ R "b" {} # {{1=>2}}
     "abspath in a template": (
         "fallback",
         """
-R "a" { input = templatefile("t.tpl", {}) }
+R "a" { input = md5(templatefile("t.tpl", {})) }
 -- t.tpl --
 ${abspath("x")} {{1=>2}}
+""",
+    ),
+    "a template reads a configuration file": (
+        "fallback",
+        """
+R "a" { input = templatefile("d/${lower(local.name)}.tpl", {}) }
+locals { name = "T" }
+-- d/t.tpl --
+${filemd5("other.tf")}
+-- other.tf --
+R "b" {} # {{1=>2}}
 """,
     ),
     "abspath in JSON": (
@@ -333,3 +344,35 @@ R "c" { input = data.external.pid.result }
     assert "left out: terraform_data.a: update in the full plan" in done.err
     assert "left out: terraform_data.b: update, with other values" in done.err
     assert "MISMATCH: terraform_data.c" in run(terraform, "plan -f c.tf -verify", 1).err
+
+
+@pytest.mark.slow
+def test_a_saved_plan_computes_no_output_from_other_variables(terraform, backend):
+    text = """
+R "a" { input = {{1=>2}} }
+-- other.tf --
+variable "stage" { default = "dev" }
+R "held" { input = {{1=>2}} }
+output "o" { value = "${var.stage}-${T.a.output}-${T.held.output}" }
+"""
+    terraform.variables["TF_VAR_stage"] = "prod"
+    applied(terraform, text)
+    run(terraform, "plan -f main.tf -out=saved")
+    del terraform.variables["TF_VAR_stage"]
+    assert "not up to date" in run(terraform, "apply saved").err
+    assert backend.get().json()["outputs"]["o"]["value"] == "prod-1-1"
+
+
+@pytest.mark.slow
+def test_an_apply_keeps_the_order_of_destruction(terraform, backend):
+    text = """
+R "a" { input = [{{1=>2}}, module.m[*].o] }
+module "m" { source = "./m" }
+-- m/main.tf --
+R "r" {}
+output "o" { value = 1 }
+"""
+    applied(terraform, text)
+    run(terraform, "apply -auto-approve -target=T.a")
+    (found,) = (each for each in backend.get().json()["resources"] if each["name"] == "a")
+    assert found["instances"][0]["dependencies"] == ["module.m.terraform_data.r"]

@@ -71,12 +71,14 @@ def test_an_abort_interrupts_terraform_gracefully(terraform, backend, lane):
 
 
 @pytest.mark.slow
-def test_recover_ends_the_row_and_its_lock(terraform, backend, lane):
+def test_recover_ends_the_row(terraform, backend, lane):
     applied(terraform, '-- a.tf --\nR "a" {}')
     write_version(terraform, WORKING, 1)
     with kl(terraform).running("apply", "-f", "main.tf", "-auto-approve"):
         wait_for((terraform.folder / "begun").exists)
-    run(terraform, "recover")
+    done = run(terraform, "recover")
+    if lane == "full-trunk-fallback":  # it could be the lock of another job of this user
+        run(terraform, done.err.partition("run: kl ")[2].splitlines()[0])
     assert _runs(backend, "lane, status") == [(lane, "failed")]
     assert backend.server.call("state_status", state=backend.name)["locks"] == []
 

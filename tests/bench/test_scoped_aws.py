@@ -6,7 +6,7 @@ import pytest
 
 from tests.bench.table import SizeTable
 from tests.support.cloud import running_cloud
-from tests.support.company import PROVIDERS
+from tests.support.company import PROVIDER, cloud_variables
 from tests.support.costs import cost
 from tests.support.measuring import sizes
 from tests.support.scoped_plans import install_providers, kl
@@ -35,12 +35,12 @@ TARGETS = [
 def test_plans_with_the_aws_provider(service, tmp_path):
     table = SizeTable("instances")
     terraform = Terraform(tmp_path / "root", next(iter(programs().values())), timeout=1200)
-    terraform.variables["AWS_EC2_METADATA_DISABLED"] = "true"
     install_providers(terraform, "aws")
     with running_cloud() as url:
+        terraform.variables.update(cloud_variables(url))
         first = service.backend()
         terraform.point_at(first.address)
-        terraform.write((PROVIDERS % url).rpartition('provider "aws"')[0], "providers.tf")
+        terraform.write(PROVIDER, "providers.tf")
         terraform.write(SERVICE, "svc0000.tf")
         terraform.write(VPC % "main")
         terraform("init")

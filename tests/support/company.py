@@ -1,31 +1,12 @@
 """The AWS configuration of a small company, and 20 everyday edits. Its root is envs/prod."""
 
-PROVIDERS = """
-locals { endpoint = "%s" }
-provider "aws" {
-  region = "eu-west-1"
-  @
-}
-provider "aws" {
-  alias  = "us"
-  region = "us-east-1"
-  @
-}
-""".replace(
-    "@",
-    """access_key                  = "test"
-  secret_key                  = "test"
+_MOTO = """
   s3_use_path_style           = true
   skip_credentials_validation = true
   skip_requesting_account_id  = true
-  endpoints {
 """
-    + "".join(
-        f"    {service} = local.endpoint\n"
-        for service in ("ec2", "iam", "lambda", "logs", "s3", "s3control", "sns", "ssm", "sts")
-    )
-    + "  }",
-)
+PROVIDER = f'provider "aws" {{\n  region = "eu-west-1"{_MOTO}}}\n'
+ALIAS = f'provider "aws" {{\n  alias  = "us"\n  region = "us-east-1"{_MOTO}}}\n'
 
 FILES = """
 terraform { required_version = ">= 1.7" }
@@ -197,3 +178,13 @@ EDITS = {
     "a resource that is forgotten": ("legacy.tf", _LEGACY, _REMOVED, True),
     "an output": ("outputs.tf", "main.id", "main.arn", True),
 }
+
+
+def cloud_variables(url):
+    """Send every service to moto. An `endpoints` block would double the cost of each plan."""
+    return {
+        "AWS_ENDPOINT_URL": url,
+        "AWS_ACCESS_KEY_ID": "test",
+        "AWS_SECRET_ACCESS_KEY": "test",
+        "AWS_EC2_METADATA_DISABLED": "true",
+    }

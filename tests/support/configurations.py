@@ -16,11 +16,11 @@ _ELSEWHERE = {
     "resources": [],
 }
 _LETTERS = "aaaö名"
-_ANYWHERE = ("5e9", 'file("a.txt")', "abspath(path.module)")
+_ANYWHERE = ("5e9", 'templatefile("a.txt", {})', "abspath(path.module)")
 _IN_THE_ROOT = (
     "local.once",
     "local.twice",
-    'templatefile(format("%s/b.tpl", var.beside), {})',
+    'file(format("%s/b.tpl", var.beside))',
     'fileset(var.beside, "many/*.yaml")',
 )
 _REPEATED_KEYS = '{"locals": {"once": 1}, "locals": {"twice": "${local.once + 1}"}}'

@@ -72,10 +72,9 @@ create or replace function kl.finish_scoped_apply(
     p_state    text,
     p_apply_id uuid,
     p_status   text,
-    p_error    text default null,
-    p_unlock   boolean default false
+    p_error    text default null
 )
-returns void
+returns text
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
@@ -112,17 +111,20 @@ begin
             else least(a.resources_planned, kl_internal.count_applied(a))
         end
     where a.state_id = v_run.state_id and a.id = v_run.id;
-    perform kl.unlock_state(p_state, r.holder, r.slice)
-    from kl_internal.reservations as r
-    where p_unlock and r.state_id = v_state.id and r.holder = v_run.lock_id and not r.waits;
     perform kl_internal.forget_unwritten(v_state);
+    return (
+        select r.holder
+        from kl_internal.reservations as r
+        where r.state_id = v_state.id and r.holder = v_run.lock_id and not r.waits
+            and v_run.lane = 'full-trunk-fallback'
+    );
 end;
 $$;
 
-comment on function kl.finish_scoped_apply(text, uuid, text, text, boolean) is
+comment on function kl.finish_scoped_apply(text, uuid, text, text) is
 'End a scoped apply as committed, failed or aborted. Doing it again changes nothing.
 
-p_unlock: release the lock of its Terraform, which is known to be dead.
+Returns the ID of the ordinary lock, if a fallback apply seems to have left it.
 Locks: state row. Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.last_applies(p_state text, p_blocks text[])

@@ -47,10 +47,10 @@ as $$
         ),
         s.actor, s.created_at
     from kl_internal.slices as s
-    where s.state_id = (
-        kl_internal.find_state(p_state, 'state:read', p_slice)
-    ).id
-        and (p_slice is null or s.name = p_slice)
+    where s.state_id = (kl_internal.find_state(
+        p_state, 'state:read', coalesce(p_slice, (kl_internal.caller()).slice)
+    )).id
+        and s.name = coalesce(p_slice, (select (kl_internal.caller()).slice), s.name)
     order by s.permanent desc, s.name;
 $$;
 

@@ -8,8 +8,9 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state_id uuid := (kl_internal.find_state(p_state, 'state:read')).id;
+    v_state_id uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
     v_paths    kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
+    v_limited  boolean := (kl_internal.caller()).slice is not null;
 begin
     perform kl_internal.refuse_encrypted(kl_internal.current_version(v_state_id));
     return query
@@ -24,7 +25,11 @@ begin
         kl_internal.path_address(m.config_path),
         array_agg(distinct coalesce(o.provider, m.provider)),
         bool_or(kl_internal.projected(o.body) @> '{"create_before_destroy": true}'),
-        kl_internal.list_dependents(v_state_id, m.config_path)
+        array(
+            select d.address
+            from unnest(kl_internal.list_dependents(v_state_id, m.config_path)) as d (address)
+            where not v_limited or v_paths @> kl_internal.address_path(d.address)
+        )
     from missing as m
     cross join lateral (
         select o.provider, o.body
