@@ -22,6 +22,7 @@ nav:
   - How to:
       - Use the backend: http-backend.md
       - Migrate states: migrate.md
+      - Run in CI: ci.md
       - Use Terragrunt: terragrunt.md
       - Use OpenTofu: opentofu.md
       - Scoped plans: scoped-plans.md

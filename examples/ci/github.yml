@@ -1,0 +1,61 @@
+# Copy to .github/workflows/terraform.yml. docs/ci.md has the rules for the server.
+name: Terraform
+
+on:
+  pull_request:
+  push:
+    branches: [main]
+  schedule:
+    - cron: "17 3 * * *"
+
+permissions:
+  contents: read
+  id-token: write
+
+concurrency: terraform-${{ github.event_name }}-${{ github.ref }}
+
+env:
+  KL_STATE_URL: https://kilolock.example.com
+  TF_HTTP_USERNAME: ci
+  TF_INPUT: "0"
+
+jobs:
+  terraform:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # kl compares the checkout with the commits of earlier applies
+      - uses: hashicorp/setup-terraform@v3
+        with:
+          terraform_version: 1.15.5
+          terraform_wrapper: false
+      - name: Install kl
+        env:
+          KILOLOCK_PACKAGE: ${{ vars.KILOLOCK_PACKAGE }}
+        run: pipx install "$KILOLOCK_PACKAGE"
+
+      # Sign in to your cloud here, with a read-only role unless the event is a push.
+
+      - name: Sign in to Kilolock
+        run: |
+          token=$(kl token "$KL_STATE_URL" "github-$GITHUB_EVENT_NAME")
+          echo "::add-mask::$token"
+          echo "TF_HTTP_PASSWORD=$token" >>"$GITHUB_ENV"
+      - name: Initialize
+        run: terraform init
+      - name: Plan
+        if: github.event_name == 'pull_request'
+        run: kl plan -changed -summary "$GITHUB_STEP_SUMMARY"
+      - name: Apply
+        if: github.event_name == 'push'
+        run: |
+          git fetch origin main
+          git diff --stat --exit-code HEAD FETCH_HEAD # an outdated run would undo later merges
+          kl apply -changed -allow-removed -auto-approve -lock-timeout=10m
+      - name: Refresh and verify
+        if: github.event_name == 'schedule'
+        run: |
+          kl provider configure -from .
+          kl refresh -lock-timeout=10m
+          kl plan -changed -verify -lock-timeout=10m -summary "$GITHUB_STEP_SUMMARY"
