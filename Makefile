@@ -8,10 +8,12 @@ PYTEST_ARGS ?=
 # Two processes run the tests. Each takes whole files.
 WORKERS ?= 2
 BIN := .venv/bin
+# Terraform and its providers spend much of a short run collecting garbage.
+PYTEST := GOGC=400 $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 PROGRAMS := .venv/.kilolock-programs
 STAMP := .venv/.kilolock-setup
 
-.PHONY: help setup db serve test test-slow chaos lint format proto verify demo big-demo drift-demo bench shots docs surface clean
+.PHONY: help setup db serve test test-slow test-lowest test-wheel chaos lint format proto verify demo big-demo drift-demo bench shots docs surface clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 12
@@ -19,7 +21,8 @@ help: ## list the targets
 setup: $(STAMP) ## make .venv with everything installed, also the tools for tests
 
 $(STAMP): $(PROGRAMS)
-	@$(BIN)/python -m pip install --disable-pip-version-check --editable '.[dev]'
+	@echo 'Installing the test tools into .venv'
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[dev]'
 	@.ci/get-postgresql --newest
 	@touch $@
 
@@ -27,7 +30,8 @@ $(PROGRAMS): pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
 		|| { echo "Kilolock needs Python 3.11 or later; set PYTHON=/path/to/python3.11" >&2; exit 1; }
 	@[ -x $(BIN)/python ] || $(PYTHON) -m venv .venv
-	@$(BIN)/python -m pip install --disable-pip-version-check --editable .
+	@echo 'Installing Kilolock into .venv'
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable .
 	@.ci/get-postgresql
 	@touch $@
 
@@ -39,10 +43,16 @@ serve: $(PROGRAMS) ## run the server on the embedded database; a new one gets a 
 	$(BIN)/kld serve
 
 test: setup ## run the tests
-	$(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(PYTEST_ARGS)
+	$(PYTEST) $(PYTEST_ARGS)
 
 test-slow: setup ## run the long tests
-	$(BIN)/python -m pytest -m slow $(PYTEST_ARGS)
+	$(PYTEST) -m 'slow and not chaos and not bench' $(PYTEST_ARGS)
+
+test-lowest: setup ## test with the lowest declared version of each dependency
+	.ci/test-lowest
+
+test-wheel: setup ## run the demo from the wheel, on the oldest and the newest Python
+	.ci/test-wheel
 
 lint: setup ## check format, style, types and SQL
 	$(BIN)/ruff format --check .

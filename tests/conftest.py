@@ -15,12 +15,15 @@ from tests.support.clusters import (
     shared_cluster,
 )
 from tests.support.service import Backend, Server, running_server
+from tests.support.skips import is_allowed
 
 # Some tests load gRPC, later ones start programs from the same process: it would remark on each.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
 # How long an example takes says how busy the machine is, and nothing of the example.
-settings.register_profile("unhurried", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile(
+    "unhurried", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow]
+)
 settings.load_profile("unhurried")
 
 _VERSION_PARAMS = ("cluster", "bare_cluster", "version")
@@ -35,6 +38,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             params = callspec.params if callspec else {}
             if any(params.get(name, NEWEST) != NEWEST for name in _VERSION_PARAMS):
                 item.add_marker("slow")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport():
+    report = yield
+    if report.skipped and os.environ.get("KL_TEST_STRICT") and not is_allowed(str(report.longrepr)):
+        report.outcome, report.longrepr = "failed", f"CI allows no such skip: {report.longrepr}"
+    return report
 
 
 @pytest.fixture(scope="session", params=VERSIONS, ids="pg{}".format)

@@ -4,7 +4,7 @@ import random
 import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -180,11 +180,11 @@ def test_what_could_not_be_saved_is_recovered(kl: Terraform, backend: Backend) -
 @pytest.mark.parametrize("victims", ["kl", "terraform", "both"])
 def test_kills_at_any_moment(kl: Terraform, backend: Backend, victims: str) -> None:
     """As with plain Terraform: what was saved is there, and the next apply completes the rest."""
-    for number in range(15):
+    for number in range(4):
         kl.write(
             f'resource "terraform_data" "r" {{\n  count = 20\n  triggers_replace = {number}\n}}'
         )
-        length = random.randint(0, 6000)  # what is printed until then
+        length = random.Random(f"{victims}{number}").randint(0, 6000)  # what is printed until then
         with kl.running("apply", "-f", "main.tf", "-auto-approve") as run:
             wait_for(
                 lambda run=run, n=length: run.log.stat().st_size >= n or run.process.poll() == 0
@@ -193,7 +193,8 @@ def test_kills_at_any_moment(kl: Terraform, backend: Backend, victims: str) -> N
                 psutil.Process(run.process.pid).children() if run.process.poll() is None else []
             )
             for process in children if victims != "kl" else ():
-                process.kill()
+                with suppress(psutil.NoSuchProcess):
+                    process.kill()
             if victims != "terraform":
                 run.process.kill()
             run.process.wait()

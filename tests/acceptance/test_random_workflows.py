@@ -1,7 +1,6 @@
 """The same random work over a local file and over Kilolock gives equal documents at each step."""
 
 import os
-import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -55,7 +54,7 @@ def test_random_workflows(folder: Folders, backend: Backend, seed: int) -> None:
 @pytest.mark.slow
 def test_many_random_workflows(service: Server, tmp_path: Path) -> None:
     found = list(programs().values())
-    first = int(os.environ.get("KL_TEST_SEED", time.time()))
+    first = int(os.environ.get("KL_TEST_SEED", "1000"))
     for seed in range(first, first + int(os.environ.get("KL_TEST_WORKFLOWS", "300"))):
         print(f"KL_TEST_SEED={seed}")
         folder = Folders(tmp_path / str(seed), found[seed % len(found)])

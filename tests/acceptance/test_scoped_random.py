@@ -82,7 +82,7 @@ def test_applying_file_by_file_leaves_nothing(terraform: Terraform, seed: int) -
 @pytest.mark.parametrize("program", [name for name in programs() if name != "libterraform"])
 def test_many_random_configurations(service: Server, tmp_path: Path, program: str) -> None:
     first = int(os.environ.get("KL_TEST_SEED", "1000"))
-    for seed in range(first, first + int(os.environ.get("KL_TEST_CONFIGURATIONS", "3"))):
+    for seed in range(first, first + int(os.environ.get("KL_TEST_CONFIGURATIONS", "150"))):
         folder = Folders(tmp_path / str(seed), programs()[program])
         _compare_plans(folder(service.backend()), seed, 3)
         _apply_by_file(folder(service.backend()), seed)

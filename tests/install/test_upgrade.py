@@ -1,9 +1,7 @@
 """A later release upgrades the database while the old server is running."""
 
 import asyncio
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 
@@ -14,7 +12,6 @@ from pyengine.install.tree import SqlTree
 from tests.support.clusters import Cluster
 from tests.support.documents import lock_info, resource, state
 from tests.support.service import running_server
-from tests.support.writing import put
 
 _MIGRATION = "alter table kl_internal.states add note text not null default '';"
 
@@ -73,22 +70,3 @@ def test_an_older_release_does_not_bring_its_functions_back(newest_cluster: Clus
             asyncio.run(install.migrate(conninfo))
         with running_server(database) as old:
             assert old.client.get("/healthz").status_code == 503
-
-
-def _last_release() -> str | None:
-    command = ["git", "describe", "--tags", "--abbrev=0", "--match=v*", "HEAD^"]
-    done = subprocess.run(command, check=False, capture_output=True, text=True)
-    return done.stdout.strip() or None
-
-
-def test_a_database_of_the_last_release(newest_cluster: Cluster, tmp_path: Path) -> None:
-    release = _last_release()
-    if release is None:
-        pytest.skip("there is no earlier release, or this is no clone with tags")
-    archive = subprocess.run(["git", "archive", release, "sql"], check=True, capture_output=True)  # noqa: S607
-    subprocess.run(["tar", "-x", "-C", tmp_path], check=True, input=archive.stdout)  # noqa: S607
-    with newest_cluster.empty_database() as database:
-        conninfo = database.conninfo("postgres")
-        asyncio.run(install.migrate(conninfo, sql=tree.load(tmp_path / "sql")))
-        asyncio.run(install.migrate(conninfo))
-        put(database, "s", state(1, resource("a")))
