@@ -103,8 +103,8 @@ def test_single_sign_on_leads_back_to_the_page(site, page):
     page.wait_for_url(wanted)
     assert "app" in page.inner_text("h1")
     assert "KL Text" in page.evaluate("getComputedStyle(document.body).fontFamily")
-    links = {page.url, *page.eval_on_selector_all("a[href]", "all => all.map(a => a.href)")}
-    for link in (link for link in links if isinstance(link, str)):
+    resolve = "all => all.map(a => new URL(a.getAttribute('href'), location).href)"
+    for link in set(page.eval_on_selector_all("a[href]", resolve)):
         response = page.request.get(link)
         assert response.status == 200, link
         assert not re.findall(r'\S+="/ui\S*', response.text())
