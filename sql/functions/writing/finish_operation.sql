@@ -123,12 +123,13 @@ as $$
             and o.dependencies in (
                 select d.digest
                 from kl_internal.dependency_sets as d
-                where d.state_id = p_state_id and d.config_paths && array(
-                    select distinct b.config_path
+                cross join lateral unnest(d.config_paths) as p (path)
+                where d.state_id = p_state_id and (p.path in (
+                    select b.config_path
                     from kl_internal.objects as r
                     join kl_internal.blocks as b on b.state_id = r.state_id and b.digest = r.block
                     where r.state_id = p_state_id and r.id = any (p_ids)
-                )
+                )) is true  -- keeps the lookup hashed
             )
     );
 $$;

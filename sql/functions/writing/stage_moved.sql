@@ -8,6 +8,7 @@ create or replace function kl_internal.stage_moved(
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- a generic plan expects ten objects
 as $$
 begin
     with moved as materialized (
@@ -32,6 +33,16 @@ begin
             where o.id not in (select unnest(p_ids))
         )
     ),
+    -- Maps, because a join would scan all that moves once for each list.
+    new_resources (map) as materialized (
+        select jsonb_object_agg(r.old_path, r.addresses)
+        from (
+            select r.old_path, jsonb_agg(r.config_address) as addresses from renamed as r group by 1
+        ) as r
+    ),
+    new_instances (map) as materialized (
+        select jsonb_object_agg(m.old_address, m.address) from moved as m
+    ),
     opened as materialized (
         select o.*, m.address as new_address, m.block as new_block, m.index_key as new_key
         from kl_internal.objects as o
@@ -51,13 +62,17 @@ begin
                         array_agg(coalesce(r.config_address, a.address))
                     )
                     from json_array_elements_text(d.dependencies) as a (address)
-                    left join renamed as r on r.old_path = kl_internal.config_path(a.address)
+                    left join lateral jsonb_array_elements_text(
+                        (select n.map from new_resources as n) -> kl_internal.config_path(a.address)
+                    ) as r (config_address) on true
                 ) as dependencies,
                 (
-                    select kl_internal.address_list(array_agg(coalesce(m.address, a.address)))
+                    select kl_internal.address_list(array_agg(coalesce(
+                        (select n.map from new_instances as n) ->> a.address, a.address
+                    )))
                     from json_array_elements_text(d.depends_on) as a (address)
-                    left join moved as m on m.old_address = a.address
                 ) as depends_on
+            offset 0  -- compute each list once
         ) as n
     ),
     kept_lists as (
