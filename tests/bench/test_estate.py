@@ -4,7 +4,9 @@ import os
 import statistics
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from pathlib import Path
 
+import httpx
 import pytest
 
 from pyengine.install import tree
@@ -12,13 +14,17 @@ from tests.bench.table import SizeTable
 from tests.support import many_states
 from tests.support.clusters import running_cluster
 from tests.support.measuring import milliseconds
-from tests.support.service import running_server
+from tests.support.service import serving
+from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.bench
 
 SIZES = [int(size) for size in os.environ.get("KL_BENCH_STATES", "200,2000").split(",")]
 _ID = many_states.cloud_id(100, "main")
 _FILTER = """select state_name, address from {} where attributes @> '{{"ami": "ami-3"}}'"""
+_SESSIONS = """
+    select pid from pg_stat_activity where datname = current_database() and usename = 'kl_server'
+"""
 QUERIES = {
     "plain table": _FILTER.format("plain"),
     "filter": _FILTER.format("resources"),
@@ -64,8 +70,20 @@ def shipped_queries():
     return {file.name: file.read_text(encoding="utf-8") for file in files}
 
 
+def cpu_time(work, pids):
+    """Return the milliseconds that processes spend on a CPU during `work`. Needs Linux."""
+
+    def used():
+        return sum(int(Path(f"/proc/{pid}/schedstat").read_bytes().split()[0]) for pid in pids)
+
+    before = used()
+    work()
+    wait_for(lambda: all(b") R " not in Path(f"/proc/{p}/stat").read_bytes() for p in pids))
+    return (used() - before) / 1e6
+
+
 def measure_queries(database, queries, rounds):
-    """Return the fastest time of each query, as an analyst with the settings of kl query."""
+    """Return the least CPU time of each query, as an analyst with the settings of kl query."""
     with database.connect("postgres") as root:
         if "plain table" in queries:
             root.execute(
@@ -80,24 +98,38 @@ def measure_queries(database, queries, rounds):
         )
         run = partial(analyst.execute, prepare=False)
         return {
-            name: min(milliseconds(partial(run, query)) for _ in range(rounds))
+            name: min(
+                cpu_time(partial(run, query), [analyst.info.backend_pid]) for _ in range(rounds)
+            )
             for name, query in queries.items()
         }
 
 
 def measure_pages(database):
-    with running_server(database) as server, ThreadPoolExecutor(16) as threads:
+    """Return the CPU time of server and database for each page, and the latency of a state GET."""
+    with (
+        serving(KL_DATABASE_URL=database.conninfo(), KL_QUERY_SECONDS="90") as (process, url),
+        httpx.Client(base_url=url, timeout=300) as client,
+        database.connect("postgres") as root,
+        ThreadPoolExecutor(16) as threads,
+    ):
+
+        def cost(path):
+            pids = [process.pid, *(pid for (pid,) in root.execute(_SESSIONS))]
+            return cpu_time(partial(get, path), pids)
 
         def get(path):
-            return milliseconds(lambda: server.client.get(path).raise_for_status())
+            return milliseconds(lambda: client.get(path).raise_for_status())
 
         def get_state():
             return statistics.median(get(f"/v1/states/{many_states.name(1)}") for _ in range(9))
 
-        times = {name: min(get(path) for _ in range(9)) for name, path in PAGES.items()}
+        times = {
+            name: statistics.median(cost(path) for _ in range(7)) for name, path in PAGES.items()
+        }
         times["state GET"] = get_state()
         for _ in range(16):
-            threads.submit(server.client.get, PAGES["free-text search"])
+            threads.submit(client.get, PAGES["free-text search"])
         return times | {"state GET during 16 searches": get_state()}
 
 
