@@ -164,6 +164,7 @@ def test_key_rotation_and_an_outage(guarded):
         {"lifetime": None},
         {"lifetime": "1 year"},
         {"keys": {}},
+        {"keys": {"keys": [{"kty": "rsa"}]}},
         {"keys": {"keys": [{"kty": "oct", "k": "c2VjcmV0"}]}},
         {"scopes": "email"},
         {"slice": ""},

@@ -35,7 +35,8 @@ begin
             then 'the value of each claim must be a string that is not empty'
         when (p_lifetime > '0' and p_lifetime <= '7 days') is not true
             then 'the lifetime must be longer than 0, and at most 7 days'
-        when not p_keys @? '$.keys[*].kty' or p_keys @? '$.keys[*] ? (exists (@.d) || exists (@.k))'
+        when not p_keys @? '$.keys[*].kty ? (@ like_regex "^(RSA|EC|OKP)$")'
+            or p_keys @? '$.keys[*] ? (exists (@.d) || exists (@.k))'
             then 'the keys must be a JSON Web Key Set of public keys'
         when p_scopes !~ '(^| )openid( |$)' then 'the scopes must include openid'
         when p_client_secret is not null and p_scopes is null
