@@ -259,7 +259,7 @@ def test_readme(reader: Reader, server: Server, newest_cluster: Cluster) -> None
     _enter_big_folder(reader)
     _expect_a_public_server(reader)
     before = {
-        "try-it": lambda: reader.run(f"cd {ROOT}; export KL_DATA_DIR=~/data"),
+        "use-it-as-a-backend": lambda: reader.run(f"cd {ROOT}; export KL_DATA_DIR=~/data"),
         "in-production": lambda: reader.run("cd"),
     }
     with newest_cluster.empty_database() as database:
