@@ -28,7 +28,7 @@ def test_restart():
                     assert client.get("/readyz").status_code == 503
                 postgres.start()
                 began = time.monotonic()
-                client.post("/v1/call/list_states").raise_for_status()
+                client.post("/v1/call/list_deleted_states").raise_for_status()
                 seconds.append(time.monotonic() - began)
             table.limit(f"first request after {name}, slowest of 5, s", max(seconds), 2)
     table.show()
