@@ -69,7 +69,7 @@ proto: setup ## generate the provider protocol's messages again
 
 verify: lint test ## run everything that a merge needs
 
-demo: $(PROGRAMS) ## start a server, apply a configuration, ask questions, and stop
+demo: $(PROGRAMS) ## start a server, apply a configuration, run queries, and stop
 	@PATH="$(CURDIR)/$(BIN):$$PATH" examples/demo/demo.sh
 
 big-demo: $(PROGRAMS) ## let several engineers change one state of 5,000 resources at once
@@ -78,18 +78,18 @@ big-demo: $(PROGRAMS) ## let several engineers change one state of 5,000 resourc
 drift-demo: $(PROGRAMS) ## find drift with curl and jq, and with one SELECT
 	@PATH="$(CURDIR)/$(BIN):$$PATH" examples/drift/demo.sh
 
-chaos: setup ## let many clients write for minutes while things fail, and damage what is read
+chaos: setup ## inject faults under concurrent writes, and fuzz the parsers
 	$(BIN)/python -m pytest -m chaos tests/chaos -s $(PYTEST_ARGS)
 
 bench: setup ## measure, and print a table with the limits
 	$(BIN)/python -m pytest -m bench tests/bench -s $(PYTEST_ARGS)
 
-shots: setup ## take the pictures in docs/pictures; needs chromium
-	$(BIN)/python -m tests.support.shots
+shots: setup ## take the screenshots in docs/pictures; needs chromium
+	$(BIN)/python -m docs.generators.screenshots
 
 docs: setup ## write the reference pages in docs/, and build the site in site/
-	$(BIN)/python -m tests.support.reference
-	$(BIN)/python -m tests.support.commands
+	$(BIN)/python -m docs.generators.sql
+	$(BIN)/python -m docs.generators.commands
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build
 	@echo "To read it: $(BIN)/python -m http.server --bind 127.0.0.1 --directory site 8000"
 

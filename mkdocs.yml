@@ -6,7 +6,9 @@ docs_dir: docs
 site_dir: site
 # So that the pages also work without a web server.
 use_directory_urls: false
-exclude_docs: theme/
+exclude_docs: |
+  theme/
+  generators/
 strict: true
 validation:
   omitted_files: warn
@@ -19,21 +21,23 @@ hooks: [docs/theme/hooks.py]
 nav:
   - Start: README.md
   - Tutorial: tutorial.md
-  - How to:
-      - Use the backend: http-backend.md
-      - Migrate states: migrate.md
-      - Run in CI: ci.md
-      - Use Terragrunt: terragrunt.md
-      - Use OpenTofu: opentofu.md
+  - Guides:
+      - HTTP backend: http-backend.md
+      - Migration: migrate.md
+      - CI: ci.md
+      - Terragrunt: terragrunt.md
+      - OpenTofu: opentofu.md
       - Scoped plans: scoped-plans.md
       - Plan only what changed: changed-plans.md
-      - Split a state: split-a-state.md
-      - Find drift: refresh.md
-      - Query with SQL: query.md
-      - Connect a BI tool: bi-tools.md
-      - Read outputs: outputs.md
-      - Remove old versions: old-versions.md
-  - Run a server:
+      - Slices: slices.md
+      - Refresh and drift: refresh.md
+      - Web UI: web-ui.md
+      - SQL queries: query.md
+      - BI tools: bi-tools.md
+      - Outputs: outputs.md
+      - Retention: retention.md
+  - Operations:
+      - Deployment: deployment.md
       - Security: security.md
       - OpenID Connect: oidc.md
       - Reverse proxy: reverse-proxy.md
@@ -45,14 +49,16 @@ nav:
       - Automatic failover: high-availability.md
       - Upgrades: upgrade.md
       - Reliability: reliability.md
-      - Measurements: performance.md
-  - Look it up:
-      - The command line: cli.md
+      - Performance: performance.md
+  - Reference:
+      - Configuration: configuration.md
+      - Command line: cli.md
       - TLS, proxies and retries: network.md
-      - All options: commands.md
+      - Commands and options: commands.md
       - Views and functions: sql.md
-      - The protocol: protocol.md
+      - State engine protocol: protocol.md
       - Limits: limits.md
+      - Glossary: glossary.md
       - Architecture: architecture.md
 
 theme:
@@ -71,7 +77,7 @@ theme:
     - media: "(prefers-color-scheme)"
       primary: custom
       accent: custom
-      toggle: {icon: material/theme-light-dark, name: "Colours: those of your system"}
+      toggle: {icon: material/theme-light-dark, name: "Colours: system default"}
     - media: "(prefers-color-scheme: light)"
       scheme: default
       primary: custom

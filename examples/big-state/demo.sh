@@ -63,7 +63,7 @@ say "Meanwhile, Bob applies an unrelated change."
 add bob/service_004.tf cache
 as bob kl apply -changed -auto-approve
 
-say "Carol applies the whole file that Ann changed. She has to wait. (Here, everybody is $(id -un)@$(uname -n).)"
+say "Carol applies the whole file that Ann changed. She has to wait. (Here, all users are $(id -un)@$(uname -n).)"
 add carol/service_007.tf queue
 as carol kl apply -f service_007.tf -auto-approve -lock-timeout=10m >"$folder/carol.log" &
 carol=$!
@@ -73,7 +73,7 @@ as bob kl status
 say "Plain Terraform respects Ann's lock, too."
 as bob terraform plan || true
 
-say "The migration is done. Ann's apply ends, and Carol's goes on."
+say "The migration is done. Ann's apply finishes, and Carol's continues."
 echo "Bob's cache is not in Carol's files yet. It stays as it is."
 touch "$folder/migrated"
 wait "$ann"
@@ -81,12 +81,12 @@ sed 's/^/ann: /' "$folder/ann.log"
 wait "$carol"
 sed 's/^/carol: /' "$folder/carol.log"
 
-say "Bob renames one resource in the state, and removes another. Then he takes both back."
+say "Bob renames one resource in the state, and removes another. Then he rolls both back."
 as bob kl state mv terraform_data.cache terraform_data.redis
 as bob kl state rm terraform_data.service_004_task_1
 as bob kl rollback -to @2
 
-say "The billing team gets a folder of its own. No state moves."
+say "The billing team gets its own root module. No state moves."
 as ann kl slice create -name billing module.billing
 mkdir "$folder/billing"
 mv "$folder/ann/billing" "$folder/ann/billing.tf" "$folder/billing"
@@ -101,6 +101,6 @@ sed 's/prod"/prod?slice=rest"/' "$folder/bob/backend.tf" >"$folder/ann/backend.t
 as ann terraform init -reconfigure
 as ann terraform plan
 
-say "What happened?"
+say "Show the slices and the history."
 as ann kl slice list
 as ann kl history

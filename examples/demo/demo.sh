@@ -10,7 +10,7 @@ ask() {
     kl query "$1"
 }
 
-say "Start a server. It starts a PostgreSQL of its own."
+say "Start a server. It starts an embedded PostgreSQL."
 printf '$ kld serve\n'
 start_server
 cat "$folder/log"
@@ -35,18 +35,18 @@ EOF
     say "Release a new version, to all sites but one."
     show terraform apply -auto-approve -var release=1.1 | grep '^\$\|^Apply'
 else
-    say "Terraform is not installed: store two states that it wrote before."
+    say "Terraform is not installed: importing two sample states instead."
     sed 's/"serial": 11,/"serial": 12,/; s/"release": "1.0"/"release": "1.1"/' \
         "$here/sample.tfstate" >"$folder/next.tfstate"
     show kl state push "$here/sample.tfstate" -state demo
     show kl state push "$folder/next.tfstate" -state demo
 fi
 
-say "What happened?"
+say "Show the history and the last change."
 show kl history demo
 show kl diff demo
 
-say "Ask in SQL."
+say "Query the state in SQL."
 ask "select module, type, count(*) from resources group by 1, 2 order by 1 nulls first"
 ask "select address from blast_radius('demo', 'terraform_data.network') order by address"
 

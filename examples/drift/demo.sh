@@ -10,7 +10,7 @@ say "Start a server, and store a state of three resources."
 start_server
 kl state push "$three" -state drift-demo
 
-say "Somebody changes one of them, and a refresh finds it."
+say "One resource changes outside Terraform. Import the refreshed state."
 # These resources exist only in this file, so there is no provider to ask. This stores what
 # `kl refresh` would have found.
 sed 's/"serial": 1,/"serial": 2,/; s/web:3\.1/web:3.2/' "$three" >"$folder/found.tfstate"

@@ -90,7 +90,7 @@ def test_command_line(reader: Reader, server: Server) -> None:
     before = {
         "plan-and-apply-a-part": lambda: _enter_folder(reader, "part"),
         "see-what-changed": lambda: reader.run(f"export KL_STATE_URL={server.url}/v1/states/prod"),
-        "free-a-lock": lambda: server.backend("prod").lock(LOCK),
+        "release-a-lock": lambda: server.backend("prod").lock(LOCK),
     }
     reader.read("docs/cli.md", before)
 
@@ -98,9 +98,9 @@ def test_command_line(reader: Reader, server: Server) -> None:
 @pytest.mark.slow
 def test_backend(reader: Reader, server: Server) -> None:
     before = {
-        "log-in": lambda: _enter_folder(reader, "prod", "apply -auto-approve"),
-        "work-at-the-same-time": lambda: server.backend("prod").lock(LOCK),
-        "when-something-goes-wrong": lambda: reader.run("terraform state pull >errored.tfstate"),
+        "authentication": lambda: _enter_folder(reader, "prod", "apply -auto-approve"),
+        "locking": lambda: server.backend("prod").lock(LOCK),
+        "troubleshooting": lambda: reader.run("terraform state pull >errored.tfstate"),
     }
     reader.read("docs/http-backend.md", before)
 
@@ -128,7 +128,7 @@ def test_changed_plans(reader: Reader) -> None:
 
 
 @pytest.mark.slow
-def test_split_a_state(reader: Reader) -> None:
+def test_slices(reader: Reader) -> None:
     def add_output() -> None:
         reader.write("outputs.tf", 'output "vpc_id" { value = module.network.vpc_id }')
         reader.run("terraform apply -auto-approve; cd ~/prod")
@@ -139,11 +139,11 @@ def test_split_a_state(reader: Reader) -> None:
 
     _enter_folder(reader, "prod", "apply -auto-approve")
     before = {
-        "2-give-the-team-a-folder": lambda: reader.run("mkdir ~/t; cp -r network ~/t; cd ~/t"),
-        "3-give-the-other-folder-the-values-that-it-needs": add_output,
-        "4-leave-the-rest-in-the-old-folder": use_output,
+        "2-create-the-new-root-module": lambda: reader.run("mkdir ~/t; cp -r network ~/t; cd ~/t"),
+        "3-share-values-through-outputs": add_output,
+        "4-update-the-original-root-module": use_output,
     }
-    reader.read("docs/split-a-state.md", before)
+    reader.read("docs/slices.md", before)
 
 
 @pytest.mark.slow
@@ -174,10 +174,10 @@ def test_outputs(reader: Reader, server: Server) -> None:
 
 
 @pytest.mark.slow
-def test_old_versions(reader: Reader, server: Server) -> None:
+def test_retention(reader: Reader, server: Server) -> None:
     sample.add_leak(server, "prod")
     reader.write("~/answers", "correct horse")
-    reader.read("docs/old-versions.md")
+    reader.read("docs/retention.md")
 
 
 @pytest.mark.slow
@@ -254,18 +254,20 @@ def test_oidc(reader: Reader, server: Server) -> None:
 
 
 @pytest.mark.slow
-def test_readme(reader: Reader, server: Server, newest_cluster: Cluster) -> None:
+def test_readme(reader: Reader, server: Server) -> None:
     sample.add_prod(server)
     _enter_big_folder(reader)
+    before = {"use-it-as-a-backend": lambda: reader.run(f"cd {ROOT}; export KL_DATA_DIR=~/data")}
+    reader.read("README.md", before)
+
+
+@pytest.mark.slow
+def test_deployment(reader: Reader, newest_cluster: Cluster) -> None:
     _expect_a_public_server(reader)
-    before = {
-        "use-it-as-a-backend": lambda: reader.run(f"cd {ROOT}; export KL_DATA_DIR=~/data"),
-        "in-production": lambda: reader.run("cd"),
-    }
     with newest_cluster.empty_database() as database:
-        url = "postgresql://kld@db.example.com/kilolock"
+        url = "postgresql://kilolock@db.example.com/kilolock"
         reader.here[url] = f"'{database.conninfo('postgres')}'"
-        reader.read("README.md", before)
+        reader.read("docs/deployment.md")
 
 
 def _enter_folder(

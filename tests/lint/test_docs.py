@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import commands, reference
+from docs.generators import commands, sql
 from tests.support.clusters import Cluster
 from tests.support.pages import PAGES, ROOT, anchor, blocks
 
 
 def test_the_list_of_views_and_functions_is_up_to_date(newest_cluster: Cluster) -> None:
-    expected = reference.page_with_objects(newest_cluster.shared_database)
-    assert reference.PAGE.read_text(encoding="utf-8") == expected, "run: make docs"
+    expected = sql.page_with_objects(newest_cluster.shared_database)
+    assert sql.PAGE.read_text(encoding="utf-8") == expected, "run: make docs"
 
 
 def test_the_list_of_commands_is_up_to_date() -> None:

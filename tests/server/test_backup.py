@@ -152,7 +152,7 @@ def test_a_server_ends_an_interrupted_restore(kld: Kld, migrated: Database, tmp_
 
 @pytest.mark.slow
 def test_going_back_to_any_moment_as_documented() -> None:
-    text = PAGE.read_text(encoding="utf-8").partition("## Go back to any moment")[2]
+    text = PAGE.read_text(encoding="utf-8").partition("## Point-in-time recovery")[2]
     start, copy, go_back = re.findall(r"```sh\n(.*?)```", text, re.DOTALL)
     go_back, verify = go_back.rsplit("\n", 2)[:2]
     with _server_of_ones_own() as (shell, url):

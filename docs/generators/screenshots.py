@@ -1,4 +1,4 @@
-"""Take the pictures of the page for the README (`make shots`)."""
+"""Take the screenshots of the web UI (`make shots`)."""
 
 from pathlib import Path
 
@@ -9,7 +9,7 @@ from tests.support.browsing import launch
 from tests.support.clusters import running_cluster
 from tests.support.service import running_server
 
-FOLDER = Path(__file__).parents[2] / "docs" / "pictures"
+FOLDER = Path(__file__).parents[1] / "pictures"
 PICTURES = {
     "state.png": ("/ui/state?name=payments/prod", 1280, 820),
     "changes.png": ("/ui/changes?name=payments/prod&to=v20", 1280, 640),

@@ -9,7 +9,7 @@ import click
 from cli.main import kl
 from server.commands import kld
 
-PAGE = Path(__file__).parents[2] / "docs" / "commands.md"
+PAGE = Path(__file__).parents[1] / "commands.md"
 
 BEGIN = "<!-- The rest of this page is written by `make docs`, from the help of the commands. -->\n"
 
@@ -61,7 +61,7 @@ def _escaped(text: str) -> str:
 def _section(ctx: click.Context, rows: list[str]) -> str:
     usage = " ".join([ctx.command_path, *filter(None, ctx.command.collect_usage_pieces(ctx))])
     text = cleandoc(ctx.command.help or "")
-    table = ["", "| | |", "|---|---|", *rows] if rows else []
+    table = ["", "| Option | Description |", "|---|---|", *rows] if rows else []
     level = "###" if ctx.parent else "##"
     return "\n".join([f"{level} {ctx.command_path}", "", f"`{usage}`", "", text, *table, ""])
 

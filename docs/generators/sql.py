@@ -4,7 +4,7 @@ from pathlib import Path
 
 from tests.support.clusters import Database, running_cluster
 
-PAGE = Path(__file__).parents[2] / "docs" / "sql.md"
+PAGE = Path(__file__).parents[1] / "sql.md"
 BEGIN = "<!-- The rest of this page is written by `make docs`, from the comments in sql/. -->\n"
 
 _VIEWS = """
@@ -43,7 +43,7 @@ def page_with_objects(database: Database) -> str:
 
 def _section(title: str, rows: list[tuple[str, str]]) -> str:
     lines = [f"| `{name}` | {_sentence(comment)} |" for name, comment in rows]
-    return "\n".join([f"## {title}", "", "| | |", "|---|---|", *lines, ""])
+    return "\n".join([f"## {title}", "", "| Name | Description |", "|---|---|", *lines, ""])
 
 
 def _sentence(comment: str) -> str:
