@@ -88,8 +88,8 @@ def test_protocol(reader: Reader, server: Server) -> None:
 def test_command_line(reader: Reader, server: Server) -> None:
     sample.add_prod(server)
     before = {
-        "plan-and-apply-a-part": lambda: _enter_folder(reader, "part"),
-        "see-what-changed": lambda: reader.run(f"export KL_STATE_URL={server.url}/v1/states/prod"),
+        "plan-and-apply-a-scope": lambda: _enter_folder(reader, "part"),
+        "history-and-diffs": lambda: reader.run(f"export KL_STATE_URL={server.url}/v1/states/prod"),
         "release-a-lock": lambda: server.backend("prod").lock(LOCK),
     }
     reader.read("docs/cli.md", before)
