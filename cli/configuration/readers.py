@@ -19,6 +19,8 @@ class Readers:
 
     def of(self, node: Node) -> list[Edge]:
         """Return the nodes that need a node directly, each with what it needs."""
+        if node not in self.configuration:  # only the state has it
+            return []
         for module, file in self._candidates(node):
             if (module, file.name) not in self._reversed:
                 self._reversed.add((module, file.name))

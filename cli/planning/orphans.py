@@ -1,6 +1,7 @@
 """Orphans: resources that the state has and the configuration has not."""
 
 from collections.abc import Iterable
+from functools import cached_property
 
 import msgspec
 from msgspec import Struct
@@ -42,6 +43,14 @@ class Orphans:
         self.all = set(self._found)
         # Those that no `moved` block leads to a block of the configuration.
         self.deleted = {node for node in self.all if not self.destinations(node)}
+
+    @cached_property
+    def outputs(self) -> set[Node]:
+        """Return the root outputs that only the state has."""
+        if self.unknown:
+            return set()
+        stored = self._project.call("state_outline", slice=self._project.slice_name)["outputs"]
+        return {("", address) for address in stored}.difference(self._configuration.root("output"))
 
     def destinations(self, node: Node) -> set[Node]:
         """Return the blocks to which the objects at an address move."""

@@ -117,3 +117,5 @@ def _list_orphans(named: NamedScope, last: Round, *, of_files: bool) -> Iterator
             f"left alone: {count(len(left), 'resource')} of the state without a block (deleted"
             f" here, or added by a colleague): {names(left)}; to destroy one, name it with -target"
         )
+    if of_files and named.orphans.outputs:
+        yield f"left alone until a full or -changed apply deletes it: {names(named.orphans.outputs)}"

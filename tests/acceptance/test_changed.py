@@ -276,7 +276,7 @@ def _random_steps(terraform, backend, seed, steps, monkeypatch):
 
 
 def test_random_edits(terraform, backend, monkeypatch):
-    _random_steps(terraform, backend, 1, 3, monkeypatch)
+    _random_steps(terraform, backend, 17, 3, monkeypatch)
 
 
 @pytest.mark.slow

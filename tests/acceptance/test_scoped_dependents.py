@@ -102,11 +102,14 @@ def test_a_file_without_resources_means_its_readers(terraform):
 
 @pytest.mark.slow
 def test_a_deleted_file_gives_its_targets(terraform, backend):
-    applied(terraform, 'R "a" {}\n{{R "of_a_colleague" {}=>}}\n-- old.tf --\nR "b" {}')
+    applied(
+        terraform,
+        'R "a" {}\n{{R "of_a_colleague" {}=>}}\n-- old.tf --\nR "b" {}\noutput "o" { value = 1 }',
+    )
     commit(terraform)
     (terraform.folder / "old.tf").unlink()
     assert run(terraform, "plan -f old.tf", 1).err.endswith("add -target=terraform_data.b\n")
-    run(terraform, "apply -auto-approve -f old.tf -target=T.b")
+    assert "output.o" in run(terraform, "apply -auto-approve -f old.tf -target=T.b").err
     assert inputs(backend).keys() == {"a", "of_a_colleague"}
 
 
