@@ -11,7 +11,7 @@ from typing import Final
 
 import click
 
-from cli.options import state_or_all
+from cli.state_options import state_or_all
 from pyengine.settings import split_state_url
 
 # An address, or the start of one such as a resource type.

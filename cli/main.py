@@ -43,14 +43,14 @@ _COMMANDS: Final[Mapping[str, tuple[str, str]]] = MappingProxyType(
             "cli.commands.resources",
             "Look at, move or remove resources; read or write the document.",
         ),
-        "output": ("cli.commands.documents", "Print the outputs of a state."),
+        "output": ("cli.commands.outputs", "Print the outputs of a state."),
         "rollback": (
             "cli.commands.resources",
             "Bring a state, or some resources, back to an earlier version.",
         ),
-        "unlock": ("cli.commands.states", "Free the lock of a state, whoever holds it."),
-        "delete": ("cli.commands.states", "Delete a state. Its history is kept."),
-        "undelete": ("cli.commands.states", "Bring back a deleted state."),
+        "unlock": ("cli.commands.unlock", "Free the lock of a state, whoever holds it."),
+        "delete": ("cli.commands.deletion", "Delete a state. Its history is kept."),
+        "undelete": ("cli.commands.deletion", "Bring back a deleted state."),
         "prune": ("cli.commands.retention", "Remove the contents of old versions of a state."),
         "scrub": (
             "cli.commands.retention",

@@ -1,21 +1,13 @@
-"""The options that kl commands share, the settings from them, and the state that is meant."""
+"""The options that kl commands share, and the settings from them."""
 
-import os
-import shlex
 from collections.abc import Callable
 from copy import copy
-from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
-from urllib.parse import parse_qs, urlsplit
+from typing import Any, Final, TypeVar
 
 import click
 
 from pyengine import times
-from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, split_state_url
-
-if TYPE_CHECKING:
-    from click.shell_completion import CompletionItem
 
 # What else the context has.
 _NO_SETTINGS: Final = ("format", "state", "started_in")
@@ -89,7 +81,7 @@ def with_formats(*formats: str) -> Callable[[F], F]:
     def add(function: F) -> F:
         for name, metavar, text in reversed(_OPTIONS):
             function = click.option(
-                name, metavar=metavar, help=text, expose_value=False, callback=_remember
+                name, metavar=metavar, help=text, expose_value=False, callback=remember
             )(function)
         function = click.option(
             "-json",
@@ -97,14 +89,14 @@ def with_formats(*formats: str) -> Callable[[F], F]:
             flag_value="json",
             help="The same as -format json, or -o json.",
             expose_value=False,
-            callback=_remember,
+            callback=remember,
         )(function)
         return click.option(
             "-format",
             type=click.Choice(formats),
             help=f"How to print the answer [{formats[0]}].",
             expose_value=False,
-            callback=_remember,
+            callback=remember,
         )(function)
 
     return add
@@ -113,12 +105,13 @@ def with_formats(*formats: str) -> Callable[[F], F]:
 def actor_option(function: F) -> F:
     """Add only -actor, for commands whose state is the backend's."""
     name, metavar, text = _OPTIONS[-1]
-    return click.option(name, metavar=metavar, help=text, expose_value=False, callback=_remember)(
+    return click.option(name, metavar=metavar, help=text, expose_value=False, callback=remember)(
         function
     )
 
 
-def _remember(ctx: click.Context, param: click.Parameter, value: object) -> None:
+def remember(ctx: click.Context, param: click.Parameter, value: object) -> None:
+    """Store the value of an option in the context that all subcommands share."""
     if value is not None and param.name is not None:
         ctx.ensure_object(dict)[param.name] = value
 
@@ -185,95 +178,9 @@ class Time(click.ParamType[str]):
             self.fail(str(exc), param, ctx)
 
 
-class _Listed(Text):
-    """A text that a shell can complete. A function of `kl` lists the values."""
-
-    def __init__(self, function: str, column: str) -> None:
-        self._function = function
-        self._column = column
-
-    def shell_complete(
-        self, ctx: click.Context, _param: click.Parameter, incomplete: str
-    ) -> list["CompletionItem"]:
-        """Return what begins like the last word. Nothing if there is no server or no state."""
-        from click.shell_completion import CompletionItem
-
-        from cli.client import call
-
-        try:
-            place = {} if self._function == "list_states" else {"state": state_of(ctx)}
-            names = {item[self._column] for item in call(ctx, self._function, **place)}
-        except (KilolockError, click.ClickException):
-            return []
-        found = sorted(name for name in names if name.startswith(incomplete))
-        # Other shells quote it themselves.
-        is_bash = os.environ.get("_KL_COMPLETE") == "bash_complete"
-        return [CompletionItem(shlex.quote(name) if is_bash else name) for name in found]
-
-
 TEXT: Final = Text()
 VERSION: Final = _Version()
-STATE: Final = _Listed("list_states", "name")
-ADDRESS: Final = _Listed("list_resources", "address")
 
 exact_option = click.option(
     "-exact", is_flag=True, help="In CSV, do not escape cells that look like spreadsheet formulas."
 )
-
-# For commands that take something else by position, such as addresses.
-state_option = click.option(
-    "-state",
-    metavar="NAME",
-    type=STATE,
-    help="The name of the state [that of the Terraform folder].",
-    expose_value=False,
-    callback=_remember,
-)
-
-
-def state_argument(function: F) -> F:
-    """Let a command take the name of a state by position, or with -state."""
-    by_position = click.argument("name", metavar="[STATE]", required=False, type=STATE)
-    return by_position(state_option(function))
-
-
-def state_of(ctx: click.Context, name: str | None = None) -> str:
-    """Return the state that a command works on: the one that is named, or that of the folder."""
-    return slice_of(ctx, name)[0]
-
-
-def state_or_all(ctx: click.Context, name: str | None) -> str | None:
-    """Return the state as above. None: no state is named, and the folder has none."""
-    if name is None and "state" not in ctx.ensure_object(dict):
-        url = settings_of(ctx).state_url
-        return state_of(ctx) if url and split_state_url(url)[1] else None
-    return state_of(ctx, name)
-
-
-def slice_of(
-    ctx: click.Context, name: str | None = None, slice_name: str | None = None
-) -> tuple[str, str]:
-    """Return the state and the slice. The state URL of a slice ends with ?slice=NAME."""
-    option = ctx.ensure_object(dict).get("state")
-    if name is not None and option is not None:
-        raise click.UsageError(f"name one state, not both {name} and -state {option}", ctx)
-    if name is not None or option is not None:
-        return name or option or "", slice_name or ""
-    url = settings_of(ctx).state_url
-    state = split_state_url(url)[1] if url else None
-    if not state and Path("terragrunt.hcl").exists():
-        raise KilolockError("invalid_configuration", TERRAGRUNT_HINT)
-    if not url or not state:
-        raise click.UsageError(
-            "no state is named; add -state NAME, or run kl in a Terraform folder with a backend of"
-            " Kilolock",
-            ctx,
-        )
-    if slice_name is not None:
-        return state, slice_name
-    named = set(parse_qs(urlsplit(url).query, keep_blank_values=True).get("slice", ()))
-    if "" in named or len(named) > 1:
-        raise click.UsageError(
-            "?slice= in the state URL must name one slice; remove it to use the whole state", ctx
-        )
-    return state, named.pop() if named else ""

@@ -21,7 +21,7 @@ from pyengine.places import Places
 from pyengine.query import Limits, QueryDoor
 from pyengine.settings import Settings
 from server import auth, compatibility, logs, readers, web
-from server.api import backend, call, engine, health, metrics, query, token
+from server.api import backend, call, engine, health, metrics, openapi, query, token
 from server.bodies import DRAIN_BYTES
 from server.connections import refuse_odd_headers
 from server.oidc import Verifier
@@ -78,7 +78,8 @@ def create_app(settings: Settings) -> App:
     app.ctx.requests = metrics.Requests()
     app.add_route(home, "/", methods=["GET"])
     app.ctx.probing = asyncio.Lock()
-    for module in (backend, call, compatibility, engine, health, metrics, query, token, web):
+    modules = (backend, call, compatibility, engine, health, metrics, openapi, query, token, web)
+    for module in modules:
         app.blueprint(module.blueprint())
     app.add_signal(refuse_odd_headers, "http.lifecycle.request")
     app.register_middleware(logs.begin, "request")

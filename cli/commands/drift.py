@@ -6,19 +6,9 @@ from typing import Any, Final
 import click
 
 from cli.client import call
-from cli.options import (
-    ADDRESS,
-    Group,
-    exact_option,
-    format_of,
-    shared_options,
-    state_argument,
-    state_of,
-    state_option,
-    state_or_all,
-    with_formats,
-)
+from cli.options import Group, exact_option, format_of, shared_options, with_formats
 from cli.output import cell, count, print_csv, print_json, print_table, title
+from cli.state_options import ADDRESS, state_argument, state_of, state_option, state_or_all
 
 _HEADINGS: Final = ("state", "address", "kind", "changed", "serial", "detected")
 

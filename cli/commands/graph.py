@@ -6,8 +6,9 @@ from typing import Any, Final
 import click
 
 from cli.client import call
-from cli.options import ADDRESS, Command, format_of, state_of, state_option, with_formats
+from cli.options import Command, format_of, with_formats
 from cli.output import escaped, print_json
+from cli.state_options import ADDRESS, state_of, state_option
 
 _MERMAID: Final = str.maketrans({'"': "#quot;", "<": "#lt;", ">": "#gt;", "#": "#35;"})
 

@@ -6,19 +6,9 @@ from typing import Any, Final
 import click
 
 from cli.client import Client, call, decode, use
-from cli.options import (
-    TEXT,
-    VERSION,
-    Command,
-    Group,
-    format_of,
-    shared_options,
-    state_argument,
-    state_of,
-    state_option,
-    state_or_all,
-)
+from cli.options import TEXT, VERSION, Command, Group, format_of, shared_options
 from cli.output import cell, encode_json, operation, print_json, print_table, title
+from cli.state_options import state_argument, state_of, state_option, state_or_all
 from pyengine.errors import EXIT_FAILED
 
 _WIDEST: Final = 60

@@ -14,16 +14,9 @@ from msgspec.structs import asdict
 from cli.client import Client, call, use
 from cli.commands.refresh import concurrency_option, search_path_option
 from cli.commands.terraform_options import TerraformCommand, flags_of, project_of, variable_flags
-from cli.options import (
-    TEXT,
-    Group,
-    format_of,
-    shared_options,
-    state_argument,
-    state_of,
-    state_option,
-)
+from cli.options import TEXT, Group, format_of, shared_options
 from cli.output import cell, kl_command, print_json, print_table
+from cli.state_options import state_argument, state_of, state_option
 from pyengine import textfile
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.provider.address import config_address

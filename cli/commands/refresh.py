@@ -13,15 +13,9 @@ import click
 import msgspec
 
 from cli.client import Client, use
-from cli.options import (
-    Command,
-    Time,
-    format_of,
-    shared_options,
-    state_argument,
-    state_of,
-)
+from cli.options import Command, Time, format_of, shared_options
 from cli.output import cell, count, print_json, print_list, print_pairs
+from cli.state_options import state_argument, state_of
 from pyengine import times
 from pyengine.errors import EXIT_FAILED
 from pyengine.provider.discovery import SearchPath

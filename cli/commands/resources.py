@@ -8,20 +8,9 @@ import msgspec
 
 from cli.client import call
 from cli.commands.documents import pull, push
-from cli.options import (
-    ADDRESS,
-    STATE,
-    VERSION,
-    VERSIONS,
-    Command,
-    Group,
-    format_of,
-    shared_options,
-    slice_of,
-    state_of,
-    state_option,
-)
+from cli.options import VERSION, VERSIONS, Command, Group, format_of, shared_options
 from cli.output import cell, count, escaped, print_json, print_list, print_pairs, print_table, title
+from cli.state_options import ADDRESS, STATE, slice_of, state_of, state_option
 
 _DONE: Final = {"remove": "removed", "move": "moved", "rollback": "brought back"}
 

@@ -6,8 +6,9 @@ from typing import Any, Final
 import click
 
 from cli.client import Client, decode, use
-from cli.options import STATE, Command, Time, format_of, shared_options
+from cli.options import Command, Time, format_of, shared_options
 from cli.output import cell, count, print_json, print_table
+from cli.state_options import STATE
 from pyengine import textfile
 from pyengine.errors import EXIT_FAILED
 

@@ -5,17 +5,9 @@ from typing import Final
 import click
 
 from cli.client import call
-from cli.options import (
-    ADDRESS,
-    TEXT,
-    Group,
-    format_of,
-    shared_options,
-    state_argument,
-    state_of,
-    state_option,
-)
+from cli.options import TEXT, Group, format_of, shared_options
 from cli.output import cell, count, print_json, print_table
+from cli.state_options import ADDRESS, state_argument, state_of, state_option
 
 
 @click.group("slice", cls=Group)

@@ -1,29 +1,17 @@
-"""Commands for whole states, and for the server that has them."""
+"""kl list and kl status: the versions, locks and runs of states."""
 
 from pathlib import Path
 from typing import Final
-from uuid import UUID
 
 import click
 
 from cli.client import call
-from cli.options import (
-    STATE,
-    TEXT,
-    Command,
-    format_of,
-    shared_options,
-    slice_of,
-    state_argument,
-    state_option,
-    state_or_all,
-)
+from cli.options import TEXT, Command, format_of, shared_options
 from cli.output import (
     age,
     ago,
     cell,
     count,
-    kl_command,
     name_part,
     operation,
     print_json,
@@ -31,6 +19,7 @@ from cli.output import (
     print_pairs,
     print_table,
 )
+from cli.state_options import state_argument, state_or_all
 
 
 @click.command("list", cls=Command)
@@ -148,93 +137,4 @@ def _tell_unfinished() -> None:
         print_notice("an apply in this folder did not finish; run: kl recover")
 
 
-@click.command(cls=Command)
-@click.argument("words", metavar="[STATE] [LOCK_ID]", nargs=-1, type=STATE)
-@state_option
-@shared_options
-@click.pass_context
-def unlock(ctx: click.Context, words: tuple[str, ...]) -> None:
-    """Free the lock that Terraform holds on a state, whoever took it.
-
-    With LOCK_ID: only this lock, also if it is on a slice of the state. kl status shows the IDs.
-
-    One word that looks like the ID of a Terraform lock (a UUID) is a LOCK_ID. The state is then
-    that of the folder. If a state has such a name, use -state.
-    """
-    name, lock_id = _lock_words(ctx, words)
-    state, slice_name = slice_of(ctx, name)
-    freed = call(ctx, "force_unlock", state=state, lock_id=lock_id, slice=slice_name)
-    if format_of(ctx) == "json":
-        print_json(freed)
-        return
-    for lock in freed:
-        holder = f"{lock['who'] or 'somebody'} held lock {lock['lock_id']}"
-        click.echo(cell(f"{state}: unlocked; {holder} since {cell(lock['acquired_at'])}"))
-    if not freed:
-        click.echo(f"{cell(state)}: not locked")
-
-
-def _lock_words(ctx: click.Context, words: tuple[str, ...]) -> tuple[str | None, str | None]:
-    """Return the state and the ID that are given by position."""
-    match words:
-        case ():
-            return None, None
-        case (word,) if "state" in ctx.ensure_object(dict) or _is_uuid(word):
-            return None, word
-        case (name,):
-            return name, None
-        case (name, lock_id):
-            return name, lock_id
-    raise click.UsageError("give a state and the ID of one lock", ctx)
-
-
-def _is_uuid(text: str) -> bool:
-    try:
-        return str(UUID(text)) == text.lower()
-    except ValueError:
-        return False
-
-
-@click.command(cls=Command)
-@click.argument("name", metavar="STATE", type=STATE)
-@click.option("-yes", is_flag=True, help="Really delete it.")
-@shared_options
-@click.pass_context
-def delete(ctx: click.Context, name: str, *, yes: bool) -> None:
-    """Delete a state. Its name can be used again; its history is kept."""
-    if not yes:
-        raise click.UsageError(f"this deletes state {name}; add -yes", ctx)
-    call(ctx, "delete_state", state=name)
-    if format_of(ctx) == "json":
-        print_json({"state": name, "deleted": True})
-    else:
-        click.echo(f"{cell(name)}: deleted; to bring it back: {kl_command('undelete', name)}")
-
-
-@click.command(cls=Command)
-@click.argument("name", metavar="STATE", type=TEXT)
-@click.option(
-    "-id",
-    "state_id",
-    metavar="ID",
-    type=click.UUID,
-    help="Which one, if several of this name were deleted [the last]. kl list -deleted shows IDs.",
-)
-@shared_options
-@click.pass_context
-def undelete(ctx: click.Context, name: str, state_id: UUID | None) -> None:
-    """Bring back a deleted state with its history."""
-    found = call(ctx, "undelete_state", state=name, state_id=state_id and str(state_id))
-    if format_of(ctx) == "json":
-        print_json({"state": name, "state_id": found})
-    else:
-        click.echo(f"{cell(name)}: brought back")
-
-
-COMMANDS: Final[tuple[click.Command, ...]] = (
-    list_,
-    status,
-    unlock,
-    delete,
-    undelete,
-)
+COMMANDS: Final[tuple[click.Command, ...]] = (list_, status)

@@ -99,42 +99,6 @@ environment: the prefix of the names of its states, ws_.../env_... database: whe
 in this one. They are not counted then.
 Raises: KL101, KL102.';
 
--- ws_.../env_... or WORKSPACE/ENVIRONMENT. Raises: KL206.
-create or replace function kl_internal.find_environment(p_environment text)
-returns uuid
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_id uuid;
-begin
-    select e.id into v_id
-    from kl_internal.environments as e
-    join kl_internal.workspaces as w on w.id = e.workspace_id
-    where p_environment in (w.public_id || '/' || e.public_id, w.name || '/' || e.name);
-    if not found then
-        raise exception using
-            errcode = 'KL206', message = format('environment "%s" not found', p_environment),
-            detail = json_build_object('environment', p_environment);
-    end if;
-    return v_id;
-end;
-$$;
-
-create or replace function kl_internal.require_name(p_name text)
-returns void
-language plpgsql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-    if coalesce(p_name, '') !~ '^[^/[:cntrl:]]{1,128}$' then
-        raise exception using
-            errcode = 'KL001', detail = '{}',
-            message = 'invalid name: it has 1 to 128 characters, but no "/" or control character';
-    end if;
-end;
-$$;
-
 create or replace function kl_internal.new_public_id(p_prefix text)
 returns text
 language sql volatile

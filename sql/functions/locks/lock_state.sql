@@ -115,19 +115,6 @@ state or slice is freed, and an event is recorded. What runs of the state engine
 stays.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL304.';
 
--- Somebody locked a name, and never wrote.
-create or replace function kl_internal.forget_unwritten(p_state kl_internal.states)
-returns void
-language sql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-    delete from kl_internal.states as s
-    where s.id = p_state.id and s.version_no = 0
-        and not exists (select from kl_internal.reservations as r where r.state_id = s.id)
-        and not exists (select from kl_internal.slices as c where c.state_id = s.id)
-        and not exists (select from kl_internal.apply_runs as a where a.state_id = s.id);
-$$;
-
 create or replace function kl_internal.raise_lock_mismatch(
     p_state_id uuid,
     p_slice    text,

@@ -81,17 +81,3 @@ comment on function kl.finish_refresh(text, uuid, text, text, integer, integer) 
 p_status: "failed" or "cancelled". p_checked, p_failed: how many objects had been read or had
 failed. Nothing happens if it has ended already.
 Raises: KL001, KL101, KL102, KL201, KL206.';
-
-create or replace function kl_internal.refuse_encrypted(p_version kl_internal.state_versions)
-returns void
-language plpgsql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-    if p_version.encrypted then
-        raise exception using
-            errcode = 'KL002', detail = '{}',
-            message = 'OpenTofu encrypts this state, so Kilolock cannot read its objects';
-    end if;
-end;
-$$;

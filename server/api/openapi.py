@@ -1,0 +1,189 @@
+"""Describe all routes in OpenAPI. The functions of schema kl come from the catalog."""
+
+import re
+from typing import Any, Final
+
+import msgspec
+from sanic import Blueprint, HTTPResponse, Request
+
+from pyengine import calls, db
+from pyengine.errors import CODES
+from server.api import engine
+
+_TYPES: Final = {
+    "boolean": {"type": "boolean"},
+    "integer": {"type": "integer"},
+    "bigint": {"type": "integer"},
+    "numeric": {"type": "number"},
+    "double precision": {"type": "number"},
+    "json": {},
+    "jsonb": {},
+}
+
+
+def blueprint() -> Blueprint:
+    """Return the route of the OpenAPI document."""
+    routes = Blueprint("openapi")
+    routes.add_route(openapi, "/v1/openapi.json", methods=["GET"])
+    return routes
+
+
+async def openapi(request: Request) -> HTTPResponse:
+    """Describe all routes in OpenAPI 3.1."""
+    database: db.Database = request.app.ctx.database
+    async with database.transaction(read_only=True) as conn:
+        functions = await db.fetch_value(
+            conn, "select json_agg(f order by f.name) from kl.functions as f"
+        )
+    document = {
+        "openapi": "3.1.0",
+        "info": {"title": "Kilolock", "version": "v1"},
+        "security": [{"bearer": []}, {"basic": []}],
+        "paths": {
+            **_FIXED_ROUTES,
+            **engine.describe(),
+            **{f"/v1/call/{function['name']}": _describe(function) for function in functions},
+        },
+        "components": {
+            "schemas": {"Error": _ERROR, **engine.schemas()},
+            "securitySchemes": {
+                "bearer": {"type": "http", "scheme": "bearer"},
+                "basic": {"type": "http", "scheme": "basic"},
+            },
+        },
+    }
+    return HTTPResponse(msgspec.json.encode(document), content_type="application/json")
+
+
+def _describe(function: dict[str, Any]) -> dict[str, Any]:
+    summary, _, more = function["description"].partition("\n\n")
+    arguments = {a["name"]: _schema(a["type"]) for a in function["arguments"]}
+    if function["name"] in calls.TAKE_RESOURCES:
+        arguments["resources"] = {"type": "array", "items": {"type": "object"}}
+    required = [a["name"] for a in function["arguments"] if a["required"]]
+    return {
+        "post": {
+            "summary": " ".join(summary.split()),
+            "description": more,
+            "operationId": function["name"],
+            "requestBody": {
+                "required": bool(required),
+                "content": {
+                    "application/json": {
+                        "schema": {
+                            "type": "object",
+                            "properties": arguments,
+                            "required": required,
+                            "additionalProperties": False,
+                        }
+                    }
+                },
+            },
+            "responses": engine.responses(_result(function)),
+        }
+    }
+
+
+def _result(function: dict[str, Any]) -> dict[str, Any]:
+    table = re.fullmatch(r"TABLE\((.*)\)", function["returns"])
+    if table:
+        columns = (column.split(" ", 1) for column in table[1].split(", "))
+        row = {
+            "type": "object",
+            "properties": {name: _schema(kind, nullable=True) for name, kind in columns},
+        }
+        return {"type": "array", "items": row}
+    return {"type": "array"} if function["returns_set"] else {}
+
+
+def _schema(kind: str, *, nullable: bool = False) -> dict[str, Any]:
+    if kind.endswith("[]"):
+        schema: dict[str, Any] = {"type": "array", "items": _schema(kind[:-2])}
+    else:
+        schema = dict(_TYPES.get(kind.partition("(")[0], {"type": "string"}))
+    if nullable and "type" in schema:
+        schema["type"] = [schema["type"], "null"]
+    return schema
+
+
+_ERROR: Final[dict[str, Any]] = {
+    "type": "object",
+    "required": ["error", "message", "details"],
+    "properties": {
+        "error": {"type": "string", "examples": [row.code for row in CODES]},
+        "message": {"type": "string"},
+        "details": {"type": "object"},
+    },
+}
+_NAME: Final = {"name": "name", "in": "path", "required": True, "schema": {"type": "string"}}
+
+
+def _parameters(*names: str) -> list[dict[str, Any]]:
+    return [_NAME, *({"name": name, "in": "query", "schema": {"type": "string"}} for name in names)]
+
+
+def _body(schema: dict[str, Any]) -> dict[str, Any]:
+    return {"content": {"application/json": {"schema": {"type": "object", **schema}}}}
+
+
+_WRITE: Final[dict[str, Any]] = {
+    "summary": "Write a state or a slice",
+    "parameters": _parameters("ID", "slice", "source", "force"),
+    "requestBody": _body({}),
+    "responses": engine.responses({"type": "object"}),
+}
+# Those that no function has. OpenAPI has no words for the methods LOCK and UNLOCK.
+_FIXED_ROUTES: Final[dict[str, Any]] = {
+    "/v1/states/{name}": {
+        "get": {
+            "summary": "Read a state, a version of it, or a slice",
+            "parameters": _parameters("version", "slice"),
+            "responses": engine.responses({"type": "object"}),
+        },
+        "post": _WRITE,
+        "put": _WRITE,
+        "delete": {
+            "summary": "Delete a state",
+            "parameters": _parameters(),
+            "responses": engine.responses({"type": "object"}),
+        },
+    },
+    "/v1/outputs/{name}": {
+        "get": {
+            "summary": "Read the outputs of a state, or the value of one",
+            "parameters": _parameters("output", "slice"),
+            "responses": engine.responses({}),
+        }
+    },
+    "/v1/state-unlock/{name}": {
+        "post": {
+            "summary": "Free a lock, behind a proxy that refuses the method UNLOCK",
+            "parameters": _parameters("slice"),
+            "requestBody": _body({"properties": {"ID": {"type": "string"}}}),
+            "responses": engine.responses({"type": "object"}),
+        }
+    },
+    "/v1/token": {
+        "post": {
+            "summary": "Exchange an OpenID Connect identity token for a short-lived token",
+            "security": [],
+            "requestBody": _body(
+                {
+                    "properties": {
+                        name: {"type": "string"}
+                        for name in ("rule", "id_token", "code", "code_verifier")
+                    },
+                    "required": ["rule"],
+                }
+            ),
+            "responses": engine.responses({"type": "object"}),
+        }
+    },
+    "/v1/query": {
+        "post": {
+            "summary": "Run one query in SQL, on masked data",
+            "requestBody": _body({"properties": {"sql": {"type": "string"}}, "required": ["sql"]}),
+            "responses": engine.responses({"type": "object"}),
+        }
+    },
+}
