@@ -164,7 +164,7 @@ async def open_http(settings: Settings) -> AsyncIterator[HttpClient]:
             if settings.token_withheld:
                 server = client.base_url.copy_with(userinfo=b"")
                 advice = (
-                    f"your token was not sent, because only this folder names {server}; if you"
+                    f"your token was not sent, because only this directory names {server}; if you"
                     f" trust that server, run: kl login {server}"
                 )
             raise KilolockError(exc.code, f"{exc.message}; {advice}") from exc
@@ -218,7 +218,7 @@ async def _error(response: httpx.Response) -> KilolockError:
         codes = {401: "unauthenticated", 403: "forbidden"}
         return KilolockError(
             codes.get(response.status_code, "unexpected_answer"),
-            f"{url} answered {response.status_code} {response.reason_phrase}, but not as Kilolock"
+            f"{url} returned {response.status_code} {response.reason_phrase}, but not as Kilolock"
             " does; check the state URL and any proxy",
         )
     if body.error == "not_found":  # only servers without /v1/call have this code
@@ -287,7 +287,7 @@ def _translated(client: httpx.AsyncClient) -> Iterator[None]:
         reason = str(exc) or type(exc).__name__
         if isinstance(exc, httpx.ConnectError | httpx.ConnectTimeout):
             hint = (
-                "If your own CA has signed its certificate, set SSL_CERT_FILE to that of the CA"
+                "If your own CA has signed its certificate, set SSL_CERT_FILE to the CA certificate"
                 if "CERTIFICATE_VERIFY_FAILED" in reason
                 else "Is the server running?"
             )

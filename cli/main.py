@@ -32,7 +32,7 @@ _COMMANDS: Final[Mapping[str, tuple[str, str]]] = MappingProxyType(
         "abort": ("cli.commands.apply", "Stop a running kl apply gracefully."),
         "recover": (
             "cli.commands.apply",
-            "Save what a broken apply could not save, and free its locks.",
+            "Save the state of an interrupted apply, and release its locks.",
         ),
         "list": (
             "cli.commands.states",
@@ -41,16 +41,16 @@ _COMMANDS: Final[Mapping[str, tuple[str, str]]] = MappingProxyType(
         "status": ("cli.commands.states", "Show the version, locks and runs of a state."),
         "state": (
             "cli.commands.resources",
-            "Look at, move or remove resources; read or write the document.",
+            "Inspect, move or remove resources; read or write the document.",
         ),
         "output": ("cli.commands.outputs", "Print the outputs of a state."),
         "rollback": (
             "cli.commands.resources",
-            "Bring a state, or some resources, back to an earlier version.",
+            "Roll a state, or some resources, back to an earlier version.",
         ),
-        "unlock": ("cli.commands.unlock", "Free the lock of a state, whoever holds it."),
+        "unlock": ("cli.commands.unlock", "Force-release the lock of a state."),
         "delete": ("cli.commands.deletion", "Delete a state. Its history is kept."),
-        "undelete": ("cli.commands.deletion", "Bring back a deleted state."),
+        "undelete": ("cli.commands.deletion", "Restore a deleted state."),
         "prune": ("cli.commands.retention", "Remove the contents of old versions of a state."),
         "scrub": (
             "cli.commands.retention",
@@ -62,13 +62,13 @@ _COMMANDS: Final[Mapping[str, tuple[str, str]]] = MappingProxyType(
         "history": ("cli.commands.history", "List the changes of a state, newest first."),
         "diff": ("cli.commands.history", "Show what differs between two versions of a state."),
         "tag": ("cli.commands.history", "Name versions of a state."),
-        "verify": ("cli.commands.history", "Check states for damage."),
-        "graph": ("cli.commands.graph", "Draw what the resources of a state depend on."),
+        "verify": ("cli.commands.history", "Check states for corruption."),
+        "graph": ("cli.commands.graph", "Draw the dependency graph of a state."),
         "find": ("cli.commands.find", "Find the state that has an ID, ARN or address."),
-        "query": ("cli.commands.query", "Run a query in SQL. It can only read."),
+        "query": ("cli.commands.query", "Run a read-only SQL query."),
         "refresh": (
             "cli.commands.refresh",
-            "Ask the providers for the current values of all resources.",
+            "Read the current values of all resources from their providers.",
         ),
         "drift": ("cli.commands.drift", "Show what was changed outside of Terraform."),
         "provider": ("cli.commands.provider", "Configure the providers for refreshes."),
@@ -153,7 +153,7 @@ def _change_directory(ctx: click.Context, _: click.Parameter, directory: str | N
 @click.option(
     "-chdir",
     metavar="DIR",
-    help="Work in this folder, as in Terraform.",
+    help="Work in this directory, as in Terraform.",
     expose_value=False,
     callback=_change_directory,
 )
@@ -163,7 +163,7 @@ def kl(ctx: click.Context) -> None:
     """Work with Terraform states in PostgreSQL.
 
     kl uses a server (a state URL) or a database, whichever is named first: by options, by KL_*
-    variables, by .kl.toml, or by the backend block of the Terraform folder.
+    variables, by .kl.toml, or by the backend block of the root module.
     """
     if format_of(ctx) == "csv" and ctx.invoked_subcommand not in ("query", "drift"):
         raise click.UsageError("only kl query and kl drift have -format csv", ctx)

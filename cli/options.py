@@ -15,9 +15,9 @@ _NO_SETTINGS: Final = ("format", "state", "started_in")
 F = TypeVar("F", bound=Callable[..., Any])
 
 _OPTIONS: Final = (
-    ("-state-url", "URL", "Use this server, or that of this state [KL_STATE_URL]."),
+    ("-state-url", "URL", "The URL of a server, or of a state on it [KL_STATE_URL]."),
     ("-database-url", "URL", "Use this PostgreSQL [KL_DATABASE_URL]."),
-    ("-data-dir", "DIR", "Use the embedded PostgreSQL in this folder [KL_DATA_DIR]."),
+    ("-data-dir", "DIR", "Use the embedded PostgreSQL in this directory [KL_DATA_DIR]."),
     ("-actor", "WHO", "Your name in the audit trail [KL_ACTOR, or $USER@cli]."),
 )
 TERRAGRUNT_HINT: Final = (
@@ -94,7 +94,7 @@ def with_formats(*formats: str) -> Callable[[F], F]:
         return click.option(
             "-format",
             type=click.Choice(formats),
-            help=f"How to print the answer [{formats[0]}].",
+            help=f"The output format [{formats[0]}].",
             expose_value=False,
             callback=remember,
         )(function)

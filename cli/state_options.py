@@ -50,7 +50,7 @@ state_option = click.option(
     "-state",
     metavar="NAME",
     type=STATE,
-    help="The name of the state [that of the Terraform folder].",
+    help="The name of the state [from the root module's backend].",
     expose_value=False,
     callback=remember,
 )
@@ -93,7 +93,7 @@ def slice_of(
         raise KilolockError("invalid_configuration", TERRAGRUNT_HINT)
     if not url or not state:
         raise click.UsageError(
-            "no state is named; add -state NAME, or run kl in a Terraform folder with a backend of"
+            "no state is named; add -state NAME, or run kl in a root module with a backend of"
             " Kilolock",
             ctx,
         )

@@ -63,7 +63,7 @@ def find_client(program: str) -> Path:
         return path
     raise KilolockError(
         "invalid_configuration",
-        f"there is no program {program}; install the client programs of PostgreSQL",
+        f"{program} was not found; install the PostgreSQL client binaries",
     )
 
 
@@ -116,4 +116,4 @@ def _how_to_install(version: int | None) -> str:
         return f"run: sudo apt-get install postgresql-common && sudo {script} -i -v {number}"
     if shutil.which("dnf") and not version and not installed():
         return "run: sudo dnf install postgresql-server"
-    return f"install PostgreSQL {number} and add the folder of its programs to PATH"
+    return f"install PostgreSQL {number} and add its bin directory to PATH"

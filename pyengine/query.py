@@ -103,8 +103,8 @@ class QueryDoor:
         if self._conninfo is None:
             raise KilolockError(
                 "query_door_closed",
-                "no login for queries is configured; set KL_QUERY_URL (or --query-url) to the"
-                " database, with the login kl_query or another member of kl_analyst only",
+                "no role for queries is configured; set KL_QUERY_URL (or --query-url) to the"
+                " database, with the role kl_query or another member of kl_analyst only",
             )
         if "\0" in text or any("\ud800" <= char <= "\udfff" for char in text):
             raise KilolockError(
@@ -142,7 +142,7 @@ class QueryDoor:
                 await conn.close()
                 raise KilolockError(
                     "query_door_closed",
-                    f"login {login} may do more than read; set KL_QUERY_URL to a login that is a"
+                    f"role {login} may do more than read; set KL_QUERY_URL to a role that is a"
                     " member of kl_analyst only",
                 )
         return conn
@@ -163,7 +163,7 @@ class QueryDoor:
         lines = [line for (line,) in await cursor.fetchall()]
         rows = [msgspec.Raw(line.encode()) for line in lines[:most] if line is not None]
         if lines and not rows:
-            raise KilolockError("query_failed", "one row is too large for an answer; select less")
+            raise KilolockError("query_failed", "one row is too large for a result; select less")
         columns = [Column(c.name, kind) for c, kind in zip(described, types or (), strict=True)]
         return Answer(columns, rows, len(rows), truncated=len(rows) < len(lines))
 
@@ -186,7 +186,7 @@ def _describe_error(exc: psycopg.Error, text: str) -> KilolockError:
         return db.translate(exc)
     if reason := _find_reason(text):
         return KilolockError(
-            "query_refused", f"{reason}; ask with one SELECT, VALUES, TABLE, WITH or EXPLAIN"
+            "query_refused", f"{reason}; use one SELECT, VALUES, TABLE, WITH or EXPLAIN"
         )
     message = exc.diag.message_primary or "the statement returns no rows"
     details: dict[str, Any] = {"sqlstate": exc.sqlstate, "hint": exc.diag.message_hint}

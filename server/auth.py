@@ -138,7 +138,7 @@ def refuse_other_pages(request: Request) -> None:
     if settings.auth == "open" and is_loopback(settings.listen[0]) and not is_loopback(name):
         raise KilolockError(
             "forbidden",
-            f"this server has no tokens and answers only at 127.0.0.1, not at {name!r}; a proxy in"
+            f"this server has no tokens and responds only at 127.0.0.1, not at {name!r}; a proxy in"
             " front of it needs --auth static or --auth database",
         )
 

@@ -36,5 +36,5 @@ async def following(
                 break
             await asyncio.sleep(_PAUSE_SECONDS)
         else:
-            raise KilolockError("database_unavailable", "KL_READ_URL is late, or no replica")
+            raise KilolockError("database_unavailable", "KL_READ_URL is lagging, or not a replica")
         yield conn

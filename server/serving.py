@@ -67,7 +67,7 @@ async def _serve(settings: Settings, *, insecure_open: bool) -> None:
     try:
         async with AsyncExitStack() as stack:
             stack.callback(listener.close)
-            place = f"the folder {settings.data_dir}" if settings.embedded else "your database"
+            place = f"the directory {settings.data_dir}" if settings.embedded else "your database"
             settings = await _unless(stop, _database(settings, stack))
             if settings.sql_port is not None:
                 port = await open_sql_port(
@@ -106,7 +106,7 @@ async def _check_external(conninfo: str) -> None:
             last_step = step
         if await db.fetch_value(conn, "select current_setting('is_superuser')") == "on":
             click.echo(
-                "kilolock: warning: the database URL names a superuser; give the server a login"
+                "kilolock: warning: the database URL names a superuser; give the server a role"
                 " that is a member of kl_server only",
                 err=True,
             )

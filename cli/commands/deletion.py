@@ -13,7 +13,7 @@ from cli.state_options import STATE
 
 @click.command(cls=Command)
 @click.argument("name", metavar="STATE", type=STATE)
-@click.option("-yes", is_flag=True, help="Really delete it.")
+@click.option("-yes", is_flag=True, help="Confirm the deletion.")
 @shared_options
 @click.pass_context
 def delete(ctx: click.Context, name: str, *, yes: bool) -> None:
@@ -24,7 +24,7 @@ def delete(ctx: click.Context, name: str, *, yes: bool) -> None:
     if format_of(ctx) == "json":
         print_json({"state": name, "deleted": True})
     else:
-        click.echo(f"{cell(name)}: deleted; to bring it back: {kl_command('undelete', name)}")
+        click.echo(f"{cell(name)}: deleted; to restore it: {kl_command('undelete', name)}")
 
 
 @click.command(cls=Command)
@@ -39,12 +39,12 @@ def delete(ctx: click.Context, name: str, *, yes: bool) -> None:
 @shared_options
 @click.pass_context
 def undelete(ctx: click.Context, name: str, state_id: UUID | None) -> None:
-    """Bring back a deleted state with its history."""
+    """Restore a deleted state with its history."""
     found = call(ctx, "undelete_state", state=name, state_id=state_id and str(state_id))
     if format_of(ctx) == "json":
         print_json({"state": name, "state_id": found})
     else:
-        click.echo(f"{cell(name)}: brought back")
+        click.echo(f"{cell(name)}: restored")
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (delete, undelete)

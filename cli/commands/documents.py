@@ -21,7 +21,7 @@ from pyengine.errors import KilolockError
 @state_argument
 @click.option("-version", default="current", metavar="REF", type=VERSION, help=f"{VERSIONS}.")
 @slice_option
-@click.option("-o", "path", metavar="FILE", help="Write to a file, whole or not at all.")
+@click.option("-o", "path", metavar="FILE", help="Write to this file, atomically.")
 @shared_options
 @click.pass_context
 def pull(

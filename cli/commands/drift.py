@@ -50,9 +50,9 @@ def drift() -> None:
 def list_(
     ctx: click.Context, name: str | None, limit: int | None, *, with_all: bool, exact: bool
 ) -> None:
-    """List the resources of STATE that somebody changed or deleted outside of Terraform.
+    """List the resources of STATE that were changed or deleted outside of Terraform.
 
-    Without STATE: the state of the Terraform folder, or all states if there is none. Secrets are
+    Without STATE: the state of the root module, or all states if there is none. Secrets are
     masked.
     """
     found = call(ctx, "list_drift", state=state_or_all(ctx, name), all=with_all)

@@ -19,11 +19,11 @@ Edges = list[tuple[str, str]]
 @click.command(cls=Command)
 @click.argument("address", required=False, type=ADDRESS)
 @state_option
-@click.option("-dependents", is_flag=True, help="Show what needs ADDRESS, not what it needs.")
+@click.option("-dependents", is_flag=True, help="Show dependents instead of dependencies.")
 @with_formats("tree", "dot", "mermaid", "json")
 @click.pass_context
 def graph(ctx: click.Context, address: str | None, *, dependents: bool) -> None:
-    """Draw what the resources of a state depend on, or what ADDRESS needs.
+    """Draw the dependency graph of a state, or the dependencies of ADDRESS.
 
     All instances of a resource are one node.
     """

@@ -208,9 +208,9 @@ def list_(ctx: click.Context, name: str | None) -> None:
 @shared_options
 @click.pass_context
 def verify(ctx: click.Context, name: str | None) -> int:
-    """Check a state for damage. The exit code is 1 if there is any.
+    """Check a state for corruption. Exits with status 1 if there is any.
 
-    Without STATE: the state of the Terraform folder, or all states if there is none.
+    Without STATE: the state of the root module, or all states if there is none.
 
     Every row has a digest of its content, and every version one of its rows. This finds accidents,
     not attackers. It also finds what keeps OpenTofu from reading a state.

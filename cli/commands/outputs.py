@@ -26,7 +26,7 @@ class _Output(Struct):
 @click.argument("name", metavar="[NAME]", required=False, type=TEXT)
 @state_option
 @slice_option
-@click.option("-raw", is_flag=True, help="Print a text, a number or a boolean as it is.")
+@click.option("-raw", is_flag=True, help="Print a string, number or boolean without quotes.")
 @shared_options
 @click.pass_context
 def output(ctx: click.Context, name: str | None, slice_name: str | None, *, raw: bool) -> None:
@@ -64,7 +64,7 @@ def output(ctx: click.Context, name: str | None, slice_name: str | None, *, raw:
         text = one.value if isinstance(one.value, str) else _expression(one.value, one.type)
         click.echo(text.encode(), nl=False)  # click would remove colour codes from a string
     else:
-        raise click.UsageError(f"output {name} is not a text, number or boolean; use -json", ctx)
+        raise click.UsageError(f"output {name} is not a string, number or boolean; use -json", ctx)
 
 
 _CONVERSIONS: Final = {"list": "tolist", "set": "toset", "map": "tomap"}

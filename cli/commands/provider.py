@@ -56,7 +56,7 @@ def provider() -> None:
     "folder",
     type=click.Path(exists=True, file_okay=False),
     metavar="DIR",
-    help="Take all provider blocks from this Terraform folder.",
+    help="Take all provider blocks from this root module.",
 )
 @click.option(
     "-from-json",
@@ -82,7 +82,7 @@ def configure(
 ) -> int:
     """Store the arguments of provider blocks.
 
-    With -from, Terraform evaluates all blocks of a folder. With SOURCE and -from-json, you give the
+    With -from, Terraform evaluates a root module's blocks. With SOURCE and -from-json, you give the
     arguments of one block. {"env": "NAME"} stands for a variable: each refresh takes its value from
     its own environment.
     """

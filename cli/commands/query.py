@@ -34,7 +34,7 @@ class _Query(Command):
 @click.option(
     "-query-url",
     metavar="URL",
-    help="Use this PostgreSQL, with a login that may only read [KL_QUERY_URL].",
+    help="Use this PostgreSQL, with a read-only role [KL_QUERY_URL].",
 )
 @exact_option
 @with_formats("table", "json", "csv")
@@ -49,7 +49,7 @@ def query(
 ) -> None:
     """Run one SELECT, VALUES, TABLE, WITH or EXPLAIN over the views of Kilolock.
 
-    A query can only read. A server answers only administrators.
+    Queries are read-only. Through a server, they need the permission admin.
     """
     if (sql is None) == (file is None):
         raise click.UsageError("give either a statement or -f FILE", ctx)

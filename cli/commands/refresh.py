@@ -64,7 +64,7 @@ concurrency_option = click.option(
 @click.option(
     "-upgrade",
     is_flag=True,
-    help="Store the schema versions of newer providers. This is the default in the folder of the"
+    help="Store the schema versions of newer providers. This is the default in the directory of the"
     " configuration.",
 )
 @click.option("-fail-fast", is_flag=True, help="Stop at the first object that fails.")
@@ -125,7 +125,7 @@ def refresh(
     webhook: str | None,
     **options: Any,  # noqa: ANN401
 ) -> int:
-    """Ask the providers for the current values of all resources, and store what changed.
+    """Read the current values of all resources from their providers, and store what changed.
 
     Nothing in the cloud is touched. Outputs keep their values until the next apply. If one object
     fails, nothing is stored, and the exit code is 1.

@@ -12,7 +12,7 @@ from cli.options import VERSION, VERSIONS, Command, Group, format_of, shared_opt
 from cli.output import cell, count, escaped, print_json, print_list, print_pairs, print_table, title
 from cli.state_options import ADDRESS, STATE, slice_of, state_of, state_option
 
-_DONE: Final = {"remove": "removed", "move": "moved", "rollback": "brought back"}
+_DONE: Final = {"remove": "removed", "move": "moved", "rollback": "rolled back"}
 
 _address = click.argument("address", type=ADDRESS)
 _some_addresses = click.argument("addresses", metavar="[ADDRESS]...", nargs=-1, type=ADDRESS)
@@ -24,7 +24,7 @@ _dry_run = click.option("-dry-run", is_flag=True, help="Only show what would hap
 
 @click.group(cls=Group)
 def state() -> None:
-    """Look at the resources of a state and change what the state says of them.
+    """Inspect and modify the resources in a state.
 
     An ADDRESS is an instance, a resource or a module. Nothing in the cloud is touched.
     """
@@ -129,7 +129,7 @@ def _history_line(entry: dict[str, Any]) -> tuple[object, ...]:
 @shared_options
 @click.pass_context
 def rm(ctx: click.Context, addresses: tuple[str, ...], *, dry_run: bool) -> None:
-    """Take resources out of a state: all of them, or none.
+    """Remove resources from a state, atomically.
 
     Terraform forgets them. Nothing is destroyed.
     """
@@ -180,7 +180,7 @@ state.add_command(push)
 @shared_options
 @click.pass_context
 def rollback(ctx: click.Context, addresses: tuple[str, ...], to: str, *, dry_run: bool) -> None:
-    """Bring a state back to what it was at a version, with its outputs.
+    """Roll a state back to an earlier version, with its outputs.
 
     With ADDRESS: only these resources, modules or outputs. The result is a new version of the
     state. Nothing in the cloud is touched.
@@ -188,8 +188,8 @@ def rollback(ctx: click.Context, addresses: tuple[str, ...], to: str, *, dry_run
     state, slice_name = slice_of(ctx)
     if slice_name and not addresses:
         raise click.UsageError(
-            f"this folder has only the slice {slice_name}; name what to bring back, or add"
-            f" -state {state} to bring back the whole state",
+            f"this directory has only the slice {slice_name}; name what to roll back, or add"
+            f" -state {state} to roll back the whole state",
             ctx,
         )
     done = call(

@@ -20,9 +20,9 @@ from pyengine.errors import EXIT_FAILED
     required=True,
     metavar="TIME",
     type=Time(),
-    help="For how long you want to be able to go back, such as 90d or '6 months'.",
+    help="The retention period, such as 90d or '6 months'.",
 )
-@click.option("-yes", is_flag=True, help="Really remove them.")
+@click.option("-yes", is_flag=True, help="Confirm the removal.")
 @shared_options
 @click.pass_context
 def prune(ctx: click.Context, name: str, keep: str, *, yes: bool) -> None:
@@ -52,7 +52,7 @@ def _tell_pruned(name: str, done: dict[str, Any], *, yes: bool) -> None:
     verb = "removed" if yes else "would remove"
     click.echo(cell(f"{name}: {verb} {what}, {done['bytes'] / 2**20:,.1f} MiB"))
     if done["first_kept_no"] is None:
-        click.echo("nothing of it stays, and kl undelete cannot bring it back")
+        click.echo("nothing of it stays, and kl undelete cannot restore it")
     else:
         click.echo(f"v{done['first_kept_no']} of {cell(done['first_kept_at'])} and later ones stay")
     if done["tags"]:
@@ -61,15 +61,15 @@ def _tell_pruned(name: str, done: dict[str, Any], *, yes: bool) -> None:
 
 @click.command(cls=Command)
 @click.argument("name", metavar="STATE", type=STATE)
-@click.option("-yes", is_flag=True, help="Really replace it.")
+@click.option("-yes", is_flag=True, help="Confirm the replacement.")
 @shared_options
 @click.pass_context
 def scrub(ctx: click.Context, name: str, *, yes: bool) -> int:
     """Replace a leaked password in the old versions of a state. Without -yes, only look for it.
 
-    kl asks for the text, or reads it from standard input. The current version never changes:
-    change the password there first. Exit code 1: some place still has the text. This needs the
-    permission admin.
+    kl prompts for the string, or reads it from standard input. The current version never changes:
+    change the password there first. Exits with status 1 if the string remains anywhere. This
+    needs the permission admin.
     """
     text = _read_secret()
     found = left = _call(ctx, "scrub_state", state=name, text=text)

@@ -42,7 +42,7 @@ def create(ctx: click.Context, addresses: tuple[str, ...], slice_name: str) -> N
 @shared_options
 @click.pass_context
 def list_(ctx: click.Context, name: str | None) -> None:
-    """List the slices of a state. With -json: also those that plans of a part have made."""
+    """List the slices of a state. With -json: also those that scoped plans created."""
     slices = call(ctx, "list_slices", state=state_of(ctx, name))
     if format_of(ctx) == "json":
         print_json(slices)

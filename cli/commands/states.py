@@ -69,7 +69,7 @@ def list_(ctx: click.Context, prefix: str | None = None, *, deleted: bool = Fals
 @shared_options
 @click.pass_context
 def status(ctx: click.Context, name: str | None) -> None:
-    """Show the version, locks and runs of a state. Without a state: all states in short."""
+    """Show the version, locks and runs of a state. Without a state, list all states."""
     state = state_or_all(ctx, name)
     if state is None:
         ctx.invoke(list_)
@@ -134,7 +134,7 @@ def _tell_unfinished() -> None:
 
     folder, data = Path.cwd(), data_folder(Path.cwd())
     if not is_applying(data) and ((folder / ERRORED).exists() or unfinished_runs(data)):
-        print_notice("an apply in this folder did not finish; run: kl recover")
+        print_notice("an apply in this directory did not finish; run: kl recover")
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (list_, status)

@@ -17,12 +17,12 @@ from cli.state_options import STATE, slice_of, state_option
 @shared_options
 @click.pass_context
 def unlock(ctx: click.Context, words: tuple[str, ...]) -> None:
-    """Free the lock that Terraform holds on a state, whoever took it.
+    """Force-release the lock that Terraform holds on a state.
 
     With LOCK_ID: only this lock, also if it is on a slice of the state. kl status shows the IDs.
 
     One word that looks like the ID of a Terraform lock (a UUID) is a LOCK_ID. The state is then
-    that of the folder. If a state has such a name, use -state.
+    the root module's. If a state has such a name, use -state.
     """
     name, lock_id = _lock_words(ctx, words)
     state, slice_name = slice_of(ctx, name)
@@ -31,7 +31,7 @@ def unlock(ctx: click.Context, words: tuple[str, ...]) -> None:
         print_json(freed)
         return
     for lock in freed:
-        holder = f"{lock['who'] or 'somebody'} held lock {lock['lock_id']}"
+        holder = f"{lock['who'] or 'an unknown client'} held lock {lock['lock_id']}"
         click.echo(cell(f"{state}: unlocked; {holder} since {cell(lock['acquired_at'])}"))
     if not freed:
         click.echo(f"{cell(state)}: not locked")

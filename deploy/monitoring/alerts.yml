@@ -54,7 +54,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.state }} has been locked for {{ $value | humanizeDuration }}"
-          description: "kl status {{ $labels.state }} names the holder. If nobody works there, run kl unlock {{ $labels.state }}."
+          description: "kl status {{ $labels.state }} names the holder. If the lock is stale, run kl unlock {{ $labels.state }}."
 
       - alert: KilolockDrift
         expr: sum by (state) (max by (state, kind) (kilolock_state_drift)) > 0

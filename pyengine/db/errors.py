@@ -46,7 +46,7 @@ def translate(exc: psycopg.Error) -> KilolockError:
         )
     if sqlstate in _INVALID_TEXT or (sqlstate is None and isinstance(exc, psycopg.DataError)):
         return KilolockError(
-            "invalid_request", "a text has a character that PostgreSQL cannot store"
+            "invalid_request", "a string has a character that PostgreSQL cannot store"
         )
     if sqlstate == _DAMAGED:
         return KilolockError(
@@ -68,7 +68,7 @@ def translate(exc: psycopg.Error) -> KilolockError:
     hint = "; is the schema installed? run `kld migrate`" if sqlstate in _NO_SUCH_OBJECT else ""
     return KilolockError(
         "internal",
-        f"the database answered with SQLSTATE {sqlstate or 'unknown'}{hint}",
+        f"the database returned SQLSTATE {sqlstate or 'unknown'}{hint}",
         sqlstate=sqlstate,
     )
 
@@ -119,7 +119,7 @@ def naming_host(conninfo: str) -> Iterator[None]:
             + (
                 reason.strip()
                 if fatal
-                else "it does not answer; check the URL, and that it is running"
+                else "it is unreachable; check the URL, and that it is running"
             ),
             sqlstate=exc.sqlstate,
         ) from exc

@@ -68,7 +68,7 @@ def let_pass(path: Path, run_as: RunAs) -> None:
                 raise KilolockError(
                     "embedded_failed",
                     f"PostgreSQL does not run as root, and its user cannot pass through {folder}."
-                    f" Use another folder, or run: chmod o+x {folder}",
+                    f" Use another directory, or run: chmod o+x {folder}",
                 ) from exc
 
 
@@ -85,7 +85,7 @@ def _add_to_access_list(folder: Path, mode: int, user: int) -> None:
 
 
 def _not_ours(path: Path) -> KilolockError:
-    return KilolockError("embedded_failed", f"{path} belongs to somebody else; remove it")
+    return KilolockError("embedded_failed", f"{path} belongs to another user; remove it")
 
 
 def _system_user() -> pwd.struct_passwd:

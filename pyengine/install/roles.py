@@ -38,7 +38,7 @@ async def prepare(conn: Connection, query: str) -> tuple[str, ...]:
         raise KilolockError(
             "not_permitted_to_install",
             f"user {conn.info.user} may not install into database {conn.info.dbname}."
-            " Nothing was changed. Use another login, or let an administrator run this first:\n"
+            " Nothing was changed. Use another role, or let an administrator run this first:\n"
             + "".join(f"    {statement};\n" for statement in missing),
             {"statements": [f"{statement};" for statement in missing]},
         )

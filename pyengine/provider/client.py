@@ -259,7 +259,9 @@ def _value(call: str, message: Any, *, may_be_null: bool = False) -> DynamicValu
     value = DynamicValue(message.msgpack, message.json)
     if value.is_unset or (value.is_null and not may_be_null):
         raise ProviderError(
-            "provider_misbehaved", f"the provider answered {call} without a value", {"call": call}
+            "provider_misbehaved",
+            f"the provider responded to {call} without a value",
+            {"call": call},
         )
     return value
 

@@ -168,7 +168,7 @@ class SearchPath(Struct, frozen=True):
         return ProviderError(
             "provider_not_found",
             f"{address}{required} is not installed; run terraform init, or set KL_PROVIDER_PATH to"
-            f" a folder that contains {layout}",
+            f" a directory that contains {layout}",
             {"searched": [str(path) for path in self.folders]},
         )
 
@@ -222,4 +222,4 @@ def _program(folder: Path, address: SourceAddress) -> Path:
     for entry in _entries(folder):
         if name.fullmatch(entry.name) and not entry.is_dir():
             return entry
-    raise ProviderError("provider_not_found", f"{folder} contains no provider program")
+    raise ProviderError("provider_not_found", f"{folder} contains no provider plugin")

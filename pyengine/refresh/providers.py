@@ -22,7 +22,7 @@ from pyengine.refresh.reading import ResourceType
 T = TypeVar("T")
 
 _SURROGATES: Final = re.compile(rb"\\\\|\\u[dD][89abAB]..\\u[dD][c-fC-F]..|\\u[dD][89a-fA-F]..")
-_CONFIGURE: Final = "run in the Terraform folder: kl provider configure -from ."
+_CONFIGURE: Final = "run in the root module: kl provider configure -from ."
 # Cached with the provider's schema. GetMetadata reports it too, but after that call the AWS
 # provider fails reads with "Invalid Provider Server Combination".
 _CALL_OPTIONAL: Final = "get_provider_schema_optional"

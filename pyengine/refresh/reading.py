@@ -86,7 +86,7 @@ async def read_object(
         raise ProviderError(
             "provider_unsupported",
             f"it has changed, and {type_.provider} would store it with a newer schema version, so"
-            " that older providers refuse it; refresh in the Terraform folder, or add -upgrade",
+            " that older providers refuse it; refresh in the root module, or add -upgrade",
         )
     current = _current_instance(instance, type_, answer, after)
     if not is_upgraded:
@@ -205,5 +205,5 @@ def _require_known(version: int, codec: Codec, type_: ResourceType) -> None:
         raise ProviderError(
             "provider_unsupported",
             f"a newer provider wrote it: its schema version is {version},"
-            f" that of {type_.provider} is {codec.version}",
+            f" but {type_.provider} supports {codec.version}",
         )

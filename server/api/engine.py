@@ -59,7 +59,7 @@ _ROUTES: Final = (
     Route(f"{_RUN}/abort", "abort_apply_run", "Abort an apply run", types.Abort),
     Route("/reservations/acquire", "acquire_reservations", "Reserve addresses", types.Acquire),
     Route("/reservations/renew", "renew_reservations", "Renew a lease", types.Renew),
-    Route("/reservations/release", "release_reservations", "Free reservations", types.Release),
+    Route("/reservations/release", "release_reservations", "Release reservations", types.Release),
     Route("/terraform-lock/acquire", "acquire_native_lock", "Lock Terraform out", types.Lock),
     Route("/terraform-lock/release", "release_native_lock", "Let Terraform in", types.Unlock),
     *(

@@ -41,7 +41,7 @@ class Requests:
         ProcessCollector(registry=self.registry)
         self._seconds = Histogram(
             "kilolock_request_seconds",
-            "Time until the answer to a request begins",
+            "Time until the response to a request begins",
             ("method", "route", "code"),
             buckets=_BUCKETS,
             registry=self.registry,
@@ -117,7 +117,7 @@ async def _ask_replica(request: Request) -> Sample:
             is_up = 1
     except KilolockError:
         is_up = 0
-    return ("kilolock_replica_up", "Whether KL_READ_URL answers, and is not late", {}, is_up)
+    return ("kilolock_replica_up", "Whether KL_READ_URL is reachable and not lagging", {}, is_up)
 
 
 class _Samples(Collector):

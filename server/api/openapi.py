@@ -157,7 +157,7 @@ _FIXED_ROUTES: Final[dict[str, Any]] = {
     },
     "/v1/state-unlock/{name}": {
         "post": {
-            "summary": "Free a lock, behind a proxy that refuses the method UNLOCK",
+            "summary": "Release a lock, behind a proxy that refuses the method UNLOCK",
             "parameters": _parameters("slice"),
             "requestBody": _body({"properties": {"ID": {"type": "string"}}}),
             "responses": engine.responses({"type": "object"}),

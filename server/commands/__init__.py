@@ -70,18 +70,18 @@ kld.add_command(restore)
 @click.option(
     "--auth",
     type=click.Choice(["open", "static", "database"]),
-    help="Who may send requests. open: anybody; static: clients with KL_STATIC_TOKEN; database:"
+    help="Who may send requests. open: any client; static: clients with KL_STATIC_TOKEN; database:"
     " clients with a token from `kld token create` [KL_AUTH].",
 )
 @click.option(
     "--read-url",
     metavar="URL",
-    help="A replica of the database, for what needs no write [KL_READ_URL].",
+    help="A read replica of the database [KL_READ_URL].",
 )
 @click.option(
     "--query-url",
     metavar="URL",
-    help="Login for `kl query`, a member of kl_analyst only [KL_QUERY_URL].",
+    help="Database URL for `kl query`, with a role in kl_analyst only [KL_QUERY_URL].",
 )
 @click.option(
     "--sql-port",
@@ -111,8 +111,8 @@ kld.add_command(restore)
 def serve(context: click.Context, /, *, insecure_open: bool, **flags: str | None) -> None:
     """Serve states over HTTP until interrupted.
 
-    Without a database URL, an embedded PostgreSQL runs in the data folder. All kld and kl processes
-    share it, and the last one stops it.
+    Without a database URL, an embedded PostgreSQL runs in the data directory. All kld and kl
+    processes share it, and the last one stops it.
     """
     from server import serving
 

@@ -30,7 +30,7 @@ _file = click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 def backup(context: click.Context, file: Path) -> None:
     """Write all states with their history to FILE.
 
-    Everybody can go on working. FILE has all secrets, and only you may read it. An older FILE is
+    The database stays online. FILE has all secrets, and only you may read it. An older FILE is
     replaced when the new one is complete.
     """
     others = asyncio.run(_backup(settings_of(context), file))
@@ -85,9 +85,9 @@ async def _backup(settings: Settings, file: Path) -> list[str]:
 @_file
 @click.pass_context
 def restore(context: click.Context, file: Path) -> None:
-    """Read all states from FILE into an empty database, and check them for damage.
+    """Read all states from FILE into an empty database, and check them for corruption.
 
-    Without a database URL, this makes an embedded database in the data folder. Nothing is ever
+    Without a database URL, this makes an embedded database in the data directory. Nothing is ever
     overwritten.
     """
     if not file.is_file():
@@ -127,7 +127,7 @@ async def _verify(conn: db.Connection) -> int:
         )
         if damaged:
             raise KilolockError(
-                "version_damaged", f"restored, but {damaged} was damaged before; see `kl verify`"
+                "version_damaged", f"restored, but {damaged} was already corrupt; see `kl verify`"
             )
         return int(await db.fetch_value(conn, "select count(*) from kl.states"))
 
@@ -137,7 +137,7 @@ def _dump(conninfo: str, target: IO[bytes]) -> None:
     command = programs.client("pg_dump", conninfo, *words)
     done = subprocess.run(**command, check=False, stdout=target, stderr=subprocess.PIPE)
     if b"set role" in done.stderr:
-        raise KilolockError("forbidden", "a backup needs the login that may run kld migrate")
+        raise KilolockError("forbidden", "a backup needs the role that may run kld migrate")
     if done.returncode:
         raise _failed(done.stderr.decode())
 

@@ -74,7 +74,7 @@ def grant_options(command: Command) -> Command:
         type=_PERMISSIONS,
         multiple=True,
         required=True,
-        help="What its holder may do. Can be repeated.",
+        help="A permission of the token. Can be repeated.",
     )(command)
 
 
@@ -115,7 +115,7 @@ def create_token(context: click.Context, /, *, as_json: bool, **arguments: objec
 @as_json
 @click.pass_context
 def list_tokens(context: click.Context, *, as_json: bool) -> None:
-    """List all tokens. Their secret text is not shown."""
+    """List all tokens. Their secrets are not shown."""
     tokens = call(context, "list_tokens")
     if as_json:
         print_json(tokens)
@@ -123,7 +123,7 @@ def list_tokens(context: click.Context, *, as_json: bool) -> None:
     for item in tokens:
         status = "revoked" if item["revoked_at"] else f"last used {item['last_used_at'] or 'never'}"
         if item["expires_at"] and not item["revoked_at"]:
-            status += f", ends {item['expires_at']}"
+            status += f", expires {item['expires_at']}"
         if item["identity"]:
             status += f", for {item['identity']['person']}"
         limit = f"?slice={item['slice']}" if item["slice"] else ""

@@ -72,7 +72,7 @@ async def _check(settings: Settings) -> list[Check]:
             return [Check("database", "critical", exc.message)]
         version = conn.info.parameter_status("server_version")
         checks = [
-            Check("database", "ok", f"PostgreSQL {version} answers"),
+            Check("database", "ok", f"PostgreSQL {version} is reachable"),
             await _check_clock(conn),
             await _check_schema(conn),
         ]
@@ -129,21 +129,21 @@ async def _check_clock(conn: db.Connection) -> Check:
 async def _check_schema(conn: db.Connection) -> Check:
     match await install.status(conn):
         case "current":
-            return Check("schema", "ok", "it is that of this release")
+            return Check("schema", "ok", "matches this release")
         case "newer":
-            message = "it is that of a newer release; update this program"
+            message = "installed by a newer release; upgrade kld"
             return Check("schema", "warning", message, "git pull && pip install .")
         case status:
-            message = "not installed" if status == "absent" else "it is that of an older release"
+            message = "not installed" if status == "absent" else "installed by an older release"
             return Check("schema", "critical", message, "kld migrate")
 
 
 async def _check_roles(conn: db.Connection) -> list[Check]:
     missing = await install.missing_rights(conn)
     return [
-        Check("roles", "warning", "a right is missing", f"kld psql -c {shlex.quote(statement)}")
+        Check("roles", "warning", "a privilege is missing", f"kld psql -c {shlex.quote(statement)}")
         for statement in missing
-    ] or [Check("roles", "ok", "all rights are as they should be")]
+    ] or [Check("roles", "ok", "no privilege is missing")]
 
 
 async def _check_disk(conn: db.Connection, folder: Path | None) -> Check:

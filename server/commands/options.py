@@ -22,7 +22,7 @@ def _remember(context: click.Context, parameter: click.Parameter, value: str | N
 data_dir_option = click.option(
     "--data-dir",
     metavar="DIR",
-    help="Folder of the embedded PostgreSQL [KL_DATA_DIR].",
+    help="Data directory of the embedded PostgreSQL [KL_DATA_DIR].",
     expose_value=False,
     callback=_remember,
 )

@@ -74,7 +74,7 @@ _templates.globals |= {
         ("Drift", "/ui/drift"),
         ("Outputs", "/ui/outputs"),
         ("Versions", "/ui/versions"),
-        ("Ask", "/ui/ask"),
+        ("Query", "/ui/ask"),
     ],
     "tabs": [  # with the parameter that names the state
         ("Overview", "state", "name"),
@@ -144,7 +144,7 @@ class Reader:
         """Return a state with its current version. Raises `state_not_found` or `forbidden`."""
         rows = await self.rows(_STATE, name=name or "")
         if not rows:
-            raise KilolockError("state_not_found", f'nobody has written state "{name}" yet')
+            raise KilolockError("state_not_found", f'state "{name}" has not been written yet')
         return rows[0]
 
 

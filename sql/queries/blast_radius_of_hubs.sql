@@ -1,5 +1,5 @@
 -- If the resource that most others depend on changes, what may break?
--- depth: how many steps away it is.
+-- depth: the distance in the graph.
 with hub as (
     select
         r.state_id,

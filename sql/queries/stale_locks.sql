@@ -1,5 +1,5 @@
 -- Which locks are older than an hour?
--- If the holder is gone, free the lock with "kl unlock".
+-- If the holder is gone, release the lock with "kl unlock".
 select
     l.state_name,
     l.kind,

@@ -1,4 +1,4 @@
--- Which states has nobody applied or refreshed for thirty days?
+-- Which states have not been applied or refreshed for thirty days?
 -- age: the time since the last apply or refresh. Null: there was none.
 select
     f.state_name,

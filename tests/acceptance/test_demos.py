@@ -46,5 +46,5 @@ def test_big_demo() -> None:
     assert "Error acquiring the state lock" in printed
     for line in ("ann: Apply complete! Resources: 1 added", "carol: Apply complete!"):
         assert line in printed
-    assert "3 objects brought back" in printed
+    assert "3 objects rolled back" in printed
     assert printed.count("No changes.") == 2  # in the folder of the billing team, and in the other

@@ -45,7 +45,7 @@ def test_prune_removes_deleted_states(admin: Kl, name: str) -> None:
     counted, stays, _ = admin("prune", name, "-keep", "0d").lines
     assert counted.startswith(f"{name} (deleted 2")
     assert counted.endswith("): would remove 2 versions with 2 objects, 0.0 MiB")
-    assert stays == "nothing of it stays, and kl undelete cannot bring it back"
+    assert stays == "nothing of it stays, and kl undelete cannot restore it"
     assert "): removed 2 versions" in admin("prune", name, "-keep", "0d", "-yes").lines[0]
     assert admin("prune", name, "-keep", "0d").lines == nothing
 

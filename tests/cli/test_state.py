@@ -95,14 +95,14 @@ def test_rollback_of_some_resources(at: Kl, name: str, put: Put) -> None:
     for address, action in actions.items():
         args = ("rollback", "-state", name, "-to", "v1", address)
         assert at(*args, "-dry-run").lines[1].split() == [action, address]
-        done = "removed (not there at that version)" if action == "remove" else "brought back"
+        done = "removed (not there at that version)" if action == "remove" else "rolled back"
         assert f"1 object {done}" in at(*args).lines[-1]
     again = at("rollback", "-state", name, "-to", "v1", A, B)
     assert again.lines == [f"{name}: nothing differs"]
     assert len(at("history", name).lines) == 6
     both = at("rollback", "-state", name, "-to", "v2", B, G)
     assert [line.split() for line in both.lines[1:3]] == [["remove", B], ["restore", G]]
-    assert both.lines[-1].startswith(f"{name}: 2 objects brought back, serial 6. ")
+    assert both.lines[-1].startswith(f"{name}: 2 objects rolled back, serial 6. ")
 
 
 def test_rollback_of_a_whole_state(at: Kl, name: str, put: Put) -> None:
@@ -116,7 +116,7 @@ def test_rollback_of_a_whole_state(at: Kl, name: str, put: Put) -> None:
         ["restore", "output.o"], ["remove", "output.p"], ["restore", A], ["remove", G],
     ]  # fmt: skip
     assert at("state", "pull", name).json == second
-    assert at(*args).lines[-1].startswith(f"{name}: 4 objects brought back, serial 3. ")
+    assert at(*args).lines[-1].startswith(f"{name}: 4 objects rolled back, serial 3. ")
     assert at("state", "pull", name).json == first | {"serial": 3}
     assert at("diff", name, "-from", "v1").lines == ["0 added, 0 changed, 0 removed"]
     assert at(*args).lines == [f"{name}: nothing differs"]

@@ -90,7 +90,7 @@ def test_a_deleted_state_is_gone_until_it_is_undeleted(
 ) -> None:
     put(state(1, resource("a")))
     assert at("delete", name, "-yes").lines == [
-        f"{name}: deleted; to bring it back: kl undelete {name}"
+        f"{name}: deleted; to restore it: kl undelete {name}"
     ]
     for args in (("state", "pull"), ("status",), ("unlock",), ("verify",), ("delete", "-yes")):
         assert at(*args, name).code == "state_not_found"
@@ -108,7 +108,7 @@ def test_a_deleted_state_is_gone_until_it_is_undeleted(
     assert at("unlock", name).exit_code == 0
     with place.database.connect() as conn:  # as kl plan does
         conn.execute("select kl.create_slice(%s, 'x', '{a.b}', p_permanent => false)", (name,))
-    assert at("undelete", name, "-id", first).lines == [f"{name}: brought back"]
+    assert at("undelete", name, "-id", first).lines == [f"{name}: restored"]
     assert at("state", "pull", name).json == state(1, resource("a"))
     assert at("undelete", name, "-id", first).code == "state_not_found"
 

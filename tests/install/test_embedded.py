@@ -211,7 +211,7 @@ def test_a_long_path_gets_a_private_socket_elsewhere(data_dir: Path) -> None:
     assert stat.S_IMODE(socket_dir.stat().st_mode) == 0o700
     socket_dir.rmdir()
     socket_dir.symlink_to(data_dir)
-    with pytest.raises(KilolockError, match="belongs to somebody else"):
+    with pytest.raises(KilolockError, match="belongs to another user"):
         _use(data_dir / ("d" * 120))
     socket_dir.unlink()
 

@@ -336,7 +336,7 @@ def test_an_object_of_a_newer_provider_is_not_sent(at: Refreshing) -> None:
     at.put(widget("a"), widget("newer", newer))
     [failure] = at.refresh().failures
     assert failure.address == "widget_thing.newer"
-    assert f"schema version is 4, that of {SOURCE} {at.version} is 1" in failure.message
+    assert f"schema version is 4, but {SOURCE} {at.version} supports 1" in failure.message
     assert len(at.calls("UpgradeResourceState")) == 1
 
 

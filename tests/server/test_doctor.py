@@ -107,13 +107,13 @@ def test_what_ends_soon_or_is_too_old(doctor: Doctor, migrated: Database) -> Non
         admin.execute("update kl_internal.environments set database = 'host=other'")
     found = doctor()
     [token], [backup], [place] = (found[name] for name in names)
-    assert token["message"].startswith("ci ends at ")
+    assert token["message"].startswith("ci expires at ")
     assert (token["status"], backup["status"], place["status"]) == (
         "warning",
         "warning",
         "critical",
     )
-    assert backup["message"].startswith("the last one is of ")
+    assert backup["message"].startswith("the last one is from ")
     assert place["command"] == "kld environment place default/default --database-url URL"
 
 

@@ -66,7 +66,7 @@ def test_questions_in_sql(visitor: Visitor) -> None:
     expect(page.locator("#answer td")).to_contain_text("42")
     assert visitor.complaints == []
     page.locator("textarea").fill("select adress from resources")
-    page.get_by_role("button", name="Ask").click()
+    page.get_by_role("button", name="Run").click()
     expect(page.get_by_role("alert")).to_contain_text('line 1, column 8: column "adress" does not')
 
 
@@ -82,7 +82,7 @@ def test_everything_works_without_script(filled: Server, browser: Browser) -> No
     expect(page.locator("#found tbody")).to_contain_text("aws_kms_key.payments")
     page.goto(f"{filled.url}/ui/ask")
     page.locator("textarea").fill("select 40 + 2 as answer")
-    page.get_by_role("button", name="Ask").click()
+    page.get_by_role("button", name="Run").click()
     expect(page.locator("#answer td")).to_contain_text("42")
     page.close()
 

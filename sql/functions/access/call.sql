@@ -55,11 +55,11 @@ end;
 $$;
 
 comment on function kl.call(text, json) is
-'Call any other function of schema kl by its name, and get the answer as JSON.
+'Call any other function of schema kl by its name, and return the result as JSON.
 
 p_arguments: the names of the parameters without "p_", such as {"state": "prod"}. A function that
 returns rows gives an array, any other one value. The server offers this at /v1/call/FUNCTION. The
-function runs with the rights of the caller.
+function runs with the privileges of the caller.
 Raises: KL001, and what the function raises.';
 
 create or replace view kl.functions as

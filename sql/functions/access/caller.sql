@@ -109,7 +109,7 @@ begin
             message = format(
                 '%s does not have the permission %s', v_caller.principal, p_permission
             ) || case when p_permission = 'admin' and v_caller.principal = session_user
-                then '; use the login that runs `kld migrate`' else ''
+                then '; use the role that runs `kld migrate`' else ''
             end,
             detail = json_build_object('permission', p_permission, 'principal', v_caller.principal);
     end if;

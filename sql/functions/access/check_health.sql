@@ -11,6 +11,6 @@ end;
 $$;
 
 comment on function kl.check_health() is
-'Check that the database answers, belongs to the release of the caller, and has room on its disk.
+'Check that the database responds, matches the release of the caller, and has free disk space.
 
 Raises: KL309, 53100 (disk_full).';

@@ -34,5 +34,5 @@ comment on view kl.error_codes is
 status.
 
 The first digit of the SQLSTATE says what to do. KL0: correct the request. KL1: check the
-credentials. KL2: something does not exist. KL3: somebody else has locked or changed the state; try
+credentials. KL2: something does not exist. KL3: another client has locked or changed the state; try
 again. KL4: widen the scope.';

@@ -7,7 +7,7 @@ begin
     perform kl.require_admin();
     if to_regrole(quote_ident(p_login)) is null and p_environments <> '{}' then
         raise exception using
-            errcode = 'KL001', message = format('login "%s" not found', p_login),
+            errcode = 'KL001', message = format('role "%s" not found', p_login),
             detail = json_build_object('login', p_login);
     end if;
     delete from kl_internal.analyst_environments as a where a.login = p_login;
@@ -21,8 +21,8 @@ end;
 $$;
 
 comment on function kl.limit_analyst(text, text[]) is
-'Show the login of an analyst only some environments.
+'Restrict the role of an analyst to some environments.
 
-An empty list removes the limit. The limit belongs to the name of the login: set it again after a
+An empty list removes the limit. The limit belongs to the name of the role: set it again after a
 rename. Query plans still tell whether a name exists in another environment.
 Raises: KL001, KL101, KL102, KL206.';

@@ -25,7 +25,7 @@ comment on function kl.placed_databases(text) is
 'Find the other database that has a state, and what the caller may do there. For servers.
 
 p_state: null for all other databases. No row: the state is in this one. database: a connection
-string without login. caller: for the setting kl.caller of a transaction there.
+string without credentials. caller: for the setting kl.caller of a transaction there.
 Raises: KL101.';
 
 -- Who writes shares this lock of the database that has the environment. Who moves it has it alone.
@@ -105,8 +105,8 @@ begin
         raise exception using
             errcode = 'KL303', detail = json_build_object('state', v_state),
             message = format(
-                '%s has locked state "%s"; nothing was moved. Wait until nobody works there, or '
-                    'free an old lock with: kl unlock', v_holder, v_state
+                '%s has locked state "%s"; nothing was moved. Wait until no run is active, or '
+                    'release a stale lock with: kl unlock', v_holder, v_state
             );
     end if;
 end;

@@ -9,7 +9,7 @@ $$;
 comment on function kl.blast_radius(text, text) is
 'List what may break if a resource changes: everything that depends on it, nearest first.
 
-p_address: a resource or a module. depth: how many steps away it is. Stored dependencies have no
+p_address: a resource or a module. depth: the distance in the graph. Stored dependencies have no
 instance keys, so all instances of a dependent count.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.';
 
@@ -30,7 +30,7 @@ $$;
 comment on function kl.dependencies_of(text, text, integer) is
 'List what a resource depends on, nearest first.
 
-depth: how many steps away it is. p_depth: only so many steps. address is null for a resource that
+depth: the distance in the graph. p_depth: the maximum depth. address is null for a resource that
 the state does not have. Stored dependencies have no instance keys, so all instances of one count.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.';
 

@@ -71,7 +71,7 @@ $$;
 comment on function kl.prune_state(text, interval, boolean) is
 'Remove the contents of old versions of a state, for good. Who wrote them, and when, stays.
 
-p_keep: for how long one can go back. The version that was current then stays, as do later ones,
+p_keep: the retention period. The version that was current at its start stays, as do later ones,
 those with a tag, and those that a running apply or refresh, or a saved plan of the last 30 days,
 began with. Deleted states of this name have rows of their own, if there is something to remove. One
 that was deleted before that time, and has no tag, loses everything, and cannot be undeleted: its

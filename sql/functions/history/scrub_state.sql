@@ -34,7 +34,7 @@ end;
 $$;
 
 comment on function kl.scrub_state(text, text, boolean) is
-'Replace a text, such as a leaked password, in all that only old versions of a state have.
+'Replace a string, such as a leaked password, in data that only old versions of a state have.
 
 Returns every place of this state that has it: before, or with p_apply what is left. The current
 version never changes, so change the password there first. Deleted states of this name count, too,

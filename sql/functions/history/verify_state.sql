@@ -17,11 +17,11 @@ end;
 $$;
 
 comment on function kl.verify_state(text) is
-'Check a state and its whole history for damage. Each row is damage; no rows: all is well.
+'Check a state and its whole history for corruption. Returns one row for each problem.
 
 version_no: the first version that is affected. This finds accidents, not attackers: who can change
 a row can change its digest. Some commands of OpenTofu write states that it cannot read. That counts
-as damage, too, and problem has the command that repairs it.
+as corruption, too, and problem has the command that repairs it.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl_internal.damage(p_state kl_internal.states)

@@ -49,10 +49,10 @@ $$;
 comment on function kl.acquire_reservations(text, uuid, json, text, numeric, boolean) is
 'Reserve parts of a state for an apply run: all of them, or none.
 
-p_want: [{"address_glob": "module.db", "mode": "write"}]; "*" is the whole state. A part may have
+p_want: [{"address_glob": "module.db", "mode": "write"}]; "*" is the whole state. A scope may have
 one writer or several readers. Returns {"ok": true, "expires_at"}, or {"error":
 "reservation_conflict", "conflicts"}. p_queue: keep a place before later requests for two seconds;
-ask again within that time. p_apply_id: that of a run, or a new UUID.
+retry within that time. p_apply_id: the ID of a run, or a new UUID.
 Locks: state row. Raises: KL001, KL004, KL101, KL102, KL201, KL206, KL306.';
 
 -- widened and note are for older clients: a reservation is never wider than its address.

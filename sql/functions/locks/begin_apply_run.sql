@@ -91,5 +91,5 @@ $$;
 comment on function kl.list_apply_runs(text, integer, uuid) is
 'List the apply runs of a state, newest first.
 
-p_before: the id of the last run of the page before.
+p_before: the id of the last run of the previous page.
 Raises: KL001, KL101, KL102, KL201, KL204, KL206.';

@@ -28,7 +28,7 @@ begin
     then
         raise exception using
             errcode = 'KL102',
-            message = format('apply run %s belongs to somebody else', p_apply_id),
+            message = format('apply run %s belongs to another client', p_apply_id),
             detail = json_build_object('apply_id', p_apply_id);
     end if;
     perform kl_internal.expire_reservations(v_state_id);

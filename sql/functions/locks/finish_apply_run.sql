@@ -27,9 +27,9 @@ end;
 $$;
 
 comment on function kl.finish_apply_run(uuid, text, numeric, integer, integer, text) is
-'End an apply run as committed or failed, and free all that it reserved.
+'End an apply run as committed or failed, and release its reservations.
 
-Doing it again gives the same answer.
+The call is idempotent.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL204, KL306.';
 
 create or replace function kl.abort_apply_run(p_apply_id uuid, p_reason text default null)
@@ -46,9 +46,9 @@ end;
 $$;
 
 comment on function kl.abort_apply_run(uuid, text) is
-'End an apply run that will not commit, and free all that it reserved.
+'End an apply run that will not commit, and release its reservations.
 
-An administrator may abort anybody''s run. Doing it again gives the same answer.
+An administrator may abort any run. The call is idempotent.
 Locks: state row. Raises: KL101, KL102, KL201, KL204, KL306.';
 
 create or replace function kl_internal.end_run(p_run kl_internal.apply_runs, p_status text)

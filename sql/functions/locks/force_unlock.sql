@@ -48,7 +48,7 @@ begin
             raise exception using
                 errcode = 'KL304', detail = json_build_object('lock_id', v_conflict.holder),
                 message = format(
-                    '%s: %s; to free that lock, run: kl unlock %s %s',
+                    '%s: %s; to release that lock, run: kl unlock %s %s',
                     coalesce(
                         'lock ' || p_lock_id || ' is not held',
                         'another part of the state is locked'
@@ -63,8 +63,8 @@ end;
 $$;
 
 comment on function kl.force_unlock(text, text, text) is
-'Free the lock that Terraform holds on a state or a slice, whoever took it.
+'Force-release the lock that Terraform holds on a state or a slice.
 
-The rows are the locks that were freed. p_lock_id: free only this lock, whatever slice it is on.
-What runs of the state engine protocol hold ends with the run.
+Returns the released locks. p_lock_id: release only this lock, whatever slice it is on.
+Reservations of the state engine protocol are released when their run finishes.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL303, KL304.';

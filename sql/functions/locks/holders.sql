@@ -13,10 +13,10 @@ join kl_internal.visible_states as s on s.id = r.state_id
 where r.expires_at is null or r.expires_at > clock_timestamp();
 
 comment on view kl.holders is
-'Who holds a part of a state, and who waits for one: one row for each lock or run.
+'Active and queued locks and reservations: one row for each lock or run.
 
-writes: what nobody else may use. reads: what nobody else may write. "*" is everything. waits: the
-request was refused, and goes before later ones until it expires. A lock of Terraform does not
+writes: addresses locked exclusively. reads: addresses locked shared. "*" is everything. waits: the
+request was refused, and keeps its queue position until it expires. A lock of Terraform does not
 expire.';
 
 create or replace function kl.holders_of(p_state text, p_addresses text[])

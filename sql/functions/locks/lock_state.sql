@@ -108,10 +108,10 @@ end;
 $$;
 
 comment on function kl.unlock_state(text, text, text) is
-'Free a lock that Terraform holds on a state, or on a slice of it.
+'Release a lock that Terraform holds on a state, or on a slice of it.
 
 If nothing is locked, nothing happens. Without an ID (terraform force-unlock) every lock of this
-state or slice is freed, and an event is recorded. What runs of the state engine protocol hold
+state or slice is released, and an event is recorded. What runs of the state engine protocol hold
 stays.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL304.';
 
@@ -136,7 +136,7 @@ begin
     raise exception using
         errcode = 'KL304', detail = json_build_object('lock_id', p_lock_id, 'lock', v_info),
         message = format('lock %s does not hold the state', p_lock_id) || case
-            when v_info is null then ': somebody freed it'
+            when v_info is null then ': it was released'
             else format('; %s has locked it (%s)', v_info ->> 'Who', v_info ->> 'ID')
         end;
 end;

@@ -200,7 +200,7 @@ set search_path = pg_catalog, pg_temp
 as $$
     select format(
         '%s (%s, %s %s) %s %s (%s)',
-        coalesce(nullif(p_conflict.info ->> 'Who', ''), 'somebody'),
+        coalesce(nullif(p_conflict.info ->> 'Who', ''), 'an unknown client'),
         coalesce(
             substring(p_conflict.info ->> 'Info' from '^scoped kl apply .*'),
             nullif(p_conflict.info ->> 'Operation', ''), 'unknown operation'

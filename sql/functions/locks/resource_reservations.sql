@@ -12,7 +12,7 @@ cross join lateral kl_internal.held_scopes(r.writes, r.reads) as c
 where not r.waits and (r.expires_at is null or r.expires_at > clock_timestamp());
 
 comment on view kl.resource_reservations is
-'Every part of a state that somebody has reserved, for reading or for writing.
+'Every reserved scope of a state, for reading or for writing.
 
 A lock of Terraform has no apply_id and no expires_at. widened is always false.';
 
@@ -41,8 +41,8 @@ comment on view kl.state_locks is
 'Every lock that keeps Terraform from writing a state, and who holds it.
 
 kind: "terraform", or "native" for a run of the state engine protocol that writes. addresses: what
-nobody else may write; "*" is everything. A lock of
-Terraform lasts until somebody frees it; its age shows whether it was forgotten.';
+no other client may write; "*" is everything. A lock of
+Terraform lasts until it is released; its age shows whether it was forgotten.';
 
 create or replace view kl.apply_runs
 with (security_barrier)

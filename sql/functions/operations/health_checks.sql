@@ -28,7 +28,7 @@ begin
             (2, 'vacuum', 'dead rows and old transactions are cleaned up'),
             (3, 'locks', 'none is older than a day'),
             (4, 'versions', 'all are complete'),
-            (5, 'tokens', 'no long-lived token ends in the next two weeks'),
+            (5, 'tokens', 'no long-lived token expires in the next two weeks'),
             (6, 'backup', 'none is missing'),
             (7, 'places', 'all environments can be used')
     ) as c (no, name, message)
@@ -60,8 +60,8 @@ as $$
             ('synchronous_commit', 'critical', 'a crash can lose what Terraform has saved', null),
             ('autovacuum', 'warning', 'tables grow without limit', null),
             (
-                'data_checksums', 'warning', 'nobody notices when the disk damages data',
-                'pg_checksums --enable --pgdata FOLDER  # stop the server before'
+                'data_checksums', 'warning', 'disk corruption goes undetected',
+                'pg_checksums --enable --pgdata DIR  # stop the server first'
             )
     ) as s (name, status, message, command)
     where current_setting(s.name) = 'off'
@@ -106,7 +106,7 @@ set search_path = pg_catalog, pg_temp
 as $$
     select
         'warning', format(
-            '%s has locked %s since %s; if nobody works there any more, free it',
+            '%s has locked %s since %s; if the lock is stale, release it',
             coalesce(nullif(r.info ->> 'Who', ''), r.principal), s.name,
             to_char(r.created_at, 'YYYY-MM-DD HH24:MI')
         ),
@@ -126,7 +126,7 @@ language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select
-        'critical', format('%s v%s is damaged: %s', s.name, min(d.version_no), min(d.problem)),
+        'critical', format('%s v%s is corrupt: %s', s.name, min(d.version_no), min(d.problem)),
         format('kl verify %s', kl_internal.shell_word(kl_internal.short_name(s)))
     from kl_internal.states as s
     cross join lateral kl_internal.damaged_versions(s) as d
@@ -140,7 +140,7 @@ language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select
-        'warning', format('%s ends at %s', t.name, to_char(t.expires_at, 'YYYY-MM-DD HH24:MI')),
+        'warning', format('%s expires at %s', t.name, to_char(t.expires_at, 'YYYY-MM-DD HH24:MI')),
         'kld token list'
     from kl_internal.tokens as t
     where t.revoked_at is null and t.expires_at > now()
@@ -180,7 +180,7 @@ as $$
     union all
 
     select
-        'warning', coalesce('the last one is of ' || b.last_at::date, 'nobody has made one'),
+        'warning', coalesce('the last one is from ' || b.last_at::date, 'none is recorded'),
         'kld backup kilolock.dump'
     from kl_internal.last_backup_at() as b (last_at)
     where coalesce(b.last_at, '-infinity') < now() - interval '8 days'

@@ -10,7 +10,7 @@ end;
 $$;
 
 comment on function kl.record_backup(text) is
-'Record that a backup was made, so that kl.health_checks does not ask for one.
+'Record that a backup was made, so that kl.health_checks does not report it as missing.
 
 `kld backup` does this itself. Call it after you have made one with another tool.
 p_place: where it is.

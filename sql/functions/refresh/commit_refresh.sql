@@ -92,7 +92,7 @@ comment on function kl.commit_refresh(
 'Save what a refresh found as a new version, and end the refresh.
 
 The objects that providers returned are staged before, in the same transaction. Over HTTP, they are
-in the member "resources", as in a state document. p_gone, p_upgraded:
+in the field "resources", as in a state document. p_gone, p_upgraded:
 ids of objects that the provider does not have any more, and of those that only a newer schema
 changed. p_checked, p_failed: how many objects were read or failed. If one failed, or with
 p_dry_run, nothing is written and version_no is null; the other columns are the same. p_providers:
@@ -103,7 +103,7 @@ state only if the same refresh found another one of its type under the same prov
 with p_accept_deletions. All others stay, and are listed as deleted.
 
 changes: address, deposed and kind of what changed; kind "settled" is drift that ended; is_kept: it
-is gone, but stays in the state. superseded: how many objects somebody else has written since; they
+is gone, but stays in the state. superseded: how many objects another client has written since; they
 stay.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL204, KL206, KL301, KL303,
 KL306.';

@@ -10,11 +10,11 @@ from kl.drift as d
 where d.drift_kind in ('changed', 'deleted') and not d.is_older;
 
 comment on view kl.current_resource_drift is
-'One row for each resource object that somebody changed or deleted outside Terraform, with secrets
+'One row for each resource object that was changed or deleted outside Terraform, with secrets
 masked.
 
 Only what refreshes found since the last apply of the state. kl.drift also has older rows, and those
-that need nobody''s attention. Accepted drift is in kl.drift_history, so the acknowledged_ columns
+that need no attention. Accepted drift is in kl.drift_history, so the acknowledged_ columns
 are always null.';
 
 create or replace view kl.drift
@@ -31,7 +31,7 @@ comment on view kl.drift is
 'One row for each resource object that refreshes found changed outside Terraform, until that is
 settled.
 
-A row goes away when somebody writes, creates or removes the object, when a refresh finds it as it
+A row disappears when a client writes, creates or removes the object, when a refresh finds it as it
 was, or with kl.accept_drift. If the object moves, the row moves with it.';
 comment on column kl.drift.drift_kind is
 'changed: an argument that a configuration can set. deleted: the object is gone; it may still be in
@@ -104,7 +104,7 @@ as $$
 $$;
 
 comment on function kl.list_drift(text, boolean) is
-'List what somebody changed or deleted outside Terraform, in one state or in all.
+'List what was changed or deleted outside Terraform, in one state or in all.
 
 p_all: also what only the provider decides, and what differs only in form. The columns are those of
 kl.drift.

@@ -26,6 +26,6 @@ $$;
 comment on function kl.stale_states(interval) is
 'List the states that no refresh has read for some time, those that waited longest first.
 
-Left out: states that somebody refreshes now, empty ones, and those that their client encrypts.
+Left out: states that are being refreshed, empty ones, and those that their client encrypts.
 refreshed_at: null if no refresh ever succeeded. Dry runs do not count.
 Raises: KL101, KL102.';

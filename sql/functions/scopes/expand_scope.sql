@@ -65,8 +65,8 @@ comment on function kl.expand_scope(text, json, json, boolean) is
 'Find out what a change of some resources writes, what it reads, and what to reserve for it.
 
 p_selectors: [{"kind": "resource_address" or "module_prefix", "value": ADDRESS}]. p_client_context:
-what the client knows of its configuration; docs/protocol.md has its members and those of the
-answer. confidence: safe, widened (perhaps more than needed), or unsafe (culprits says why).
+what the client knows of its configuration; docs/protocol.md has its fields and those of the
+response. confidence: safe, widened (perhaps more than needed), or unsafe (culprits says why).
 p_require_safe: an error unless it is safe.
 Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL206, KL401.';
 

@@ -59,7 +59,7 @@ masked.
 
 p_addresses: exact; without a key, it is the instance without a key. p_outputs: names, or "*" for
 all. p_base_serial, p_version_id: the version that the client knows already. It is an error if
-something asked for has changed since. p_format: "native", or "terraform-state" for a state
+a requested object has changed since. p_format: "native", or "terraform-state" for a state
 document.
 Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL202, KL206, KL302, KL402.';
 

@@ -78,7 +78,7 @@ end;
 $$;
 
 comment on function kl.create_slice(text, text, text[], text[], text[], boolean) is
-'Name a part of a state, so that Terraform can use it as a state of its own.
+'Name a subset of a state, so that Terraform can use it as a state of its own.
 
 p_writes: the modules, resources and outputs that may change. p_reads: what those need. p_seen: what
 only outputs need. A permanent slice has a configuration of its own and needs p_writes only. As soon

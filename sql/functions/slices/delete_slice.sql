@@ -39,6 +39,6 @@ $$;
 comment on function kl.delete_slice(text, text, boolean) is
 'Delete a slice. Its objects stay in the state and belong to the slice "rest" again.
 
-p_unlock: free its locks first, whoever has them. For a slice that the caller made and that is not
+p_unlock: force-release its locks first. For a slice that the caller made and that is not
 permanent, the permission state:read is enough.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL303.';

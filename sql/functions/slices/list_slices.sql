@@ -57,7 +57,7 @@ $$;
 comment on function kl.list_slices(text, text) is
 'List the slices of a state: what each may change, how many objects it has, and who has locked it.
 
-p_slice: only this one. outdated: somebody else has changed something in it since it was written
+p_slice: only this one. outdated: another client has changed something in it since it was written
 last. made: addresses outside of writes where something was created through the
 slice. skipped: the outputs that the last write left out, because they were computed from something
 that had changed.

@@ -27,7 +27,7 @@ begin
     ) then
         raise exception using
             errcode = 'KL307', detail = '{}',
-            message = 'somebody else wrote the state at the same moment; try again';
+            message = 'another client wrote the state concurrently; try again';
     end if;
 
     -- Somebody may have written the same objects since the client asked what is missing.

@@ -80,8 +80,8 @@ $$;
 comment on function kl.read_state_page(text, uuid, text, bigint, text) is
 'Read the next resources of a version, as text of a state document.
 
-p_version_id: null for a state that nobody has written yet. p_after: '''' at first, then the
-last_path of the page before; null: there are no more. resources is null for a page that has only
+p_version_id: null for a state that has no version yet. p_after: '''' at first, then the
+last_path of the previous page; null: there are no more. resources is null for a page that has only
 outputs.
 Raises: KL001, KL101, KL102, KL201, KL202, KL205, KL206.';
 

@@ -22,7 +22,7 @@ comment on view kl.resources is
 'One row for each resource object of each state, with secrets masked. Start here.
 
 A deposed object has the address of the current one, so count(distinct address) counts instances.';
-comment on column kl.resources.index_key is 'The key of count (a number) or for_each (a text).';
+comment on column kl.resources.index_key is 'The key of count (a number) or for_each (a string).';
 comment on column kl.resources.deposed_key is 'Null for the current object of the address.';
 comment on column kl.resources.provider is 'The provider configuration, with its alias and module.';
 comment on column kl.resources.dependencies is

@@ -23,7 +23,7 @@ Give the column state (ws_.../env_.../NAME) to functions: it works in every envi
 comment on column kl.states.object_count is
 'How many resource objects it has, deposed ones included.';
 comment on column kl.states.encrypted is
-'Its client encrypts the state, so nobody can query its resources.';
+'Its client encrypts the state, so its resources cannot be queried.';
 comment on column kl.states.short_name is
 'The name in kl list: state_name in the default environment, otherwise state.';
 comment on column kl.states.id is 'The same as state_id.';
@@ -64,7 +64,7 @@ $$;
 comment on function kl.list_states() is
 'List all states that the caller may read, with their current version and who has locked them.
 
-name: what to call the state in commands and functions. locked_by: null if nobody has a lock.
+name: what to call the state in commands and functions. locked_by: null if it is not locked.
 opaque: an older name for encrypted.
 Raises: KL101, KL102.';
 

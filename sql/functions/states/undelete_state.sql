@@ -48,7 +48,7 @@ end;
 $$;
 
 comment on function kl.undelete_state(text, uuid) is
-'Bring back a deleted state with its history and slices.
+'Restore a deleted state with its history and slices.
 
 p_state_id: which one, if several with this name were deleted (see kl.list_deleted_states). Without
 it, the last one that kl.prune_state has not emptied. Returns its id.
@@ -90,5 +90,5 @@ $$;
 comment on function kl.list_deleted_states() is
 'List the deleted states that the caller may read, the last one first.
 
-Bring one back with kl.undelete_state. States that kl prune has emptied are left out.
+Restore one with kl.undelete_state. States that kl prune has emptied are left out.
 Raises: KL101, KL102.';

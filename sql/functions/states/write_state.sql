@@ -37,7 +37,7 @@ begin
         raise exception using
             errcode = 'KL308', detail = '{}',
             message = 'this document has only a part of the state; to save what a broken apply has '
-                'left, run in its folder: kl recover';
+                'left, run in its root module: kl recover';
     end if;
     v_lock := kl_internal.find_write_lock(v_state, p_slice, p_lock_id);
     v_run_id := case
@@ -97,7 +97,7 @@ comment on function kl.write_state(
 'Store a state document as the next version of a state, or of a slice of it.
 
 The state then has exactly the objects in p_digests. Those that kl.missing_objects names are staged
-before, in the same transaction. Without p_lock_id nobody else may hold a lock. outcome is
+before, in the same transaction. Without p_lock_id no other client may hold a lock. outcome is
 "unchanged" for a retry.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL302, KL303, KL304, KL307,
 KL308.';

@@ -254,7 +254,7 @@ begin
     raise exception using
         errcode = 'KL302',
         message = format(
-            'somebody else has written since serial %s, which is too old%s; read and plan again',
+            'another client has written since serial %s, which is too old%s; read and plan again',
             p_base.serial, ' for ' || p_addresses[1]
         ),
         detail = json_build_object(

@@ -72,7 +72,7 @@ comment on function kl.commit_delta(
 
 p_write_set, p_delete_set: their addresses. The run must have reserved all of them. Instances and
 outputs to write are staged before, in the same transaction. The base is p_version_id, or the first
-version with p_base_serial. It may be an older one if nobody else has changed what the run has
+version with p_base_serial. It may be an older one if no other client has changed what the run has
 reserved, or what the new objects depend on. The same request again gets the same response,
 unless the run has written those addresses since.
 Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL204, KL206,

@@ -139,7 +139,7 @@ def test_null_means_that_the_object_is_gone(stub: Stub) -> None:
 @pytest.mark.parametrize(
     ("answer", "code", "message"),
     [
-        ({}, "misbehaved", "answered ReadResource without a value"),
+        ({}, "misbehaved", "responded to ReadResource without a value"),
         ({"new_state_msgpack_hex": ""}, "misbehaved", "without a value"),
         ({**GONE, "deferred": {"reason": 2}}, "misbehaved", "reason 2: PROVIDER_CONFIG_UNKNOWN"),
         ({**GONE, "diagnostics": [{"severity": "INVALID"}]}, "failed", "without a summary"),

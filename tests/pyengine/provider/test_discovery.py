@@ -161,7 +161,7 @@ def test_links_and_other_files(machine: Machine) -> None:
     (installed / "1.0.0" / os_arch()).symlink_to(program.parent)
     assert machine.find().executable.resolve() == program
     program.unlink()
-    assert "contains no provider program" in machine.failure().message
+    assert "contains no provider plugin" in machine.failure().message
 
 
 def test_zip_files(machine: Machine) -> None:
