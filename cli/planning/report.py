@@ -118,4 +118,4 @@ def _list_orphans(named: NamedScope, last: Round, *, of_files: bool) -> Iterator
             f" here, or added by a colleague): {names(left)}; to destroy one, name it with -target"
         )
     if of_files and named.orphans.outputs:
-        yield f"left alone until a full or -changed apply deletes it: {names(named.orphans.outputs)}"
+        yield f"left alone until a full or -changed apply: {names(named.orphans.outputs)}"

@@ -81,7 +81,7 @@ def migrations():
 def current(database):
     lines = catalog(database) | migrations() | {*_python_names(), *_settings()}
     lines |= {f"spelling kl {spelling.old}" for spelling in SPELLINGS}
-    lines |= {f"route {method} {path}" for method, path in routes()}
+    lines |= {f"route {method} {path}" for method, path in routes() if "/ui/files/" not in path}
     return lines | {*_commands(kl, "kl"), *_commands(kld, "kld")}
 
 
