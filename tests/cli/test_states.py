@@ -65,7 +65,7 @@ def test_unlock(at: Kl, name: str, place: Place, put: Put) -> None:
         assert at(*args).code == "terraform_locked"
     wrong = at("unlock", name, "22222222-2222-4222-8222-222222222222")
     assert wrong.code == "lock_mismatch"
-    assert wrong.err.endswith(f"run: kl unlock {name} {LOCK['ID']}\n")
+    assert wrong.err.endswith(f"run: kl unlock '{name}' {LOCK['ID']}\n")
     assert at("unlock", name, LOCK["ID"], "-json").json[0]["lock_id"] == LOCK["ID"]
     assert at("unlock", name).lines == [f"{name}: not locked"]
 
@@ -90,7 +90,7 @@ def test_a_deleted_state_is_gone_until_it_is_undeleted(
 ) -> None:
     put(state(1, resource("a")))
     assert at("delete", name, "-yes").lines == [
-        f"{name}: deleted; to restore it: kl undelete {name}"
+        f"{name}: deleted; to restore it: kl undelete '{name}'"
     ]
     for args in (("state", "pull"), ("status",), ("unlock",), ("verify",), ("delete", "-yes")):
         assert at(*args, name).code == "state_not_found"
@@ -122,7 +122,7 @@ def test_slices(at: Kl, name: str, place: Place, put: Put) -> None:
     assert net.split() == ["net", "1", "1", "eve@host\\x1b[31m", "terraform_data.a"]
     assert rest.split()[:2] == ["rest", "1"]
     assert at("slice", "delete", "--state", name, "net").code == "terraform_locked"
-    assert f"kl unlock {name} {LOCK['ID']}" in at("unlock", name).err
+    assert f"kl unlock '{name}' {LOCK['ID']}" in at("unlock", name).err
     assert "unlocked" in at("unlock", name, LOCK["ID"]).lines[0]
 
     document = at("state", "pull", name, "-slice", "net").json
