@@ -43,6 +43,23 @@ def _anchors(page: Path) -> list[str]:
     return [anchor(heading) for heading in re.findall(r"^#+ (.+)$", text, re.MULTILINE)]
 
 
+@pytest.mark.parametrize("name", PAGES)
+def test_every_table_column_has_a_header(name):
+    headers = re.findall(r"(?m)^\|.*(?=\n\|---)", PAGES[name].read_text(encoding="utf-8"))
+    assert not [header for header in headers if re.search(r"\| *\|", header)]
+
+
+def test_the_configuration_page_lists_exactly_the_variables_in_use():
+    used = {
+        variable
+        for package in ("cli", "server", "pyengine")
+        for path in (ROOT / package).rglob("*.py")
+        for variable in re.findall(r'"(KL_[A-Z_]+)"', path.read_text(encoding="utf-8"))
+    }
+    page = PAGES["docs/configuration.md"].read_text(encoding="utf-8")
+    assert set(re.findall(r"`(KL_[A-Z_]+)`", page)) == used
+
+
 def test_the_site_has_no_broken_links(tmp_path: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "mkdocs", "build", "--strict", "--site-dir", tmp_path],
