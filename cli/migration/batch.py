@@ -1,6 +1,7 @@
 """Choose the states of a migration, and transfer a few at a time."""
 
 import asyncio
+from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
@@ -48,8 +49,9 @@ class Batch:
         files = {
             name: existing.get(name) or [self.store.key_for(name.removeprefix(self.prefix))]
             for name in locks
-            if name.startswith(self.prefix) and self._is_selected(name)
+            if name.startswith(self.prefix)
         }
+        files = {name: keys for name, keys in files.items() if self._is_selected(name, keys[0])}
         if not files:
             raise KilolockError("state_not_found", "no state matches; see kl list")
         return await self._run(
@@ -79,13 +81,14 @@ class Batch:
         move: Callable[[Transfer], Awaitable[None]],
     ) -> list[Result]:
         waiting = iter(sorted(files.items()))
+        uses = Counter(keys[0] for keys in files.values())
         results: list[Result] = []
 
         async def work() -> None:
             for name, keys in waiting:
                 result = Result(escaped(name), escaped(self.store.location(keys[0])))
                 try:
-                    _require_usable(name, keys)
+                    _require_usable(name, keys, uses[keys[0]])
                     result.state = name
                     await move(Transfer(client, self.store, keys[0], result, self.dry_run))
                 except (KilolockError, OSError) as exc:
@@ -104,7 +107,11 @@ class Batch:
         return sorted(results, key=lambda result: result.state)
 
 
-def _require_usable(name: str, keys: list[str]) -> None:
+def _require_usable(name: str, keys: list[str], states_in_file: int) -> None:
+    if states_in_file > 1:
+        raise KilolockError(
+            "migration_failed", f"{name} and another state map to one file; -exclude all but one"
+        )
     if len(keys) > 1:
         raise KilolockError(
             "migration_failed", f"{' and '.join(keys)} map to one name; -exclude all but one"

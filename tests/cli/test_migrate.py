@@ -200,3 +200,23 @@ def test_wrong_locations(here, monkeypatch):
 def test_version(kl):
     assert kl("version") == kl("-version")
     assert kl("version").lines == [f"kl, version {kl('version', '-json').json['version']}"]
+
+
+@pytest.mark.usefixtures("here")
+def test_an_excluded_file_is_not_overwritten(migrate, service, name):
+    for each in ("app", "db"):
+        service.backend(f"{name}/{each}").post(ONE).raise_for_status()
+    kept = save("app/terraform.tfstate", TWO)
+    assert migrate("to", "old", "-force", "-exclude=app/*")[0] == {"db": "exported"}
+    assert kept.read_bytes() == encoded(TWO)
+
+
+@pytest.mark.usefixtures("here")
+def test_two_states_are_not_exported_to_one_file(migrate, service, name):
+    documents = {"app@prod": ONE, "app/terraform.tfstate.d/prod": TWO}
+    for each, document in documents.items():
+        service.backend(f"{name}/{each}").post(document).raise_for_status()
+    outcomes, errors = migrate("to", "new", "-force", exit_code=1)
+    assert outcomes == dict.fromkeys(documents, "skipped")
+    assert "map to one file" in errors
+    assert not Path("new").exists()
