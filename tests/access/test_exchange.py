@@ -167,6 +167,7 @@ def test_key_rotation_and_an_outage(guarded):
         {"keys": {"keys": [{"kty": "rsa"}]}},
         {"keys": {"keys": [{"kty": "oct", "k": "c2VjcmV0"}]}},
         {"scopes": "email"},
+        {"state_prefix": ""},
         {"slice": ""},
         {"slice": "net", "permissions": ["admin"]},
     ],
@@ -265,3 +266,11 @@ def test_an_environment_in_another_database(guarded, issuer, kld, newest_cluster
             conn.execute("set kl.caller = '(kl_analyst,{state:read},,)'")
             assert conn.execute("select version_no from kl.states").fetchall() == [(2,)]
         assert "states moved: 1" in kld("environment", "place", "acme/far")
+
+
+@pytest.mark.parametrize(("verified", "status"), [(True, 200), (False, 403), (None, 403)])
+def test_a_rule_matches_only_a_verified_email(guarded, issuer, verified, status):
+    claims = {"email": "ann@example.com"}
+    id_token = issuer.sign(guarded.server.url, email_verified=verified, **claims)
+    response = exchange(guarded, create_rule(guarded, issuer, claims=claims), id_token)
+    assert response.status_code == status

@@ -33,6 +33,7 @@ begin
             then 'a rule needs a claim besides iss and aud, or it admits every user of the issuer'
         when p_claims @? 'strict $.* ? (@.type() != "string" || @ == "")'
             then 'the value of each claim must be a string that is not empty'
+        when p_state_prefix = '' then 'the state prefix is empty; omit it to allow all states'
         when (p_lifetime > '0' and p_lifetime <= '7 days') is not true
             then 'the lifetime must be longer than 0, and at most 7 days'
         when not p_keys @? '$.keys[*].kty ? (@ like_regex "^(RSA|EC|OKP)$")'
@@ -52,7 +53,7 @@ begin
     values (
         p_name, p_issuer, p_audience, p_claims, p_keys, p_scopes, p_client_secret, p_permissions,
         case when p_environment is not null then kl_internal.find_environment(p_environment) end,
-        nullif(p_state_prefix, ''), p_slice, p_lifetime, kl_internal.actor()
+        p_state_prefix, p_slice, p_lifetime, kl_internal.actor()
     )
     on conflict (name) do nothing;
     if not found then

@@ -21,6 +21,9 @@ begin
         values ('iss', v_rule.issuer), ('aud', v_rule.audience)
         union all
         select e.key, e.value from jsonb_each_text(v_rule.claims) as e
+        union all
+        -- At many issuers, users can enter any address.
+        select 'email_verified', 'true' where v_rule.claims ? 'email'
     ) as c (key, value)
     where (p_claims ->> c.key = c.value or p_claims -> c.key @> to_jsonb(c.value)) is not true
     limit 1;
