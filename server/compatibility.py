@@ -20,6 +20,7 @@ from pyengine.errors import KilolockError
 from server.api import backend, query
 from server.auth import caller_of, require_access
 from server.bodies import drain
+from server.readers import places_for
 
 _Row = dict[str, Any]
 _Position = tuple[str, int]
@@ -213,7 +214,7 @@ def _page(request: Request, rows: list[_Row], position: Callable[[_Row], _Positi
 
 
 async def _call(request: Request, function: str, arguments: _Row) -> Any:  # noqa: ANN401 - any JSON
-    places, encoded = request.app.ctx.places, msgspec.json.encode(arguments)
+    places, encoded = places_for(request, function), msgspec.json.encode(arguments)
     return _DECODER.decode(await calls.call(places, caller_of(request), function, encoded))
 
 

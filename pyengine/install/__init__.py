@@ -45,6 +45,16 @@ do $$ begin
             )
         ) as f (name)
     );
+    -- Every write needs an advisory lock, so a query that held it would stop all applies.
+    execute (
+        select format(
+            'revoke execute on function %1$s from public;'
+            ' grant execute on function %1$s to kl_owner, kl_server',
+            string_agg(p.oid::regprocedure::text, ', ')
+        )
+        from pg_proc as p
+        where p.pronamespace = 'pg_catalog'::regnamespace and p.proname ~ 'advisory(_xact)?_lock'
+    );
 end $$
 """
 

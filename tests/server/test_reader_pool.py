@@ -24,7 +24,10 @@ def blocked_readers(server):
         yield
 
 
-@pytest.mark.parametrize(("method", "path"), [("GET", "/ui"), ("POST", "/v1/call/list_states")])
+@pytest.mark.parametrize(
+    ("method", "path"),
+    [("GET", "/ui"), ("POST", "/v1/call/list_states"), ("GET", "/v1/admin/states")],
+)
 def test_terraform_works_while_readers_hang(service, backend, method, path):
     backend.post(state(1, resource())).raise_for_status()
     with ThreadPoolExecutor(20) as threads, blocked_readers(service):
