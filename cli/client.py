@@ -154,6 +154,7 @@ async def open_database(
 ) -> AsyncIterator[tuple["Database", "Caller"]]:
     """Connect to the database of the settings. Yield it with the caller for its transactions."""
     from pyengine import db, install
+    from pyengine.install import format_1
 
     async with AsyncExitStack() as stack:
         if settings.embedded:
@@ -161,6 +162,7 @@ async def open_database(
             conninfo = await embedded_conninfo(settings, stack, user, create=create)
         else:
             conninfo = settings.database_conninfo
+            await stack.enter_async_context(format_1.named_in_errors(conninfo))
         conninfo = install.with_release(conninfo)
         database = (
             db.Database(conninfo, max_size=4, application_name="kl")

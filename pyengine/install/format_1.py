@@ -6,8 +6,8 @@ current write path stores it. The SQL of each step is in sql/format_1.
 
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from io import BytesIO
 from typing import Final
 from uuid import UUID
@@ -42,6 +42,23 @@ async def is_installed(conn: db.Connection) -> bool:
         ("kl_internal", "opaque_chunks"),
     )
     return bool(await found.fetchall())
+
+
+@asynccontextmanager
+async def named_in_errors(conninfo: str) -> AsyncIterator[None]:
+    """If the block misses a function or a table because the database has format 1, say so."""
+    try:
+        yield
+    except KilolockError as exc:
+        if exc.code == "internal" and (exc.sqlstate or "").startswith("42"):
+            async with await db.connect(conninfo, stateless=True) as conn:
+                if await is_installed(conn):
+                    raise KilolockError(
+                        "invalid_configuration",
+                        "the database has the old format 1 (commit 6c6b1b9). Follow"
+                        " docs/upgrade.md: back it up, stop the old servers, and run kld migrate",
+                    ) from exc
+        raise
 
 
 async def set_aside(conn: db.Connection) -> bool:

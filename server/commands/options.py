@@ -9,6 +9,7 @@ import msgspec
 
 from pyengine.embedded import SUPERUSER, embedded, exists
 from pyengine.errors import KilolockError
+from pyengine.install import format_1
 from pyengine.settings import Settings, load
 
 Command = TypeVar("Command", bound=Callable[..., Any])
@@ -57,7 +58,8 @@ def require_embedded(settings: Settings) -> None:
 async def administrator(settings: Settings) -> AsyncIterator[str]:
     """Yield how the administrator connects to the database."""
     if not settings.embedded:
-        yield settings.database_conninfo
+        async with format_1.named_in_errors(settings.database_conninfo):
+            yield settings.database_conninfo
         return
     require_embedded(settings)
     async with embedded(settings.data_dir) as server:

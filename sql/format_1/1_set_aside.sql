@@ -57,6 +57,27 @@ end $$;
 
 create table kl_internal.warnings (state_id uuid not null, message text not null);
 
+-- The hash of a version covers its date as text, in the DateStyle of the session that wrote it.
+alter function kl_internal.version_hash rename to version_hash_in_session;
+
+create function kl_internal.version_hash(p_version kl_internal.state_versions)
+returns bigint
+language plpgsql volatile
+set datestyle = 'ISO'  -- also restores the caller's setting
+as $$
+declare
+    v_style text;
+begin
+    foreach v_style in array
+        array['German', 'SQL, DMY', 'SQL, MDY', 'Postgres, DMY', 'Postgres, MDY']
+    loop
+        exit when kl_internal.version_hash_in_session(p_version) = p_version.row_hash;
+        perform set_config('datestyle', v_style, true);
+    end loop;
+    return kl_internal.version_hash_in_session(p_version);
+end;
+$$;
+
 -- The upgrade computes new digests, so this is the last chance to detect corruption.
 do $$
 declare

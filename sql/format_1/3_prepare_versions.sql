@@ -14,6 +14,62 @@ set fetched_at = o.fetched_at
 from kl_format_1.provider_schemas as o
 where n.source = o.source and n.hash = 'format-1:' || o.version;
 
+-- Format 1 kept outputs and sensitive paths as jsonb, which reorders keys and drops escapes. Now
+-- objects are compared as text: restore Terraform's spelling, or its next write would change them.
+create function kl_format_1.escape_html(p_json text)
+returns text
+language sql immutable
+as $$
+    select replace(replace(replace(replace(replace(
+        p_json, '<', '\u003c'), '>', '\u003e'), '&', '\u0026'),
+        chr(8232), '\u2028'), chr(8233), '\u2029');
+$$;
+
+-- The depth limit keeps an extreme value from exhausting the stack.
+create function kl_format_1.sort_keys(p_value jsonb, p_depth integer default 50)
+returns text
+language plpgsql immutable strict
+as $$
+begin
+    if p_depth = 0 or p_value in ('{}', '[]') then
+        return p_value;
+    elsif jsonb_typeof(p_value) = 'object' then
+        return '{' || string_agg(
+            to_json(e.key)::text || ':' || kl_format_1.sort_keys(e.value, p_depth - 1),
+            ',' order by e.key collate "C"
+        ) || '}'
+        from jsonb_each(p_value) as e;
+    elsif jsonb_typeof(p_value) = 'array' then
+        return '[' || string_agg(kl_format_1.sort_keys(e.value, p_depth - 1), ',' order by e.no)
+            || ']'
+        from jsonb_array_elements(p_value) with ordinality as e (value, no);
+    end if;
+    return p_value;
+end;
+$$;
+
+-- In the key of an index step, Terraform writes the value before the type.
+create function kl_format_1.spell_paths(p_paths jsonb)
+returns text
+language sql immutable
+as $$
+    select kl_format_1.escape_html(regexp_replace(
+        p_paths::text, '\{("type": "(?:string|number)"), ("value": (?:"(?:[^"\\]|\\.)*"|\d+))\}',
+        '{\2,\1}', 'g'
+    ));
+$$;
+
+do $$ begin
+    execute regexp_replace(
+        pg_get_functiondef('kl_format_1.render_envelope'::regproc), '\mu\.(value|type)\M',
+        'kl_format_1.escape_html(kl_format_1.sort_keys(\&))', 'g'
+    );
+    execute 'create or replace view kl_format_1.resource_documents as ' || replace(
+        pg_get_viewdef('kl_format_1.resource_documents'::regclass), 'r.sensitive_attributes',
+        'kl_format_1.spell_paths(r.sensitive_attributes)'
+    );
+end $$;
+
 -- The document of an old version, in pieces. Unlike kl.read_state, it also reads deleted states.
 create function kl_format_1.document_pieces(p_version_id uuid)
 returns setof bytea

@@ -1,16 +1,18 @@
 """What is special about the upgrade from format 1: drift, refusals, privileges and concurrency."""
 
 import asyncio
+import json
 
 import pytest
 from click.testing import CliRunner
 
-from pyengine import db, install
+from pyengine import db, install, statefile
 from pyengine.embedded import embedded
 from pyengine.errors import KilolockError
 from server.commands import kld
 from tests.support import releases
 from tests.support.clusters import short_folder
+from tests.support.documents import instance, resource, state
 from tests.support.releases import FORMAT_1, FORMAT_2, record, rows
 from tests.support.service import running_server
 
@@ -156,3 +158,54 @@ def test_an_embedded_database_upgrades_when_it_is_opened(kl):
         done = kl("tag", "list", "prod", f"-data-dir={directory}")
     assert "upgrading from format 1" in done.err
     assert done.lines[-1].split()[:2] == ["good", "v3"]
+
+
+def test_versions_of_any_date_style_are_not_corrupt(old, conn, capsys):
+    for number, style in enumerate(("German", "SQL, DMY", "Postgres, MDY"), 1):
+        conn.execute("select set_config('datestyle', %s, false)", [style])
+        conn.execute(
+            "update kl_internal.state_versions as v set row_hash = kl_internal.version_hash(v)"
+            " where version_no = %s",
+            [number],
+        )
+    conn.execute(
+        "update kl_internal.state_versions set actor = 'x' where state_id = kl.state_id('widgets')"
+    )
+    migrate(old)
+    warnings = [line for line in capsys.readouterr().err.splitlines() if "corrupt" in line]
+    assert {line.split('"')[1] for line in warnings} == {"widgets"}
+
+
+def test_outputs_and_sensitive_paths_are_spelled_as_terraform_does(old, conn):
+    steps = ({"value": 'a&"}', "type": "string"}, {"value": 0, "type": "number"})
+    marks = [[{"type": "get_attr", "value": "<"}, *({"type": "index", "value": s} for s in steps)]]
+    output = {
+        "value": {"Zz": ["<&>\u2028é", 1.5, {}, [], None], "aa": "\\", "b": True},
+        "type": ["object", {"Zz": "dynamic", "aa": "string", "b": "bool"}],
+    }
+    conn.execute("update kl_internal.resources set sensitive_attributes = %s", [json.dumps(marks)])
+    conn.execute(
+        "update kl_internal.outputs set value = %s, type = %s, sensitive = null, extra = null",
+        [json.dumps(each) for each in output.values()],
+    )
+    migrate(old)
+
+    document = state(1, resource("a", instance(sensitive_attributes=marks)), outputs={"o": output})
+    escapes = {ord(each): f"\\u{ord(each):04x}" for each in "<&>\u2028"}
+    written = json.dumps(document, ensure_ascii=False).translate(escapes).encode()
+    marked, expected = (row.body.decode() for row in statefile.split(written).objects.rows)
+    query = "select distinct body::text from kl_internal.objects where address like 'output.%'"
+    assert conn.execute(query).fetchall() == [(expected,)]
+    ((stored,),) = conn.execute(
+        "select distinct body ->> 'sensitive_attributes' from kl_internal.objects"
+        " where state_id = kl.state_id('native') and address not like 'output.%'"
+    )
+    assert stored in marked
+
+
+def test_commands_name_the_old_format(old, kl, monkeypatch):
+    monkeypatch.setenv("KL_DATABASE_URL", old.conninfo("postgres"))
+    errors = [kl("list").err, kl("state", "pull", "prod").err]
+    for error in (*errors, str(CliRunner().invoke(kld, ["token", "list"]).exception)):
+        assert "format 1" in error
+        assert "docs/upgrade.md" in error
