@@ -31,7 +31,7 @@ from pyengine.errors import EXIT_FAILED, KilolockError
 @click.argument("names", metavar="[PLANFILE]", nargs=-1)
 @scope_options
 @click.option("-plan-spec", metavar="PLANFILE", help="Apply this saved plan.")
-@click.option("-auto-approve", is_flag=True, help="Do not ask.")
+@click.option("-auto-approve", is_flag=True, help="Skip the confirmation prompt.")
 @terraform_flags
 @click.pass_context
 def apply(
@@ -45,7 +45,7 @@ def apply(
 ) -> int:
     """Apply what changed, or some files or resources and nothing else.
 
-    This shows the plan, asks, and applies exactly that plan. A saved plan is applied at once.
+    kl shows the plan and applies exactly that plan after confirmation. A saved plan needs none.
     Colleagues can apply other scopes at the same time.
     """
     if plan_spec is not None or (names and not scope["files"]):
@@ -147,7 +147,7 @@ def abort(ctx: click.Context, run_id: UUID, reason: str | None) -> None:
 @click.command(cls=TerraformCommand)
 @click.pass_context
 def recover(ctx: click.Context) -> None:
-    """Finish what a broken apply has left: save errored.tfstate, and release the locks.
+    """Recover from an interrupted apply: save errored.tfstate, and release the locks.
 
     Run this in the root module. An apply that is still running is left alone.
     """

@@ -24,7 +24,10 @@ def find(ctx: click.Context, text: str, *, partial: bool) -> None:
         raise click.UsageError("TEXT is empty", ctx)
     found = call(ctx, "locate_resources", text=text, partial=partial)
     if not found:
-        raise click.ClickException("no resource matches; masked values are not searched")
+        raise click.ClickException(
+            "no resource matches; masked values are not searched, which includes states from before"
+            " Terraform 1.8 until kl refresh has cached their provider schemas"
+        )
     found.sort(key=lambda row: (row["state"], row["path"]))
     if format_of(ctx) == "json":
         print_json(found)

@@ -127,6 +127,9 @@ class Transfer:
             raise _failed(f"verification failed: version {version} differs from the source")
 
     async def _pull(self, version: str) -> bytes:
+        # With outputs:read alone, the server returns a valid state without resources.
+        arguments = {"state": self.result.state, "permission": "state:read"}
+        await self.client.call("require_access", arguments)
         pieces = self.client.read_state(self.result.state, {"version": version, "slice": ""})
         return b"".join([piece async for piece in pieces])
 

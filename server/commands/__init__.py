@@ -48,7 +48,7 @@ def _line(exc: click.ClickException) -> str:
     return " ".join(exc.format_message().split())
 
 
-@click.group(context_settings={"help_option_names": ["-h", "--help"]})
+@click.group(context_settings={"help_option_names": ["-h", "-help", "--help"]})
 @click.version_option(package_name="kilolock", prog_name="kld")
 def kld() -> None:
     """Run and install the Kilolock server."""

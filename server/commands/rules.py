@@ -98,7 +98,7 @@ def list_rules(context: click.Context, *, as_json: bool) -> None:
         claims = ",".join(f"{name}={value}" for name, value in item["claims"].items())
         print_line(
             f"{item['name']}  {'people' if item['scopes'] else 'jobs'}  {item['issuer']}  {claims}"
-            f"  {item['environment'] or 'everywhere'}  {','.join(item['permissions'])}"
+            f"  {item['environment'] or 'all environments'}  {','.join(item['permissions'])}"
             f"  {item['state_prefix'] or '*'}{'?slice=' + item['slice'] if item['slice'] else ''}"
         )
 

@@ -11,6 +11,8 @@ from click.testing import CliRunner
 from cli.client import SqlClient
 from server.commands import kld
 from tests.support.documents import ENCRYPTED, encoded, instance, lock_info, resource, state
+from tests.support.service import running_server
+from tests.support.writing import put
 
 ONE, TWO = state(1, resource("a")), state(2, resource("b"))
 
@@ -220,3 +222,15 @@ def test_two_states_are_not_exported_to_one_file(migrate, service, name):
     assert outcomes == dict.fromkeys(documents, "skipped")
     assert "map to one file" in errors
     assert not Path("new").exists()
+
+
+def test_a_token_for_outputs_exports_no_empty_state(kl, newest_cluster, monkeypatch):
+    with newest_cluster.clone() as database, running_server(database, KL_AUTH="database") as server:
+        put(database, "s", ONE)
+        ((token,),) = server.rows(
+            "select token from kl.create_token('t', '{state:view,outputs:read}')"
+        )
+        monkeypatch.setenv("KL_TOKEN", token)
+        done = kl("-state-url", server.url, "migrate", "to", "out")
+    assert (done.exit_code, "state:read" in done.err) == (1, True)
+    assert not list(Path().glob("out/**/*.tfstate"))
