@@ -1,25 +1,20 @@
 """The revoke statements of docs/security.md."""
 
+from pyengine import install
 from tests.support.pages import PAGES, blocks
 
-GRANTED = """
-    select count(distinct proname) from pg_proc
-    where has_function_privilege('public', oid, 'execute') and proname in (
-        'lo_creat', 'lo_create', 'lo_from_bytea', 'pg_cancel_backend', 'pg_terminate_backend',
-        'pg_logical_emit_message'
-    )
-"""
+REVOKED = "select oid from pg_proc where not has_function_privilege('kl_query', oid, 'execute')"
 
 
-def test_the_documented_statements_revoke_everything_but_only_for_a_superuser(newest_cluster):
+def test_a_superuser_revokes_what_the_embedded_database_does(newest_cluster):
+    def revoked_after(statements):
+        with database.rolled_back("postgres") as conn:
+            conn.execute(statements)
+            return set(conn.execute(REVOKED))
+
     page = blocks(PAGES["docs/security.md"])
-    (statements,) = (block.text for block in page if block.section == "default-privileges")
-    with newest_cluster.empty_database() as database, database.connect("postgres") as conn:
-        if conn.info.server_version < 170000:
-            statements = statements.replace(", boolean)", ")")
-        conn.execute("set role pg_database_owner")
-        conn.execute(statements)
-        assert conn.execute(GRANTED).fetchone() == (6,)
-        conn.execute("reset role")
-        conn.execute(statements)
-        assert conn.execute(GRANTED).fetchone() == (0,)
+    (documented,) = (block.text for block in page if block.section == "default-privileges")
+    with newest_cluster.clone() as database:
+        default = revoked_after("select")
+        assert revoked_after(documented) == revoked_after(install._HARDEN) > default
+        assert revoked_after(f"set local role kl_owner; {documented}") == default
