@@ -103,6 +103,7 @@ def test_two_files_are_applied_side_by_side(
     assert locks(backend) == 0
 
 
+@pytest.mark.slow
 def test_who_needs_the_same_is_told_who_has_it_or_waits(
     kl: Terraform, folder: Folders, backend: Backend
 ) -> None:
@@ -141,6 +142,7 @@ def test_terraform_goes_on_if_kl_is_killed(kl: Terraform, backend: Backend) -> N
     assert not list((kl.folder / ".terraform" / "kl").glob("run-*"))
 
 
+@pytest.mark.slow
 def test_kl_frees_the_lock_of_a_killed_terraform(kl: Terraform, backend: Backend) -> None:
     with working(kl) as run:
         terraform_of(run).kill()
@@ -150,6 +152,7 @@ def test_kl_frees_the_lock_of_a_killed_terraform(kl: Terraform, backend: Backend
     assert locks(backend) == 0
 
 
+@pytest.mark.slow
 def test_recover_frees_the_lock_if_both_were_killed(kl: Terraform, backend: Backend) -> None:
     with working(kl) as run:
         run.kill()
@@ -232,6 +235,7 @@ def test_the_server_is_away(newest_cluster: Cluster, folder: Folders, outage: st
             assert "locks:" not in kl("status")
 
 
+@pytest.mark.slow
 def test_the_second_of_two_saved_plans_is_stale(kl: Terraform, backend: Backend) -> None:
     for name in ("a.plan", "b.plan"):
         kl("plan", "-f", "other.tf", f"-out={name}")

@@ -9,6 +9,8 @@ from tests.support.guarded import Guarded
 from tests.support.service import running_server
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.slow
+
 READABLE = [
     None,
     [None, []],
@@ -75,7 +77,6 @@ def test_sensitive_paths_are_stored_if_terraform_reads_them(folder, service):
         assert found == ((0, 200) if paths in READABLE else (1, 400)), paths
 
 
-@pytest.mark.slow
 def test_a_token_expires_during_the_first_apply(folder, newest_cluster):
     with newest_cluster.clone() as database, running_server(database, KL_AUTH="database") as server:
         terraform = folder(server.backend())

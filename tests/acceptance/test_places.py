@@ -30,6 +30,8 @@ from tests.support.terraform import Folders
 from tests.support.waiting import wait_for
 from tests.support.writing import put
 
+pytestmark = pytest.mark.slow
+
 _MAIN = "from server.commands import main; main()"
 _LIMITED = "kl_test_placed"
 _SECRET = "mk7q"
@@ -92,7 +94,6 @@ def _versions(database: Database) -> int:
     return int(count)
 
 
-@pytest.mark.slow
 def test_terraform_goes_on(
     newest_cluster: Cluster, other_cluster: Cluster, folder: Folders
 ) -> None:
@@ -150,7 +151,6 @@ def test_terraform_goes_on(
         assert server.call("verify_state", state="s") == []
 
 
-@pytest.mark.slow
 def test_a_move_stops_nobody_who_writes(newest_cluster: Cluster, other_cluster: Cluster) -> None:
     with ExitStack() as stack:
         main = stack.enter_context(newest_cluster.clone())
@@ -195,7 +195,6 @@ def test_a_write_that_misses_the_move_back_is_refused(
         assert backend.get().status_code == 200
 
 
-@pytest.mark.slow
 def test_newer_states_survive_an_old_backup(
     newest_cluster: Cluster, other_cluster: Cluster
 ) -> None:
@@ -346,7 +345,6 @@ def test_analysts_see_all_databases_but_no_secret(split: Split) -> None:
             _rows(conn, query)
 
 
-@pytest.mark.slow
 def test_each_database_has_a_backup_of_its_own(split: Split, tmp_path: Path) -> None:
     main, file = split.server.database, str(tmp_path / "dump")
     for database, states in ((main, 1), (split.away, 2)):
@@ -382,7 +380,6 @@ def test_a_refresh_in_another_database(split: Split, tmp_path: Path) -> None:
     assert rows == [("refreshed", "changed")]
 
 
-@pytest.mark.slow
 def test_one_database_is_down(split: Split) -> None:
     """States in the others can be used."""
     main, name = split.server.database, split.away.name

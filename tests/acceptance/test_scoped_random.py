@@ -12,6 +12,8 @@ from tests.support.scoped_plans import differences, full_plan, kl, needed, plan_
 from tests.support.service import Server
 from tests.support.terraform import Folders, Terraform, programs
 
+pytestmark = pytest.mark.slow
+
 _APPLY = ("-refresh=false", "-auto-approve", "-with-dependents")
 
 
@@ -78,7 +80,6 @@ def test_applying_file_by_file_leaves_nothing(terraform: Terraform, seed: int) -
     _apply_by_file(terraform, seed)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("program", [name for name in programs() if name != "libterraform"])
 def test_many_random_configurations(service: Server, tmp_path: Path, program: str) -> None:
     first = int(os.environ.get("KL_TEST_SEED", "1000"))

@@ -25,6 +25,8 @@ from tests.support.service import Backend
 from tests.support.terraform import Done, Folders, Terraform
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.slow
+
 # The scope must get exactly the full plan's changes.
 AS_IN_A_FULL_PLAN = {
     "what creates first makes its neighbours do so": Construct(
@@ -264,7 +266,6 @@ resource "terraform_data" "c" { input = 1 }
     assert "-target=terraform_data.b" in done.err
 
 
-@pytest.mark.slow
 def test_what_created_first_is_destroyed_after_its_dependents(terraform: Terraform) -> None:
     text = """
 {{resource "terraform_data" "subnet" {
@@ -328,7 +329,6 @@ resource "terraform_data" "a" { input = local.wrong }
         assert "main.tf line 4" in done.out + done.err
 
 
-@pytest.mark.slow
 def test_module_folders_are_those_that_init_recorded(terraform: Terraform) -> None:
     text = """
 module "m" { source = "./m" }
@@ -347,7 +347,6 @@ resource "terraform_data" "a" { input = {{1=>2}} }
     assert differences(full, *plan_scope(terraform, full, "module.m")) == {}
 
 
-@pytest.mark.slow
 def test_variables_that_the_scope_does_not_use(terraform: Terraform) -> None:
     terraform.write(
         """
@@ -514,7 +513,6 @@ def test_two_runs_in_one_folder(terraform: Terraform) -> None:
     assert [each.exit_code for each in done] == [0] * 4, done
 
 
-@pytest.mark.slow
 def test_equal_applies_at_the_same_time(terraform: Terraform, backend: Backend) -> None:
     text = """
 resource "terraform_data" "a" { input = {{1=>2}} }
@@ -562,7 +560,6 @@ def test_a_saved_plan_is_stale_after_a_change_of_its_scope(terraform: Terraform)
     assert "stale" in done.out + done.err
 
 
-@pytest.mark.slow
 def test_a_saved_plan_fits_after_changes_elsewhere(
     terraform: Terraform, backend: Backend, folder: Folders
 ) -> None:

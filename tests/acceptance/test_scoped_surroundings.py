@@ -12,6 +12,8 @@ from tests.support.service import Backend
 from tests.support.terraform import Terraform
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.slow
+
 MAIN = """
 variable "stage" { default = "dev" }
 resource "terraform_data" "a" { input = "${var.stage} {{1=>2}}" }
@@ -39,7 +41,6 @@ def test_files_and_variables_with_flags(terraform: Terraform, backend: Backend) 
     assert inputs(backend) == {"a": "a b 2", "b": 1}
 
 
-@pytest.mark.slow
 def test_other_text_than_utf_8(terraform: Terraform, backend: Backend) -> None:
     edited(terraform, MAIN)
     text = 'resource "terraform_data" "c" {\n  # Grüße\n  input = 1\n}\n'
@@ -49,7 +50,6 @@ def test_other_text_than_utf_8(terraform: Terraform, backend: Backend) -> None:
     assert inputs(backend) == {"a": "dev 1", "b": 1, "c": 1}
 
 
-@pytest.mark.slow
 def test_an_import_outside_of_the_scope_is_named(terraform: Terraform) -> None:
     text = """
 {{=>import {
@@ -66,7 +66,6 @@ resource "terraform_data" "a" { input = [{{1=>2, terraform_data.b.id}}] }
     apply_scope(terraform, A, B)
 
 
-@pytest.mark.slow
 def test_a_refused_plan_can_be_applied_later(terraform: Terraform, backend: Backend) -> None:
     terraform.point_at(f"{backend.address}?team=core")
     edited(terraform, MAIN)

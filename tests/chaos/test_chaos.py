@@ -33,6 +33,8 @@ from tests.support.proxy import Proxy, losing_answers
 from tests.support.service import serving
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.slow
+
 # The clients of one state. tests/support/chaos_client.py tells what they do.
 KINDS = ("backend", "terraform", "refresh", "reader", "slice", "sleeper", *["protocol"] * 10)
 _BYTES = 1000  # of notes about one write

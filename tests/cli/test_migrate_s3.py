@@ -10,6 +10,8 @@ from tests.support.buckets import Bucket, use_cloud
 from tests.support.cloud import running_cloud
 from tests.support.documents import OTHER_LINEAGE, lock_info, resource, state
 
+pytestmark = pytest.mark.slow
+
 KEY = "live/app.tfstate"
 HISTORY = [state(serial, resource(f"r{serial}")) for serial in range(1, 6)]
 

@@ -30,6 +30,7 @@ def _release(*texts: str) -> SqlTree:
     """Return a release that has these functions and views only."""
     ours = tree.load()
     functions = {file: text for file, text in ours.functions.items() if file.count("/") == 1}
+    texts += (_function("kl_internal.invalidate_states(p uuid[])", "int", "0"),)  # migrate calls it
     functions |= {f"functions/{number}.sql": text for number, text in enumerate(texts)}
     return SqlTree(ours.migrations, functions)
 

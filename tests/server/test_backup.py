@@ -23,6 +23,8 @@ from tests.support.documents import encoded, state
 from tests.support.service import Server, running_server, serving
 from tests.support.writing import put
 
+pytestmark = pytest.mark.slow
+
 PAGE = Path(__file__).parents[2] / "docs" / "backup.md"
 Kld = Callable[..., tuple[int, str]]
 
@@ -83,7 +85,6 @@ def test_a_backup_is_complete_while_others_write(
         assert (code, "has states already" in text) == (1, True)
 
 
-@pytest.mark.slow
 def test_a_server_moves_into_a_folder(kld: Kld, migrated: Database, tmp_path: Path) -> None:
     file = tmp_path / "all.dump"
     with running_server(migrated) as server:
@@ -150,7 +151,6 @@ def test_a_server_ends_an_interrupted_restore(kld: Kld, migrated: Database, tmp_
             assert server.client.get("/v1/states/kept").status_code == 200
 
 
-@pytest.mark.slow
 def test_going_back_to_any_moment_as_documented() -> None:
     text = PAGE.read_text(encoding="utf-8").partition("## Point-in-time recovery")[2]
     start, copy, go_back = re.findall(r"```sh\n(.*?)```", text, re.DOTALL)

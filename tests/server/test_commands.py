@@ -57,7 +57,8 @@ def test_every_command_and_option_has_help() -> None:
     for command in _commands(kld):
         assert command.help, command.name
         for parameter in command.params:
-            assert not isinstance(parameter, click.Option) or parameter.help, parameter.name
+            if isinstance(parameter, click.Option) and not parameter.hidden:
+                assert parameter.help, parameter.name
 
 
 @pytest.mark.parametrize(

@@ -19,6 +19,8 @@ from tests.support.replicas import following
 from tests.support.service import running_server
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def primary(newest_cluster: Cluster) -> Iterator[Database]:

@@ -8,6 +8,8 @@ import pytest
 from tests.support.browsing import Visitor
 from tests.support.estate import HOSTILE, SECRETS
 
+pytestmark = pytest.mark.slow
+
 NASTY = quote(f"sandbox/{HOSTILE}")
 BUCKET = quote(f'aws_s3_bucket.x["{HOSTILE.replace(chr(34), chr(92) + chr(34))}"]')
 CLUSTER = "module.ledger_db.aws_rds_cluster.this"
