@@ -47,4 +47,4 @@ def test_big_demo() -> None:
     for line in ("ann: Apply complete! Resources: 1 added", "carol: Apply complete!"):
         assert line in printed
     assert "3 objects rolled back" in printed
-    assert printed.count("No changes.") == 2  # in the folder of the billing team, and in the other
+    assert printed.count("No changes.") == 3  # the first plan, and one for each slice
