@@ -1,5 +1,6 @@
 """The options that kl hands on to Terraform, and the root module that a command works in."""
 
+import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -86,7 +87,11 @@ def program_of(ctx: click.Context) -> Program:
     """Return the binary of the current directory, with KL_TOKEN if its server is trusted."""
     program = find_program(Path(ctx.ensure_object(dict).get("started_in", Path.cwd())))
     settings = _backend_settings(ctx)
-    if settings.token and settings.token_is_trusted:
+    # Terraform keeps a credential of its own, and OpenTofu refuses a password beside this header.
+    has_own = os.environ.get("TF_HTTP_PASSWORD") or "authorization" in map(
+        str.lower, settings.headers
+    )
+    if settings.token and settings.token_is_trusted and not has_own:
         program.variables["TF_HTTP_PASSWORD"] = settings.token
         program.variables["TF_HTTP_USERNAME"] = settings.username or "kl"
     return program

@@ -125,6 +125,8 @@ def test_kl_token_is_enough_for_a_trusted_server(newest_cluster, folder):
         terraform.variables["KL_TOKEN"] = reader
         terraform.write("", "b.tf")
         assert "planned 0 of 1 blocks" in run(terraform, "plan -changed").err
+        terraform.variables.update(TF_HTTP_USERNAME="ci", TF_HTTP_PASSWORD=writer)
+        run(terraform, "plan -f main.tf")  # Terraform locks with its own password
 
 
 def test_a_plan_is_one_run_of_terraform(terraform):
