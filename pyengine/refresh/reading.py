@@ -121,8 +121,11 @@ def _current_instance(
             raise ProviderError(
                 "provider_misbehaved", "the provider sent an identity without a schema"
             )
-        found["identity"] = type_.identity.decode(answer.identity)
-        found["identity_schema_version"] = b"%d" % type_.identity.version
+        # OpenTofu 1.11 and Terraform before 1.12 drop identities. Adding one after each of their
+        # applies would raise the serial, and make saved plans stale.
+        if "identity" in stored:
+            found["identity"] = type_.identity.decode(answer.identity)
+            found["identity_schema_version"] = b"%d" % type_.identity.version
     current = {name: value for name, value in stored.items() if name != "attributes_flat"}
     for name, value in found.items():
         if value in _EMPTY and bytes(stored.get(name, b"null")) in _EMPTY:

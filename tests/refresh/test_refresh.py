@@ -185,12 +185,14 @@ def test_identities(at: Refreshing) -> None:
         reads_by_id={
             "b": {"new_state_json": thing("b"), "identity_msgpack_hex": "81a361726ea3617c62"},
             "c": {"new_state_json": thing("c")},
+            "d": {"new_state_json": thing("d"), "identity_msgpack_hex": "81a361726ea3617c62"},
         },
     )
     old = {"identity": {"arn": "x"}, "identity_schema_version": 1}
     at.put(
         widget("a", instance(thing("a"), **PLAIN, **old)),
-        widget("b", instance(thing("b"), **PLAIN)),
+        widget("b", instance(thing("b"), **PLAIN, **old | {"identity_schema_version": 2})),
+        widget("d", instance(thing("d"), **PLAIN)),
         widget("c", instance(thing("c"), **PLAIN, **old | {"identity_schema_version": 2})),
     )
     at.refresh(upgrade=True)
@@ -198,7 +200,7 @@ def test_identities(at: Refreshing) -> None:
     found = at.instances()
     assert (found["a"]["identity"], found["a"]["identity_schema_version"]) == ({"arn": "x"}, 2)
     assert (found["b"]["identity"], found["b"]["identity_schema_version"]) == ({"arn": "a|b"}, 2)
-    assert not found["c"].keys() & {"identity", "identity_schema_version"}
+    assert not (found["c"] | found["d"]).keys() & {"identity", "identity_schema_version"}
     calls = at.calls()
     assert [c["version"] for c in calls if c["call"] == "UpgradeResourceIdentity"] == [1]
     sent = {bytes.fromhex(c["identity"]) for c in calls if c["call"] == "ReadResource"}
