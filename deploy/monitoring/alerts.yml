@@ -7,7 +7,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer, or its database does not"
+          summary: "{{ $labels.instance }} or its database is unreachable"
           description: "Run kld doctor on the server."
 
       - alert: KilolockDatabaseUnreachable
@@ -15,15 +15,15 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} databases of environments do not answer"
-          description: "Nobody can use their states. kld migrate names the environments."
+          summary: "{{ $value }} environment databases are unreachable"
+          description: "Their states are unavailable. kld migrate names the environments."
 
       - alert: KilolockReplicaDown
         expr: min(kilolock_replica_up) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The replica in KL_READ_URL does not answer, or is late"
+          summary: "The replica in KL_READ_URL is unreachable or lagging"
           description: "Reads go to the primary, each after a second."
 
       - alert: KilolockNoBackup
