@@ -5,6 +5,7 @@ from typing import Final
 
 import msgspec
 from msgspec import Raw, Struct
+from psycopg.errors import QueryCanceled
 
 from pyengine import db, statefile
 from pyengine.errors import KilolockError
@@ -23,10 +24,13 @@ class _Named(Struct):
     state: str | None = None
 
 
-async def call(places: Places, caller: db.Caller, function: str, arguments: bytes) -> bytes:
+async def call(
+    places: Places, caller: db.Caller, function: str, arguments: bytes, seconds: int | None = None
+) -> bytes:
     """Call a function, and return its result in JSON. Raises `invalid_request`.
 
     The server offers this at /v1/call/FUNCTION. `kl` uses it directly on a database.
+    seconds: the statement timeout. Raises `query_failed` after it, which clients do not retry.
     """
     if function in TAKE_RESOURCES:
         text, objects = await asyncio.to_thread(_split, arguments)
@@ -36,8 +40,20 @@ async def call(places: Places, caller: db.Caller, function: str, arguments: byte
     async def work(conn: db.Connection) -> str | None:
         if objects is not None:
             await stage_objects(conn, objects)
+        if seconds is not None:
+            await db.apply_settings(conn, {"statement_timeout": f"{seconds}s"})
         query = "select kl.call(%s, %s::json)::text"
-        result: str | None = await db.fetch_value(conn, query, (function, text))
+        try:
+            result: str | None = await db.fetch_value(conn, query, (function, text))
+        except QueryCanceled as exc:
+            if seconds is None:
+                raise
+            raise KilolockError(
+                "query_failed",
+                f"{function} was canceled, or took longer than {seconds} s; narrow the request, or"
+                " raise KL_REPORT_SECONDS on the server",
+                sqlstate=exc.sqlstate,
+            ) from exc
         return result
 
     async def run(database: db.Database, caller: db.Caller) -> str | None:

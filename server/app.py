@@ -78,6 +78,7 @@ def create_app(settings: Settings) -> App:
     app.ctx.requests = metrics.Requests()
     app.add_route(home, "/", methods=["GET"])
     app.ctx.probing = asyncio.Lock()
+    app.ctx.scraping = asyncio.Lock()
     modules = (backend, call, compatibility, engine, health, metrics, openapi, query, token, web)
     for module in modules:
         app.blueprint(module.blueprint())

@@ -15,12 +15,11 @@ from urllib.parse import quote
 import msgspec
 from sanic import Blueprint, HTTPResponse, Request
 
-from pyengine import calls
 from pyengine.errors import KilolockError
 from server.api import backend, query
-from server.auth import caller_of, require_access
+from server.auth import require_access
 from server.bodies import drain
-from server.readers import places_for
+from server.readers import call_function
 
 _Row = dict[str, Any]
 _Position = tuple[str, int]
@@ -214,8 +213,7 @@ def _page(request: Request, rows: list[_Row], position: Callable[[_Row], _Positi
 
 
 async def _call(request: Request, function: str, arguments: _Row) -> Any:  # noqa: ANN401 - any JSON
-    places, encoded = places_for(request, function), msgspec.json.encode(arguments)
-    return _DECODER.decode(await calls.call(places, caller_of(request), function, encoded))
+    return _DECODER.decode(await call_function(request, function, msgspec.json.encode(arguments)))
 
 
 def _json(value: object) -> HTTPResponse:

@@ -5,13 +5,14 @@ from typing import Any, Final
 
 from sanic import Request, Sanic
 
-from pyengine import db
+from pyengine import calls, db
 from pyengine.places import Places
+from server.auth import caller_of
 from server.cache import keep_filled
 
 SESSIONS: Final = 8
-# Functions of /v1/call that can run long, and that no plan or apply needs.
-_REPORTS: Final = frozenset(
+# The read-only functions of /v1/call that no plan, apply or refresh needs.
+REPORTS: Final = frozenset(
     {
         "blast_radius",
         "blast_radius_across_states",
@@ -23,19 +24,33 @@ _REPORTS: Final = frozenset(
         "drift_history",
         "external_state_reads",
         "find_resources",
+        "health_checks",
+        "holders_of",
+        "known_path",
         "list_current_drift",
+        "list_deleted_states",
         "list_drift",
+        "list_environments",
+        "list_resources",
+        "list_rules",
         "list_states",
+        "list_tags",
+        "list_tokens",
         "locate_resources",
+        "metrics",
         "output_consumers",
         "raw_state",
+        "resource_at",
         "resource_timeline",
         "resources_at",
         "search_resources",
         "state_history",
         "verify_state",
+        "version_author",
     }
 )
+# It reads the whole history of a state, so no limit suits every installation.
+_WITHOUT_TIMEOUT: Final = "verify_state"
 
 
 def attach(app: Sanic[Any, Any]) -> None:
@@ -46,10 +61,13 @@ def attach(app: Sanic[Any, Any]) -> None:
     app.register_listener(_close, "after_server_stop")
 
 
-def places_for(request: Request, function: str) -> Places:
-    """Return the pools in which a function of schema kl runs."""
-    places: Places = request.app.ctx.readers if function in _REPORTS else request.app.ctx.places
-    return places
+async def call_function(request: Request, function: str, arguments: bytes) -> bytes:
+    """Call a function of schema kl. A report runs in the readers' pool, with a timeout."""
+    ctx, caller = request.app.ctx, caller_of(request)
+    if function not in REPORTS:
+        return await calls.call(ctx.places, caller, function, arguments)
+    seconds = None if function == _WITHOUT_TIMEOUT else ctx.settings.report_seconds
+    return await calls.call(ctx.readers, caller, function, arguments, seconds)
 
 
 async def _open(app: Sanic[Any, Any]) -> None:

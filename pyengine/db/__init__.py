@@ -191,16 +191,20 @@ class Database:
         await self._pool.drain()
 
     async def run(
-        self, work: Callable[[Connection], Awaitable[T]], caller: Caller | None = None
+        self,
+        work: Callable[[Connection], Awaitable[T]],
+        caller: Caller | None = None,
+        *,
+        read_only: bool = False,
     ) -> T:
         """Run `work` in a transaction. Retry once after a serialization failure or deadlock."""
         try:
-            async with self.transaction(caller) as conn:
+            async with self.transaction(caller, read_only=read_only) as conn:
                 return await work(conn)
         except KilolockError as exc:
             if exc.sqlstate not in _RETRIED:
                 raise
-        async with self.transaction(caller) as conn:
+        async with self.transaction(caller, read_only=read_only) as conn:
             return await work(conn)
 
 

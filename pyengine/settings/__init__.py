@@ -9,6 +9,7 @@ import os
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, Literal, get_args
 
@@ -55,6 +56,7 @@ _VARIABLES: Final = {
     "read_url": "KL_READ_URL",
     "query_url": "KL_QUERY_URL",
     "query_seconds": "KL_QUERY_SECONDS",
+    "report_seconds": "KL_REPORT_SECONDS",
     "data_dir": "KL_DATA_DIR",
     "listen_addr": "KL_LISTEN_ADDR",
     "public_url": "KL_PUBLIC_URL",
@@ -112,6 +114,7 @@ class Settings:
     skip_cert_verification: bool = False
     retry_max: int = 4
     public_url: str | None = None
+    report_seconds: int = 300
 
     @property
     def transport(self) -> Literal["sql", "http"]:
@@ -253,9 +256,9 @@ def _port(value: int | str) -> int:
     return parse_listen(f":{value}")[1]
 
 
-def _query_seconds(value: int | str) -> int:
+def _seconds(variable: str, value: int | str) -> int:
     if not re.fullmatch(r"[1-9]\d{0,3}", str(value)):
-        raise invalid(f"invalid KL_QUERY_SECONDS {value!r}: use a number from 1 to 9999")
+        raise invalid(f"invalid {variable} {value!r}: use a number from 1 to 9999")
     return int(value)
 
 
@@ -286,7 +289,8 @@ _PARSERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "retry_max": _retry_max,
     "data_dir": _data_dir,
     "listen_addr": _listen_addr,
-    "query_seconds": _query_seconds,
+    "query_seconds": partial(_seconds, "KL_QUERY_SECONDS"),
+    "report_seconds": partial(_seconds, "KL_REPORT_SECONDS"),
     "max_body_bytes": parse_size,
     "auth": _one_of("auth", Auth),
     "log_format": _one_of("log format", LogFormat),

@@ -9,9 +9,8 @@ from sanic import Blueprint, HTTPResponse, Request
 
 from pyengine import calls
 from server.api import engine
-from server.auth import caller_of
 from server.bodies import read_body
-from server.readers import places_for
+from server.readers import call_function
 
 _MAX_ARGUMENTS: Final = 16 << 20
 
@@ -25,11 +24,10 @@ def blueprint() -> Blueprint:
 
 async def call(request: Request, function: str) -> HTTPResponse:
     """Call a function with the named arguments of the body, and return its result."""
-    caller = caller_of(request)
     if function in calls.TAKE_RESOURCES:
         arguments = await read_body(request)
     else:
         arguments = await read_body(request, _MAX_ARGUMENTS) or b"{}"
         engine.parse(arguments, dict[str, Any])  # raises unless it is a JSON object
-    result = await calls.call(places_for(request, function), caller, function, arguments)
+    result = await call_function(request, function, arguments)
     return HTTPResponse(result, content_type="application/json")

@@ -89,7 +89,9 @@ async def metrics(request: Request) -> HTTPResponse:
         place = {"database": f"{address['host']}/{address['dbname']}"}
         return [(name, text, labels or place, value) for name, text, labels, value in found]
 
-    samples = list(chain.from_iterable(await places.run_everywhere(caller_of(request), read)))
+    # Busy readers must not interrupt monitoring, so scrapes share one of Terraform's connections.
+    async with request.app.ctx.scraping:
+        samples = list(chain.from_iterable(await places.run_everywhere(caller_of(request), read)))
     pool = places.main.statistics()
     samples += [
         ("kilolock_databases_unreachable", "Other databases that fail", {}, unreachable),

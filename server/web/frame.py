@@ -167,8 +167,9 @@ def route(view: View) -> Callable[[Request], Coroutine[Any, Any, HTTPResponse]]:
             return await compressed(request, page)
 
         async def read(database: db.Database, caller: db.Caller) -> HTTPResponse:
-            async with database.transaction(caller, read_only=True) as conn:
-                return await show(Reader(conn, request, is_placed=database is not places.main))
+            # A page can deadlock with a migration, which locks the views in another order.
+            reader = partial(Reader, request=request, is_placed=database is not places.main)
+            return await database.run(lambda conn: show(reader(conn)), caller, read_only=True)
 
         caller = caller_of(request)
         places: Places = request.app.ctx.readers

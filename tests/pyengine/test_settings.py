@@ -198,6 +198,7 @@ def test_size(text: str, expected: int) -> None:
         *(("KL_LISTEN_ADDR", text) for text in ("8080", "host", "host:", "h:65536", "::1:80")),
         *(("KL_MAX_BODY", text) for text in ("-1", "1.5G", "lots")),
         *(("KL_QUERY_SECONDS", text) for text in ("0", "1.5", "10000")),
+        ("KL_REPORT_SECONDS", "5m"),
         ("KL_AUTH", "none"),
         ("KL_AUTH", "static"),  # without a token
         ("KL_TLS_CERT", "cert.pem"),  # without a key

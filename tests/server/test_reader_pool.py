@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from server.readers import SESSIONS
+from server.readers import REPORTS, SESSIONS
 from tests.support.documents import lock_info, resource, state
 from tests.support.service import running_server
 from tests.support.waiting import wait_for
@@ -41,15 +41,52 @@ def test_terraform_works_while_readers_hang(service, backend, method, path):
     assert 200 in {reader.result().status_code for reader in readers}
 
 
-def test_a_page_has_a_statement_timeout(newest_cluster):
+def test_every_read_only_function_is_a_report_or_needed_by_writers(service):
+    needed = """
+        address_path apply_run_status capabilities checked_caller expand_scope fetch_slice
+        last_applies list_apply_runs list_slices migration_status name_state provider_configs
+        provider_schema read_outputs refresh_page require_access require_admin require_not_deleted
+        require_query required_providers resolve_state slice_access state_id state_outline
+        stale_states state_status unconfigured_resources unmatched_receipts version_no
+    """
+    functions = service.rows("select name from kl.functions where read_only")
+    assert {name for (name,) in functions} - set(needed.split()) == REPORTS
+
+
+def test_pages_and_reports_have_a_statement_timeout(newest_cluster):
     with (
         newest_cluster.clone() as database,
-        running_server(database, KL_QUERY_SECONDS="1") as server,
+        running_server(database, KL_QUERY_SECONDS="1", KL_REPORT_SECONDS="1") as server,
         blocked_readers(server),
+        ThreadPoolExecutor() as threads,
     ):
-        response = server.client.get("/ui")
-    assert response.status_code == 503
-    assert "KL_QUERY_SECONDS" in response.text
+        paths = ("/ui", "/v1/call/list_states", "/v1/admin/states")
+        page, *reports = threads.map(server.client.request, ("GET", "POST", "GET"), paths)
+    assert page.status_code == 503
+    assert "KL_QUERY_SECONDS" in page.text
+    for report in reports:
+        assert (report.status_code, report.json()["error"]) == (400, "query_failed")
+        assert "KL_REPORT_SECONDS" in report.text
+
+
+def test_a_page_survives_a_deadlock_with_a_migration(service):
+    alter = "alter view kl.{} set (security_barrier = true)".format
+    with ThreadPoolExecutor() as threads, service.database.connect("postgres") as migration:
+        migration.execute("set deadlock_timeout = '1h'")  # the page is the victim
+        with migration.transaction(force_rollback=True):
+            migration.execute(alter("current_resource_drift"))
+            # Hold the page between the two views until the migration waits for it.
+            with (
+                service.database.connect("postgres") as gate,
+                gate.transaction(force_rollback=True),
+            ):
+                gate.execute(alter("resources"))
+                page = threads.submit(service.client.get, "/ui/versions")
+                wait_for(lambda: service.rows(_BLOCKED) == [(1,)])
+                altered = threads.submit(migration.execute, alter("states"))
+                wait_for(lambda: service.rows(_BLOCKED) == [(2,)])
+            altered.result()
+    assert page.result().status_code == 200
 
 
 @pytest.mark.parametrize(
