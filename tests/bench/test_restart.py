@@ -28,7 +28,7 @@ def test_restart():
                     assert client.get("/readyz").status_code == 503
                 postgres.start()
                 began = time.monotonic()
-                client.post("/v1/call/list_deleted_states").raise_for_status()
+                assert client.get("/v1/states/absent").status_code == 404
                 seconds.append(time.monotonic() - began)
             table.limit(f"first request after {name}, slowest of 5, s", max(seconds), 2)
     table.show()

@@ -41,6 +41,17 @@ def test_terraform_works_while_readers_hang(service, backend, method, path):
     assert 200 in {reader.result().status_code for reader in readers}
 
 
+def test_scrapes_share_one_connection(service, backend):
+    with ThreadPoolExecutor(20) as threads, service.database.connect("postgres") as conn:
+        with conn.transaction():
+            conn.execute("lock kl_internal.drift")
+            scrapes = threads.map(service.client.get, ["/metrics"] * 20)
+            wait_for(lambda: service.rows(_BLOCKED) != [(0,)])
+            assert backend.get().status_code == 404
+            assert service.rows(_BLOCKED) == [(1,)]
+        assert {scrape.status_code for scrape in scrapes} == {200}
+
+
 def test_every_read_only_function_is_a_report_or_needed_by_writers(service):
     needed = """
         address_path apply_run_status capabilities checked_caller expand_scope fetch_slice

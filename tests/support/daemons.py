@@ -122,7 +122,7 @@ def all_sessions_busy(postgres, client):
     with ThreadPoolExecutor(16) as threads, postgres.connect() as conn:
         with conn.transaction():
             conn.execute("lock table kl_internal.states")
-            responses = threads.map(client.post, ["/v1/call/list_deleted_states"] * 16)
+            responses = threads.map(client.get, ["/v1/states/absent"] * 16)
             wait_for(lambda: conn.execute(waiting).fetchone() >= (16,))  # the cache filler too
             yield
-        assert {response.status_code for response in responses} == {200}
+        assert {response.status_code for response in responses} == {404}
