@@ -45,16 +45,18 @@ begin
     -- The apply may have been one with -target, so it settles nothing that it left alone.
     update kl_internal.drift as d
     set left_no = p_version_no
-    from unnest(p_scopes) as r (range)
-    cross join lateral (
+    where d.state_id = p_state_id and d.id = any (array(  -- a join may become a nested loop
         select l.id
-        from kl_internal.drift as l
-        where l.open_state = p_state_id and l.left_no is null
-            and l.path >= coalesce(lower(r.range), '')
-            and l.path < coalesce(upper(r.range), chr(1114111))
-        offset 0
-    ) as l
-    where d.state_id = p_state_id and d.id = l.id and exists (
+        from unnest(p_scopes) as r (range)
+        cross join lateral (
+            select l.id
+            from kl_internal.drift as l
+            where l.open_state = p_state_id and l.left_no is null
+                and l.path >= coalesce(lower(r.range), '')
+                and l.path < coalesce(upper(r.range), chr(1114111))
+            offset 0
+        ) as l
+    )) and exists (
         select
         from kl_internal.state_versions as v
         where v.state_id = p_state_id and v.version_no = p_version_no

@@ -98,6 +98,9 @@ begin
 
     perform kl_internal.keep_encrypted(p_state_id, v_version.version_no);
     update kl_internal.states as s set version_no = v_version.version_no where s.id = p_state_id;
+    perform kl_internal.refresh_statistics(
+        p_state_id, v_opened.objects, coalesce(v_base.object_count, 0), v_version.object_count
+    );
     if p_closed <> '{}' and (
         p_origin.source in ('http_backend', 'import', 'apply')
         or p_scopes <> '{}'  -- a document that was pushed with the source refresh
@@ -107,9 +110,6 @@ begin
     perform kl_internal.settle_drift(p_state_id, v_version.version_no, p_origin.source, p_scopes);
     perform kl_internal.invalidate_objects(p_state_id, v_closed.ids || v_opened.ids);
     perform kl_internal.fill_if_small(p_state_id);
-    perform kl_internal.refresh_statistics(
-        v_opened.objects, v_version.object_count - coalesce(v_base.object_count, 0)
-    );
     return v_version;
 end;
 $$;
@@ -143,6 +143,9 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 begin
+    -- First, because it searches the blocks, and the planner knows nothing of the new ones.
+    perform kl_internal.keep_marks(p_state_id);
+
     insert into kl_internal.blocks (
         state_id, digest, mode, type, name, module, provider, extra, config_path
     )
@@ -169,8 +172,6 @@ begin
     where l.xact = pg_current_xact_id() and l.config_address is null
     on conflict (state_id, digest) do nothing;
 
-    perform kl_internal.keep_marks(p_state_id);
-
     delete from kl_internal.staged_blocks as b where b.xact = pg_current_xact_id();
     delete from kl_internal.staged_lists as l where l.xact = pg_current_xact_id();
 end;
@@ -190,25 +191,4 @@ as $$
     insert into kl_internal.encrypted_chunks (state_id, version_no, chunk_no, bytes)
     select p_state_id, p_version_no, c.chunk_no, c.bytes
     from chunks as c;
-$$;
-
--- After a large write the planner believes that the tables are still small, and autovacuum comes
--- too late: the next query would read everything. This takes a tenth of a second.
-create or replace function kl_internal.refresh_statistics(p_opened bigint, p_growth bigint)
-returns void
-language plpgsql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-    -- A new state counts even among many others: the planner would take it for empty.
-    if p_growth >= 1000 or p_opened >= greatest(1000, 0.1 * (
-        select c.reltuples from pg_class as c where c.oid = 'kl_internal.objects'::regclass
-    )) then
-        analyze (skip_locked) kl_internal.objects (
-            state_id, id, opened_no, closed_no, block, dependencies, path, deposed
-        );
-        analyze (skip_locked) kl_internal.blocks;
-        analyze (skip_locked) kl_internal.dependency_sets (state_id, digest);
-    end if;
-end;
 $$;

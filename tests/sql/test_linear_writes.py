@@ -1,0 +1,67 @@
+"""A write reads few rows per object, even if the statistics know only other states."""
+
+import pytest
+
+from tests.support.documents import instance, resource, state
+from tests.support.readers import marks
+from tests.support.waiting import wait_for
+from tests.support.writing import put
+
+OBJECTS = 400
+_WRITERS = (
+    "select from pg_stat_activity where datname = current_database() and usename = 'kl_server'"
+)
+_ROWS_READ = """
+    select sum(pg_stat_get_tuples_returned(oid))
+    from pg_class where relnamespace = 'kl_internal'::regnamespace
+"""
+
+
+def document(serial, module="module.m", size=1, secrets=("password",)):
+    def made(no):
+        return instance(
+            {"id": f"id-{no}", "size": size},
+            sensitive_attributes=marks(*secrets),
+            dependencies=[f"{module}.terraform_data.r{no // 10}"] if no else [],
+        )
+
+    return state(serial, *(resource(f"r{no}", made(no), module=module) for no in range(OBJECTS)))
+
+
+@pytest.fixture(autouse=True)
+def analyzed(database):
+    with database.connect("postgres") as conn:
+        for table in ("objects", "blocks", "dependency_sets", "drift"):
+            conn.execute(f"alter table kl_internal.{table} set (autovacuum_enabled = off)")
+        put(database, "other", document(1))
+        put(database, "other", document(2, size=2), source="refresh")
+        conn.execute("analyze")
+
+
+def rows_read(database):
+    with database.connect("postgres") as conn:
+        wait_for(lambda: not conn.execute(_WRITERS).fetchall())  # they report when they exit
+        return conn.execute(_ROWS_READ).fetchone()[0]
+
+
+def rows_per_object(database, body, source="http_backend"):
+    before = rows_read(database)
+    put(database, "new", body, source=source)
+    return (rows_read(database) - before) // OBJECTS
+
+
+def test_writes_to_a_new_state(database):
+    rows = {
+        "first upload": rows_per_object(database, document(1)),
+        "new marks": rows_per_object(database, document(2, secrets=("token",))),
+        "drift": rows_per_object(database, document(3, size=2), "refresh"),
+        "moved module": rows_per_object(database, document(4, "module.n", size=2)),
+    }
+    assert all(0 < count < OBJECTS / 4 for count in rows.values()), rows
+
+
+def test_a_later_write_analyzes_what_a_vacuum_prevented(database):
+    with database.connect("postgres") as vacuum, vacuum.transaction():
+        vacuum.execute("lock kl_internal.objects in share update exclusive mode")
+        assert rows_per_object(database, document(1)) < OBJECTS / 4
+    assert rows_per_object(database, document(2, size=2), "refresh") < OBJECTS / 4
