@@ -43,7 +43,8 @@ _TYPES: Final = """
     select pg_catalog.array_agg(pg_catalog.format_type(t.code::pg_catalog.oid, null) order by t.no)
     from pg_catalog.unnest(%s::pg_catalog.int8[]) with ordinality as t (code, no)
 """
-# line is null for the rows that exceed the limit of bytes.
+# line is null for the rows that exceed the limit of bytes. The condition runs before the first row:
+# the functions that a query calls need nested loops, even if it was planned without them.
 _ROWS: Final = """
     select case
         when sum(octet_length(r.line)) over (rows unbounded preceding) <= {bytes} then r.line
@@ -56,6 +57,7 @@ _ROWS: Final = """
         ) as q
         limit {rows}
     ) as r
+    where (select pg_catalog.set_config('enable_nestloop', 'on', true)) is not null
 """
 _EXPLAIN: Final = re.compile(r"(\s|--[^\n]*\n|/\*.*?\*/)*explain\b", re.IGNORECASE | re.DOTALL)
 _LONGEST_PARSED: Final = 10_000  # characters; the parser could run out of stack on a longer text
@@ -159,6 +161,10 @@ class QueryDoor:
         types = await db.fetch_value(conn, _TYPES, ([column.type_code for column in described],))
         most = self._limits.rows
         query = _ROWS.format(question=text, rows=most + 1, bytes=self._limits.bytes)
+        cursor = await conn.execute(f"explain (format json) {query}".encode(), prepare=True)
+        [([explained],)] = await cursor.fetchall()
+        if _rescans_view(explained["Plan"]):
+            await conn.execute("set local enable_nestloop = off")
         cursor = await conn.execute(query.encode(), prepare=True)
         lines = [line for (line,) in await cursor.fetchall()]
         rows = [msgspec.Raw(line.encode()) for line in lines[:most] if line is not None]
@@ -166,6 +172,25 @@ class QueryDoor:
             raise KilolockError("query_failed", "one row is too large for a result; select less")
         columns = [Column(c.name, kind) for c, kind in zip(described, types or (), strict=True)]
         return Answer(columns, rows, len(rows), truncated=len(rows) < len(lines))
+
+
+def _rescans_view(plan: dict[str, Any]) -> bool:
+    """Tell whether a join reads a whole view of schema kl again for each row of its other side.
+
+    PostgreSQL cannot join by index through a security barrier. It still picks a nested loop if it
+    expects a single row, as it does after any two conditions on `attributes`.
+    """
+    stack = [(plan, False)]
+    while stack:
+        node, is_repeated = stack.pop()
+        if is_repeated and node.get("Function Name") == "readable_places":  # a view's access check
+            return True
+        is_loop = node["Node Type"] == "Nested Loop" and "Join Filter" in node
+        stack += [
+            (child, is_repeated or (is_loop and child["Parent Relationship"] == "Inner"))
+            for child in node.get("Plans", ())
+        ]
+    return False
 
 
 def _cut_end(text: str) -> str:

@@ -1,16 +1,25 @@
 -- If the resource that most others depend on changes, what may break?
 -- depth: the distance in the graph.
-with hub as (
-    select
-        r.state_id,
-        d.depends_on
+with ranked as (
+    select r.state_id, d.depends_on, count(*) as dependents
     from kl.resources as r
-    -- Each resource also lists itself, which shows that the state has it.
-    cross join lateral unnest(r.dependencies || r.config_address) as d (depends_on)
+    cross join lateral unnest(r.dependencies) as d (depends_on)
     where r.deposed_key is null
     group by r.state_id, d.depends_on
-    having bool_or(d.depends_on = r.config_address)
-    order by count(*) filter (where d.depends_on <> r.config_address) desc, d.depends_on
+    order by dependents desc, d.depends_on
+),
+-- A dependency may name a resource that the state does not have.
+hub as (
+    select h.state_id, h.depends_on, i.address
+    from ranked as h
+    cross join lateral (
+        select r.address
+        from kl.resources as r
+        where r.state_id = h.state_id and r.config_address = h.depends_on and r.deposed_key is null
+        order by r.address
+        limit 1
+    ) as i
+    order by h.dependents desc, h.depends_on
     limit 1
 )
 select
@@ -20,15 +29,5 @@ select
     b.depth
 from hub as h
 inner join kl.states as s on s.state_id = h.state_id
-cross join lateral kl.blast_radius(
-    s.state,
-    (
-        select r.address
-        from kl.resources as r
-        where r.state_id = h.state_id
-            and r.config_address = h.depends_on
-        order by r.address
-        limit 1
-    )
-) as b
+cross join lateral kl.blast_radius(s.state, h.address) as b
 order by b.depth, b.address;

@@ -4,14 +4,26 @@ with period as (
     select
         date_trunc('day', now()) - interval '1 day' as since,
         now() as until
+),
+-- Sorted first, so that a row limit also limits how many versions are compared.
+versions as (
+    select v.state_id, v.state_name, v.version_no
+    from period as p
+    inner join kl.state_versions as v on v.created_at >= p.since and v.created_at < p.until
+    order by v.state_name, v.version_no
 )
 select
     c.created_at,
-    c.state_name,
+    v.state_name,
     c.actor,
     c.change,
     c.address,
     c.changes
-from period as p
-inner join kl.resource_changes as c on c.created_at >= p.since and c.created_at < p.until
-order by c.state_name, c.version_no, c.path collate "C";
+from versions as v
+cross join lateral (
+    select c.*
+    from kl.resource_changes as c
+    where c.state_id = v.state_id and c.version_no = v.version_no
+    offset 0
+) as c
+order by v.state_name, v.version_no, c.path collate "C";

@@ -4,8 +4,11 @@ create or replace view kl_internal.current_resources as
 select s.name as state_name, c.*
 from kl_internal.clear_states as s
 join kl_internal.resource_cache as c on c.state_id = s.id
--- Not an anti-join, whose estimate would depend on the statistics of a queue.
-where s.id not in (select b.state_id from kl_internal.cache_backlog as b)
+-- Not an anti-join, whose estimate would depend on the statistics of a queue. "is not null" keeps
+-- the condition out of the estimate.
+where case when s.id not in (
+    select b.state_id from kl_internal.cache_backlog as b
+) then true end is not null
 union all
 select s.name, c.*
 from kl_internal.clear_states as s

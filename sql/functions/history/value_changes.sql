@@ -43,16 +43,17 @@ begin
                 end,
                 p_old -> k.key, p_new -> k.key
             from jsonb_object_keys(case v_type when 'object' then p_old || p_new end) as k (key)
+            where p_old -> k.key is distinct from p_new -> k.key
             union all
             select i.no, p_path || '[' || i.no || ']', p_old -> i.no, p_new -> i.no
             from generate_series(0, case v_type
                 when 'array' then greatest(jsonb_array_length(p_old), jsonb_array_length(p_new))
             end - 1) as i (no)
+            where p_old -> i.no is distinct from p_new -> i.no
         ) as m (no, path, old, new)
         cross join lateral jsonb_array_elements(
             kl_internal.changes_below(m.path, m.old, m.new)
         ) with ordinality as c (change, no)
-        where m.old is distinct from m.new
     );
 end;
 $$;

@@ -62,8 +62,9 @@ join kl_internal.contents as c on c.state_id = s.id and c.closed_no is null;
 create or replace view kl_internal.clear_states as
 select s.id, s.name, s.environment_id
 from kl_internal.visible_states as s
-where not exists (
+-- Not an anti-join, which the planner would apply to each object instead of each state.
+where case when not exists (
     select
     from kl_internal.state_versions as v
     where v.state_id = s.id and v.version_no = s.version_no and v.encrypted
-);
+) then true end is not null;
