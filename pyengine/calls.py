@@ -1,7 +1,7 @@
 """Call functions of schema kl with named arguments in JSON, for `kl` and for the server."""
 
 import asyncio
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 from msgspec import Raw, Struct
@@ -22,6 +22,7 @@ _IN_MAIN: Final = ("blast_radius_across_states", "output_consumers")
 
 class _Named(Struct):
     state: str | None = None
+    across_states: Any = None  # PostgreSQL also reads a boolean from a string
 
 
 async def call(
@@ -59,22 +60,22 @@ async def call(
     async def run(database: db.Database, caller: db.Caller) -> str | None:
         return await database.run(work, caller)
 
-    state = _state(text)
-    if function in _EVERYWHERE and state is None:
+    named = _named(text)
+    if function in _EVERYWHERE and named.state is None:
         result, *_ = await places.run_everywhere(caller, run)
-    elif function in _IN_MAIN:
+    elif function in _IN_MAIN or named.across_states:
         result = await run(places.main, caller)
     else:
-        result = await places.run(state, caller, run)
+        result = await places.run(named.state, caller, run)
     return (result or "null").encode()
 
 
-def _state(arguments: str) -> str | None:
-    """Return the state that arguments name. PostgreSQL checks them."""
+def _named(arguments: str) -> _Named:
+    """Return the arguments that select the database. PostgreSQL checks them."""
     try:
-        return msgspec.json.decode(arguments, type=_Named).state
+        return msgspec.json.decode(arguments, type=_Named)
     except msgspec.DecodeError:
-        return None
+        return _Named()
 
 
 def _split(arguments: bytes) -> tuple[str, statefile.Objects | None]:

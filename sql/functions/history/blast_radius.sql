@@ -1,16 +1,40 @@
-create or replace function kl.blast_radius(p_state text, p_address text)
-returns table (address text, config_address text, type text, depth integer)
-language sql stable security definer
+create or replace function kl.blast_radius(
+    p_state         text,
+    p_address       text,
+    p_across_states boolean default false
+)
+returns table (
+    address          text,
+    config_address   text,
+    type             text,
+    depth            integer,
+    dependent_state  text,
+    hops             integer
+)
+language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
-    select r.* from kl_internal.related_objects(p_state, p_address, p_dependents => true) as r;
+begin
+    if p_across_states then
+        return query select r.* from kl_internal.dependents_across_states(p_state, p_address) as r;
+    else
+        return query
+        select
+            r.*, (select kl_internal.short_name(kl_internal.find_state(p_state, 'state:view'))), 0
+        from kl_internal.related_objects(p_state, p_address, p_dependents => true) as r;
+    end if;
+end;
 $$;
 
-comment on function kl.blast_radius(text, text) is
+comment on function kl.blast_radius(text, text, boolean) is
 'List what may break if a resource changes: everything that depends on it, nearest first.
 
 p_address: a resource or a module. depth: the distance in the graph. Stored dependencies have no
 instance keys, so all instances of a dependent count.
+p_across_states: continue into the states that read the outputs of this one, and into their readers.
+A state does not record what its outputs depend on, so every reader counts: its
+terraform_remote_state, and all that depends on that. Their depth is null. hops: how many state
+boundaries lie between. A resource that is reached with different hops has a row for each.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.';
 
 create or replace function kl.dependencies_of(

@@ -1,7 +1,24 @@
--- Reads only views of kl, because they include the environments in other databases.
 create or replace function kl.blast_radius_across_states(p_state text, p_address text)
 returns table (state text, address text, config_address text, type text, hops integer)
-language plpgsql stable security definer
+language sql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+    select r.state, r.address, r.config_address, r.type, r.hops
+    from kl_internal.dependents_across_states(p_state, p_address) as r
+    order by r.hops, r.state, r.address;
+$$;
+
+comment on function kl.blast_radius_across_states(text, text) is
+'Call kl.blast_radius with p_across_states, and sort by hops, state and address.
+
+Raises: KL001, KL101, KL102, KL201, KL203, KL206.';
+
+-- Reads only views of kl, because they include the environments in other databases.
+create or replace function kl_internal.dependents_across_states(p_state text, p_address text)
+returns table (
+    address text, config_address text, type text, depth integer, state text, hops integer
+)
+language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
@@ -13,19 +30,39 @@ declare
     v_ids     uuid[];
     v_sources text[];
 begin
-    select array_agg(r.state_id), array_agg(r.config_address) into v_ids, v_sources
+    select array_agg(distinct r.config_address) into v_sources
     from kl.resources as r
     where r.state_id = v_state.state_id and (
         (select kl_internal.paths_below(array[p_address])) @> r.path or r.config_address = p_address
     );
-    if v_ids is null then
+    if v_sources is null then
         raise exception using
             errcode = 'KL203', detail = json_build_object('addresses', array[p_address]),
             message = format('state %s has no readable resource %s', p_state, p_address);
     end if;
-    while v_ids is not null loop
+    return query
+    with found as materialized (
+        select d.* from kl_internal.with_dependents(v_state.state_id, v_sources) as d
+    )
+    select f.address, f.config_address, f.type, w.depth, v_state.short_name, 0
+    from kl_internal.walk_dependencies(kl_internal.direct_dependencies(array(
+        select distinct (f.config_address, d.target)::kl_internal.dependency
+        from found as f
+        cross join lateral unnest(f.dependencies) as d (target)
+        where (d.target in (select t.config_address from found as t)) is true  -- keeps it hashed
+    )), v_sources, p_dependents => true) as w
+    join found as f on f.config_address = w.node
+    where w.depth > 0 and not f.is_deposed
+    order by w.depth, f.path collate "C";
+
+    loop
+        v_hops := v_hops + 1;
+        select array_agg(r.state_id), array_agg(r.config_address) into v_ids, v_sources
+        from kl.remote_state_sources as r
+        where r.reads_state = any (v_names);
+        exit when v_ids is null;
         return query
-        select s.short_name, d.address, d.config_address, d.type, v_hops
+        select d.address, d.config_address, d.type, null::integer, s.short_name, v_hops
         from (
             select u.id, array_agg(distinct u.source) as sources
             from unnest(v_ids, v_sources) as u (id, source)
@@ -33,13 +70,9 @@ begin
         ) as u
         join kl.states as s on s.state_id = u.id and s.state_id = any (v_ids)
         cross join lateral kl_internal.with_dependents(u.id, u.sources) as d
-        where v_hops > 0 or d.config_address <> all (u.sources)
-        order by 1, 2;
+        where not d.is_deposed
+        order by s.short_name, d.path collate "C";
 
-        v_hops := v_hops + 1;
-        select array_agg(r.state_id), array_agg(r.config_address) into v_ids, v_sources
-        from kl.remote_state_sources as r
-        where r.reads_state = any (v_names);
         -- Each state's readers are followed once, which ends cycles.
         select array_agg(s.state) || array_agg(s.short_name), v_seen || array_agg(s.state_id)
         into v_names, v_seen
@@ -49,17 +82,11 @@ begin
 end;
 $$;
 
-comment on function kl.blast_radius_across_states(text, text) is
-'Continue kl.blast_radius into the states that read the outputs of this one, and into their readers.
-
-A state does not record what its outputs depend on, so every reader counts: its
-terraform_remote_state, and all that depends on that. hops: how many state boundaries lie between.
-A resource that is reached at several distances has a row for each.
-Raises: KL001, KL101, KL102, KL201, KL203, KL206.';
-
--- The instances of some configuration addresses, and of all that depends on them.
+-- The objects of some configuration addresses, and of all that depends on them.
 create or replace function kl_internal.with_dependents(p_state_id uuid, p_sources text[])
-returns table (address text, config_address text, type text)
+returns table (
+    address text, config_address text, type text, path text, dependencies text[], is_deposed boolean
+)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
@@ -67,9 +94,9 @@ as $$
 begin
     return query
     with recursive objects as materialized (
-        select r.address, r.config_address, r.type, r.dependencies
+        select r.address, r.config_address, r.type, r.path, r.dependencies, r.deposed_key
         from kl.resources as r
-        where r.state_id = p_state_id and r.deposed_key is null
+        where r.state_id = p_state_id
     ),
     edges as materialized (
         select distinct o.config_address as source, unnest(o.dependencies) as target
@@ -80,7 +107,7 @@ begin
         union
         select e.source from reached as r join edges as e on e.target = r.name
     )
-    select o.address, o.config_address, o.type
+    select o.address, o.config_address, o.type, o.path, o.dependencies, o.deposed_key is not null
     from objects as o
     where (o.config_address in (select r.name from reached as r)) is true;  -- keeps it hashed
 end;

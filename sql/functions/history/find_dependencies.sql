@@ -29,9 +29,29 @@ declare
         union
         select e.target from unnest(v_edges) as e
     ));
+begin
+    return query
+    select w.node, w.depends_on, case when p_start is not null then w.depth end
+    from kl_internal.walk_dependencies(v_edges, v_nodes, p_dependents) as w;
+end;
+$$;
+
+-- A breadth-first search from p_start.
+create or replace function kl_internal.walk_dependencies(
+    p_edges      kl_internal.dependency[],
+    p_start      text[],
+    p_dependents boolean
+)
+returns table (node text, depends_on text[], depth integer)
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = off  -- nobody knows how long the arrays are
+as $$
+declare
+    v_nodes text[] := p_start;
     v_seen  text[] := '{}';
 begin
-    depth := case when p_start is not null then 0 end;
+    depth := 0;
     while v_nodes <> '{}' loop
         return query
         select
@@ -39,12 +59,12 @@ begin
             array_remove(array_agg(e.target order by e.target), null),
             depth
         from unnest(v_nodes) as n (path)
-        left join unnest(v_edges) as e on e.source = n.path
+        left join unnest(p_edges) as e on e.source = n.path
         group by n.path;
         v_seen := v_seen || v_nodes;
         v_nodes := array(
             select case when p_dependents then e.source else e.target end
-            from unnest(v_edges) as e
+            from unnest(p_edges) as e
             join unnest(v_nodes) as n (path)
                 on n.path = case when p_dependents then e.target else e.source end
             except
