@@ -2,9 +2,11 @@
 
 import os
 import statistics
+import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from functools import partial
-from pathlib import Path
+from itertools import pairwise, product
 
 import httpx
 import pytest
@@ -13,22 +15,25 @@ from pyengine.install import tree
 from tests.bench.table import SizeTable
 from tests.support import many_states
 from tests.support.clusters import running_cluster
-from tests.support.measuring import milliseconds
+from tests.support.measuring import Clock, milliseconds
 from tests.support.service import serving
-from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.bench
 
 SIZES = [int(size) for size in os.environ.get("KL_BENCH_STATES", "200,2000").split(",")]
 _ID = many_states.cloud_id(100, "main")
+_STATE = f"/v1/states/{many_states.name(1)}"
 _FILTER = """select state_name, address from {} where attributes @> '{{"ami": "ami-3"}}'"""
-_SESSIONS = """
-    select pid from pg_stat_activity where datname = current_database() and usename = 'kl_server'
-"""
 QUERIES = {
+    "select 1": "select 1",
     "plain table": _FILTER.format("plain"),
     "filter": _FILTER.format("resources"),
     "join": "select s.actor, count(*) from resources join states as s using (state_id) group by 1",
+    "join after two filters": """
+        select r.address, s.actor from resources as r join states as s using (state_id)
+        where r.type = 'aws_instance' and r.attributes #>> '{tags,stage}' = 'prod'
+            and r.attributes #>> '{tags,team}' = 'team-0'
+    """,
     "owner of an ID": f"select state_name from resources where resource_id = '{_ID}'",
     "owner of an ARN": (
         f"select state_name from resources where arn = 'arn:aws:vpc:eu-west-1:100:{_ID}'"
@@ -41,12 +46,14 @@ PAGES = {
     "/ui": "/ui",
     "/ui?prefix=prod/": "/ui?prefix=prod/",
     "/ui/outputs": "/ui/outputs",
+    "/ui/drift": "/ui/drift",
     "search for an ID": f"/ui/find?q={_ID}",
     "free-text search": "/ui/find?q=vpc",
 }
 LIMITS = {
     "filter / plain table": 4,
     "join / plain table": 10,
+    "join after two filters / plain table": 10,
     **dict.fromkeys(("one state", "its resources", "its outputs"), 1.5),
     **dict.fromkeys(("/ui", "/ui?prefix=prod/", "/ui/outputs", "search for an ID"), 2),
 }
@@ -54,15 +61,43 @@ LIMITS = {
 
 @pytest.mark.parametrize("terraform", ["1.11.4", "1.5.7"])
 def test_estate(terraform):
-    times = {}
-    with running_cluster(durable=True) as cluster, cluster.clone() as database:
-        for before, size in zip([0, *SIZES], SIZES, strict=False):
-            many_states.fill(database.conninfo(), range(before, size), terraform)
-            times[size] = measure_queries(database, QUERIES, rounds=7)
-            if terraform != "1.5.7":
-                times[size] |= measure_queries(database, shipped_queries(), rounds=1)
-                times[size] |= measure_pages(database)
-    show(f"Terraform {terraform}", times)
+    with running_cluster(durable=True) as cluster, ExitStack() as stack:
+        databases = {}
+        for before, size in pairwise([0, *SIZES]):
+            databases[size] = stack.enter_context(cluster.clone(databases.get(before)))
+            many_states.fill(databases[size].conninfo(), range(before, size), terraform)
+        show(f"Terraform {terraform}", measure(databases, everything=terraform != "1.5.7"))
+
+
+def measure(databases, *, everything=True):
+    """Return the milliseconds of each request to a server, for each size."""
+    with ExitStack() as stack:
+        clients = {}
+        for size, database in databases.items():
+            add_plain_table(database)
+            urls = {
+                "KL_DATABASE_URL": database.conninfo(),
+                "KL_QUERY_URL": database.conninfo("kl_query"),
+            }
+            _, url = stack.enter_context(serving(KL_QUERY_SECONDS="90", **urls))
+            clients[size] = stack.enter_context(httpx.Client(base_url=url, timeout=300))
+        times = {size: {} for size in clients}
+
+        def add(send, requests, rounds):
+            """Take turns, so that a slow phase of the machine affects all figures alike."""
+            clocks = {size: Clock() for size in clients}
+            for _, name, size in product(range(rounds), requests, clients):
+                clocks[size].time(name, partial(send, clients[size], requests[name]))
+            for size, clock in clocks.items():
+                times[size] |= {name: 1000 * taken for name, taken in clock.medians.items()}
+
+        add(query, QUERIES, rounds=15)
+        if everything:
+            add(query, shipped_queries(), rounds=3)
+            add(get, PAGES | {"state GET": _STATE}, rounds=21)
+            for size, client in clients.items():
+                times[size]["state GET during 16 searches"] = get_during_searches(client)
+        return times
 
 
 def shipped_queries():
@@ -70,67 +105,39 @@ def shipped_queries():
     return {file.name: file.read_text(encoding="utf-8") for file in files}
 
 
-def cpu_time(work, pids):
-    """Return the milliseconds that processes spend on a CPU during `work`. Needs Linux."""
-
-    def used():
-        return sum(int(Path(f"/proc/{pid}/schedstat").read_bytes().split()[0]) for pid in pids)
-
-    before = used()
-    work()
-    wait_for(lambda: all(b") R " not in Path(f"/proc/{p}/stat").read_bytes() for p in pids))
-    return (used() - before) / 1e6
-
-
-def measure_queries(database, queries, rounds):
-    """Return the least CPU time of each query, as an analyst with the settings of kl query."""
+def add_plain_table(database):
     with database.connect("postgres") as root:
-        if "plain table" in queries:
-            root.execute(
-                "drop table if exists plain;"
-                " create table plain as select state_name, address, attributes from kl.resources;"
-                " grant select on plain to kl_analyst"
-            )
-            root.execute("vacuum analyze")
-    with database.connect("kl_query") as analyst:
-        analyst.execute(
-            "set jit = off; set max_parallel_workers_per_gather = 0; set statement_timeout = '90s'"
+        root.execute(
+            "drop table if exists plain;"
+            " create table plain as select state_name, address, attributes from kl.resources;"
+            " grant select on plain to kl_analyst"
         )
-        run = partial(analyst.execute, prepare=False)
-        return {
-            name: min(
-                cpu_time(partial(run, query), [analyst.info.backend_pid]) for _ in range(rounds)
-            )
-            for name, query in queries.items()
-        }
+        root.execute("vacuum analyze")
+        root.execute("checkpoint")
 
 
-def measure_pages(database):
-    """Return the CPU time of server and database for each page, and the latency of a state GET."""
-    with (
-        serving(KL_DATABASE_URL=database.conninfo(), KL_QUERY_SECONDS="90") as (process, url),
-        httpx.Client(base_url=url, timeout=300) as client,
-        database.connect("postgres") as root,
-        ThreadPoolExecutor(16) as threads,
-    ):
+def query(client, sql):
+    client.post("/v1/query", json={"sql": sql}).raise_for_status()
 
-        def cost(path):
-            pids = [process.pid, *(pid for (pid,) in root.execute(_SESSIONS))]
-            return cpu_time(partial(get, path), pids)
 
-        def get(path):
-            return milliseconds(lambda: client.get(path).raise_for_status())
+def get(client, path):
+    client.get(path).raise_for_status()
 
-        def get_state():
-            return statistics.median(get(f"/v1/states/{many_states.name(1)}") for _ in range(9))
 
-        times = {
-            name: statistics.median(cost(path) for _ in range(7)) for name, path in PAGES.items()
-        }
-        times["state GET"] = get_state()
+def get_during_searches(client):
+    done = threading.Event()
+
+    def search():
+        while not done.is_set():
+            client.get(PAGES["free-text search"])
+
+    with ThreadPoolExecutor(16) as threads:
         for _ in range(16):
-            threads.submit(client.get, PAGES["free-text search"])
-        return times | {"state GET during 16 searches": get_state()}
+            threads.submit(search)
+        try:
+            return statistics.median(milliseconds(partial(get, client, _STATE)) for _ in range(51))
+        finally:
+            done.set()
 
 
 def show(title, times):
@@ -138,8 +145,10 @@ def show(title, times):
     ratios = SizeTable(f"ratio, by default to {min(times)} states", LIMITS)
     for size, taken in times.items():
         absolute.add(size, taken)
-        plain = taken["plain table"]
-        ratios.add(size, {f"{n} / plain table": taken[n] / plain for n in ("filter", "join")})
+        # A new connection for each query would flatter these ratios.
+        net = {name: taken[name] - taken["select 1"] for name in QUERIES}
+        for name in ("filter", "join", "join after two filters"):
+            ratios.add(size, {f"{name} / plain table": net[name] / net["plain table"]})
         ratios.add(size, {name: value / times[min(times)][name] for name, value in taken.items()})
     absolute.show()
     ratios.show()

@@ -3,7 +3,6 @@
 It writes tables of docs/performance.md, and docs/pictures/cost.svg.
 """
 
-import math
 import statistics
 import threading
 from collections.abc import Callable, Iterator
@@ -83,6 +82,9 @@ def _cost(server: Server, folder: Path, size: int) -> tuple[Numbers, Numbers]:
     ratios = {
         "one change / first upload": seconds["Kilolock: one change"]
         / seconds["Kilolock: first upload"],
+        # The planner's statistics know the first state, but not the later ones.
+        "slowest first upload / median": clock.slowest("Kilolock: first upload")
+        / seconds["Kilolock: first upload"],
         "server memory / size": used() / len(first),
     }
     if "jsonb column: read" in seconds:
@@ -103,10 +105,18 @@ def _small_steps(server: Server, size: int) -> Numbers:
     def read_output() -> None:
         assert server.client.get(f"/v1/outputs/{state}?output=vpc_id").text == '"vpc-1"'
 
-    commits = sorted(writer.commit(number) for number in range(400))
+    # A commit waits for the disk, and so does a plain insert. They take turns to show its share.
+    conn = server.superuser
+    conn.execute("create table if not exists public.probes (number int)")
+    insert = partial(conn.execute, "insert into public.probes values (1)")
+    commits, inserts = zip(
+        *((writer.commit(number), milliseconds(insert)) for number in range(2000)), strict=True
+    )
     taken = {
         "one object, ms: median": statistics.median(commits),
-        "one object, ms: 99 %": commits[math.ceil(len(commits) * 0.99) - 1],
+        "one object, ms: 99 %": statistics.quantiles(commits, n=100)[98],
+        "plain insert, ms: median": statistics.median(inserts),
+        "plain insert, ms: 99 %": statistics.quantiles(inserts, n=100)[98],
         "scope of a module, ms": statistics.median(writer.expand(large.MODULE) for _ in range(20)),
         "read an output, ms": statistics.median(milliseconds(read_output) for _ in range(100)),
     }

@@ -1,7 +1,8 @@
 """An estate of many small states that resemble those of the AWS provider.
 
 A state has 50 to 100 objects of about 1 kB, and reads the outputs of one of every 50 states. Every
-third has secrets, every fourth has 3 versions. The same number always gives the same state.
+third has secrets, every fourth has 3 versions, every hundredth has 200, and every tenth has 12
+drifted objects. The same number always gives the same state.
 """
 
 import asyncio
@@ -52,15 +53,15 @@ def fill(conninfo: str, numbers: Iterable[int], terraform: str = "1.11.4") -> No
     async def write() -> None:
         async with db.Database(conninfo) as pool:
             for no in numbers:
-                for document in _versions(no, terraform):
+                for source, document in _versions(no, terraform):
                     split = statefile.split(json.dumps(document).encode())
                     caller = db.Caller(actor=f"team-{no % 10}@ci")
-                    await states.write_state(Places(pool), caller, name(no), split, source="import")
+                    await states.write_state(Places(pool), caller, name(no), split, source=source)
 
     asyncio.run(write())
 
 
-def _versions(no: int, terraform: str) -> Iterator[Json]:
+def _versions(no: int, terraform: str) -> Iterator[tuple[str, Json]]:
     needs = ["aws_subnet.private", "aws_vpc.main"]
     resources = [_block(no, "vpc", "main", 1, []), _block(no, "subnet", "private", 12, needs[1:])]
     for k in range(36 + no * 7 % 51):
@@ -72,16 +73,21 @@ def _versions(no: int, terraform: str) -> Iterator[Json]:
         resources.append(block)
     if no:
         resources.append(remote_state(name((no - 1) // 50 * 50)))
-    for serial in range(1, 2 if no % 4 else 4):
+    document = {
+        "version": 4,
+        "terraform_version": terraform,
+        "lineage": f"lineage-{no}",
+        "outputs": {"vpc_id": {"value": cloud_id(no, "main"), "type": "string"}},
+        "resources": resources,
+    }
+    versions = 1 if no % 4 else 3 if no % 100 else 200
+    for serial in range(1, versions + 1):
         resources[2]["instances"][0]["attributes"]["ami"] = f"ami-{serial}"
-        yield {
-            "version": 4,
-            "terraform_version": terraform,
-            "serial": serial,
-            "lineage": f"lineage-{no}",
-            "outputs": {"vpc_id": {"value": cloud_id(no, "main"), "type": "string"}},
-            "resources": resources,
-        }
+        yield "import", document | {"serial": serial}
+    if no % 10 == 1:
+        for subnet in resources[1]["instances"]:
+            subnet["attributes"]["tags"] = {"owner": "console"}
+        yield "refresh", document | {"serial": versions + 1}
 
 
 def _block(no: int, kind: str, label: str, count: int, needs: list[str]) -> Json:

@@ -42,6 +42,10 @@ class Clock:
         seconds = milliseconds(work) / 1000
         self._seconds.setdefault(name, []).append(seconds)
 
+    def slowest(self, name: str) -> float:
+        """Return the seconds of a step's slowest run."""
+        return max(self._seconds[name])
+
     @property
     def medians(self) -> dict[str, float]:
         """The seconds of each step."""
