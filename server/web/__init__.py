@@ -4,7 +4,7 @@ from typing import Final
 
 from sanic import Blueprint
 
-from server.web import ask, changes, estate, find, frame, impact, resource, sign_in, states
+from server.web import ask, changes, drift, estate, find, frame, impact, resource, sign_in, states
 
 _VIEWS: Final = {
     "/ui": states.show_states,
@@ -15,7 +15,8 @@ _VIEWS: Final = {
     "/ui/find": find.show_found,
     "/ui/resource": resource.show_resource,
     "/ui/impact": impact.show_impact,
-    "/ui/drift": estate.show_drift,
+    "/ui/downstream": impact.show_downstream,
+    "/ui/drift": drift.show_drift,
     "/ui/outputs": estate.show_outputs,
     "/ui/versions": estate.show_versions,
     "/ui/ask": ask.show_ask,

@@ -1,60 +1,48 @@
-"""What concerns all states: drift, who reads whose outputs, and versions in use."""
+"""What concerns all states: who reads whose outputs, and versions in use."""
 
 from collections import Counter
-from typing import Any, Final
+from typing import Final
 
 from server.web.frame import Arguments, Page, Reader
-from server.web.states import READERS
+from server.web.states import first_readers
 from server.web.text import like_patterns, read_number
 
 _ROW: Final = 34  # px
-_ACCEPTED: Final = 10
 _PAGE_READS: Final = 100
 
-_DRIFT: Final = """
-    select d.*, (select s.short_name from kl.states as s where s.state_id = d.state_id) as state
-    from kl.list_drift(%(state)s) as d
-    order by d.is_older, state, d.path collate "C"
-"""
-_ACCEPTED_DRIFT: Final = """
-    select h.*, (select s.short_name from kl.states as s where s.state_id = h.state_id) as state
-    from kl.drift_history as h
-    where h.settled_by = 'accepted' and (%(id)s::uuid is null or h.state_id = %(id)s)
-    order by h.settled_at desc
-    limit %(most)s
-"""
-_NEVER_REFRESHED: Final = """
-    select s.short_name as name
-    from kl.states as s
-    where s.object_count > 0 and not s.encrypted and (%(id)s::uuid is null or s.state_id = %(id)s)
-        and (select f.last_refresh_at from kl.freshness as f where f.state_id = s.state_id) is null
-    order by name
-"""
+# Many states read few others, so this groups them first, and looks up only the names that it shows.
 _READS: Final = """
-    with states as materialized (
-        select s.state_id, s.state, s.short_name collate "C" as name from kl.states as s
-    ),
-    reads as (
-        select distinct t.name as source, s.name as reader, t.state_id as source_id
+    with urls as materialized (
+        select r.reads_state, array_agg(r.state_id) as ids, array_agg(r.state_name) as names
         from kl.remote_state_sources as r
-        join states as s on s.state_id = r.state_id
-        join (
-            select t.state_id, t.name, unnest(array[t.state, t.name]) as url_name from states as t
-        ) as t on t.url_name = r.reads_state and t.state_id <> r.state_id
-        where t.name || ' ' || s.name ilike all (%(patterns)s)
+        group by r.reads_state
+    ),
+    sources as materialized (
+        select
+            s.state_id, s.short_name collate "C" as name, s.output_count,
+            unnest(array[s.state, s.short_name]) as url_name
+        from kl.states as s
+        where %(source)s in ('', s.short_name) and s.state_name = any (array(
+            select regexp_replace(u.reads_state, '^ws_[^/]+/env_[^/]+/', '') from urls as u
+        ))
+    ),
+    reads as materialized (
+        select distinct s.name as source, s.output_count, r.name collate "C", r.state_id
+        from sources as s
+        join urls as u on u.reads_state = s.url_name
+        cross join unnest(u.ids, u.names) as r (state_id, name)
+        where r.state_id <> s.state_id and s.name || ' ' || r.name ilike all (%(patterns)s)
     )
     select
-        r.*, (select count(*) from reads) as total,
+        r.source, r.output_count, r.state_id, (select count(*) from reads) as total,
         (select count(distinct a.source) from reads as a) as sources
     from reads as r
-    order by r.source, r.reader
+    order by r.source, r.name, r.state_id
     limit %(rows)s offset %(skip)s
 """
-_OUTPUT_COUNTS: Final = """
-    select s.short_name as name, s.output_count as outputs
-    from kl.states as s
-    where s.state_id = any (%(ids)s)
-"""
+_NAMES: Final = (
+    "select s.state_id, s.short_name from kl.states as s where s.state_id = any (%(ids)s)"
+)
 _VERSIONS: Final = """
     select s.terraform_version as version, array_agg(s.short_name order by s.short_name) as states
     from kl.states as s
@@ -77,22 +65,6 @@ _PROVIDERS: Final = """
 """
 
 
-async def show_drift(reader: Reader, arguments: Arguments) -> Page:
-    """Show what somebody changed outside Terraform, in all states or in one."""
-    name = arguments.get("state") or None
-    state = await reader.state(name) if name else None
-    groups: dict[tuple[bool, str], list[Any]] = {}
-    for row in await reader.rows(_DRIFT, state=name):
-        groups.setdefault((row.is_older, row.state), []).append(row)
-    return "drift.html" if state is None else "state_drift.html", {
-        "state": state,
-        "groups": groups,
-        "found": sum(len(rows) for (older, _), rows in groups.items() if not older),
-        "accepted": await reader.rows(_ACCEPTED_DRIFT, id=state and state.state_id, most=_ACCEPTED),
-        "never_refreshed": await reader.rows(_NEVER_REFRESHED, id=state and state.state_id),
-    }
-
-
 async def show_outputs(reader: Reader, arguments: Arguments) -> Page:
     """Show which states read the outputs of which, or the outputs of one state."""
     if name := arguments.get("state"):
@@ -103,13 +75,16 @@ async def show_outputs(reader: Reader, arguments: Arguments) -> Page:
                 "select * from kl.outputs as o where o.state_id = %(id)s order by o.name",
                 id=state.state_id,
             ),
-            "readers": [r.name for r in await reader.rows_everywhere(READERS, name=name)],
+            "readers": await first_readers(reader, name),
         }
     words, skipped = arguments.get("q", "").strip(), read_number(arguments.get("skip"))
-    page = await reader.rows(_READS, patterns=like_patterns(words), rows=_PAGE_READS, skip=skipped)
-    reads = [(read.source, read.reader) for read in page]
-    sources = list({read.source_id for read in page})
-    counts = {row.name: row.outputs for row in await reader.rows(_OUTPUT_COUNTS, ids=sources)}
+    only = arguments.get("source", "")
+    page = await reader.rows(
+        _READS, source=only, patterns=like_patterns(words), rows=_PAGE_READS, skip=skipped
+    )
+    names = dict(await reader.rows(_NAMES, ids=[read.state_id for read in page]))
+    reads = [(read.source, names[read.state_id]) for read in page if read.state_id in names]
+    counts = {read.source: read.output_count for read in page}
     readers = Counter(source for source, _ in reads)
     levels = _levels(reads)
     order = sorted(levels, key=lambda name: (levels[name], -readers[name], name))
@@ -123,6 +98,7 @@ async def show_outputs(reader: Reader, arguments: Arguments) -> Page:
         "total": page[0].total if page else 0,
         "sources": page[0].sources if page else 0,
         "q": words,
+        "source": only,
         "skipped": skipped,
         "page_size": _PAGE_READS,
     }

@@ -1,14 +1,13 @@
 """Find resources: all of one state, or by words in all states."""
 
-from collections import Counter
-from typing import Any, Final
+from typing import Final
 
 from server.web.frame import Arguments, Page, Reader
 from server.web.text import ROOT, like_patterns, read_number
 
 PAGE_ROWS: Final = 100
 
-# The first row also has the counts of all that was found.
+# The first row also has the most frequent states, types and modules of all that was found.
 _FOUND: Final = """
     with chosen as materialized (
         select f.*
@@ -16,10 +15,20 @@ _FOUND: Final = """
         where (%(type)s::text is null or f.type = %(type)s)
             and (%(module)s::text is null or coalesce(f.module, %(root)s) = %(module)s)
     ),
-    counts as (
+    groups as materialized (
         select c.state, c.type, coalesce(c.module, %(root)s) as module, count(*) as resources
         from chosen as c
         group by 1, 2, 3
+    ),
+    facets as (
+        select f.key, f.value, sum(g.resources) as resources, row_number() over (
+            partition by f.key order by sum(g.resources) desc, f.value collate "C"
+        ) as place
+        from groups as g
+        cross join lateral (
+            values ('state', g.state), ('type', g.type), ('module', g.module)
+        ) as f (key, value)
+        group by f.key, f.value
     ),
     page as (
         select c.*
@@ -29,11 +38,15 @@ _FOUND: Final = """
     )
     select
         p.*, d.address is not null as drifted,
-        case when row_number() over page_order = 1 then (select json_agg(c) from counts as c) end
-            as counts
+        (select sum(g.resources)::bigint from groups as g) as total,
+        case when row_number() over page_order = 1 then (
+            select json_agg(f order by f.place) from facets as f where f.place <= 9
+        ) end as facets
     from page as p
     left join (
-        select distinct d.state_id, d.address from kl.current_resource_drift as d
+        select distinct d.state_id, d.address
+        from kl.current_resource_drift as d
+        where d.state_id = any (array(select distinct p.state_id from page as p))
     ) as d on d.state_id = p.state_id and d.address = p.address
     window page_order as (
         order by p.changed_at desc, p.state collate "C", p.path collate "C"
@@ -61,8 +74,7 @@ async def show_found(reader: Reader, arguments: Arguments) -> Page:
     named = []
     if words and not state:
         named = await reader.rows(_NAMED_STATES, patterns=like_patterns(words))
-    counts = rows[0].counts if rows else []
-    total = sum(count["resources"] for count in counts)
+    total, facets = (rows[0].total, rows[0].facets) if rows else (0, [])
     return "found.html" if state is None else "resources.html", {
         "state": state,
         "words": words,
@@ -71,12 +83,9 @@ async def show_found(reader: Reader, arguments: Arguments) -> Page:
         "total": total,
         "rows": rows,
         "next": skipped + PAGE_ROWS if total > skipped + PAGE_ROWS else None,
-        "facets": {key: _add_up(counts, key) for key in chosen if not (state and key == "state")},
+        "facets": {
+            key: [(f["value"], f["resources"]) for f in facets if f["key"] == key]
+            for key in chosen
+            if not (state and key == "state")
+        },
     }
-
-
-def _add_up(counts: list[dict[str, Any]], key: str) -> list[tuple[str, int]]:
-    added: Counter[str] = Counter()
-    for count in counts:
-        added[count[key]] += count["resources"]
-    return added.most_common(9)

@@ -3,6 +3,7 @@
 Views read through the views and functions of schema kl that analysts may use, which mask secrets.
 """
 
+import asyncio
 import hashlib
 import json
 import mimetypes
@@ -54,6 +55,11 @@ _STATE: Final = """
     from kl.states as s
     where s.state_id = (select kl.state_id(%(name)s))
         and (select kl.state_id(%(name)s)) is not null  -- raises even if there are no states
+"""
+# Every page shows this, so it must not grow with the number of states.
+_DRIFT_COUNT: Final = """
+    select case when count(*) > 99 then '99+' else nullif(count(*), 0)::text end as found
+    from (select from kl.current_resource_drift limit 100) as d
 """
 load_json: Final = partial(json.loads, parse_float=Decimal)
 
@@ -115,8 +121,13 @@ class Reader:
             ) from exc
         return await cursor.fetchall()
 
-    async def rows_everywhere(self, query: str, **values: object) -> list[Any]:
-        """Run a query about other states. Only the main database's views include all databases."""
+    async def rows_everywhere(
+        self, query: str, *, complete: bool = False, **values: object
+    ) -> list[Any]:
+        """Run a query about other states. Only the main database's views include all databases.
+
+        complete: fail if one is unreachable, instead of reading only this state's database.
+        """
         if self._is_placed:
             main: db.Database = self._request.app.ctx.readers.main
             try:
@@ -124,7 +135,7 @@ class Reader:
                     return await Reader(conn, self._request).rows(query, **values)
             except KilolockError as exc:
                 # The outage of a third database must not take this state's pages down.
-                if exc.code != "database_unavailable":
+                if complete or exc.code != "database_unavailable":
                     raise
         return await self.rows(query, **values)
 
@@ -162,8 +173,11 @@ def route(view: View) -> Callable[[Request], Coroutine[Any, Any, HTTPResponse]]:
 
         async def show(reader: Reader) -> HTTPResponse:
             template, values = await view(reader, arguments)
-            drift = await reader.row("select count(*) as found from kl.current_resource_drift")
-            page = render(request, template, drift_count=drift.found, **values)
+            drift = await reader.row(_DRIFT_COUNT)
+            # A large page must not stall Terraform's requests on the event loop.
+            page = await asyncio.to_thread(
+                render, request, template, drift_count=drift.found, **values
+            )
             return await compressed(request, page)
 
         async def read(database: db.Database, caller: db.Caller) -> HTTPResponse:

@@ -4,15 +4,28 @@ from collections import Counter
 from typing import Any, Final, NamedTuple
 
 from server.web.frame import Arguments, Page, Reader
-from server.web.text import count, short_module, split_address, without_keys
+from server.web.states import first_readers
+from server.web.text import count, read_number, short_module, split_address, without_keys
 
 _MOST_BOXES: Final = 200
 _ROW: Final = 22  # px
 _NAMED_TYPES: Final = 5
+_PAGE_STATES: Final = 50
 
 _GRAPH: Final = "select * from kl.dependency_graph(%(state)s, %(address)s, true)"
 _HOLDERS: Final = """
     select h.* from kl.holders_of(%(state)s, %(addresses)s) as h where h.writes
+"""
+_DOWNSTREAM: Final = """
+    select
+        b.dependent_state as name, min(b.hops) as hops, count(distinct b.address) as resources,
+        array_agg(distinct b.address) filter (where b.type = 'terraform_remote_state') as sources,
+        count(*) over () as total, sum(count(distinct b.address)) over ()::bigint as all_resources
+    from kl.blast_radius(%(state)s, %(address)s, p_across_states => true) as b
+    where b.hops > 0
+    group by b.dependent_state
+    order by 2, b.dependent_state collate "C"
+    limit %(rows)s offset %(skip)s
 """
 
 
@@ -65,10 +78,30 @@ async def show_impact(reader: Reader, arguments: Arguments) -> Page:
         "types": _name_types(followers),
         "holders": sorted({holder.who for holder in holders}),
         "marks": " ".join(box.marks for column in columns for _, boxes in column for box in boxes),
-        "readers": await reader.rows_everywhere(
-            "select distinct c.state_name from kl.output_consumers(%(state)s) as c order by 1",
-            state=state.name,
-        ),
+        "readers": await first_readers(reader, state.name),
+    }
+
+
+async def show_downstream(reader: Reader, arguments: Arguments) -> Page:
+    """Show one page of the states that a change of a resource can reach through outputs."""
+    state = await reader.state(arguments.get("state"))
+    address, skipped = arguments.get("address", ""), read_number(arguments.get("skip"))
+    rows = await reader.rows_everywhere(
+        _DOWNSTREAM,
+        complete=True,
+        state=state.name,
+        address=address,
+        rows=_PAGE_STATES,
+        skip=skipped,
+    )
+    if skipped and not rows:
+        return await show_downstream(reader, arguments | {"skip": ""})
+    return "downstream.html", {
+        "state": state,
+        "address": address,
+        "rows": rows,
+        "skipped": skipped,
+        "page_size": _PAGE_STATES,
     }
 
 

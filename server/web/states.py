@@ -14,6 +14,7 @@ _PAGE_CHANGES: Final = 100
 _PAGE_STATES: Final = 50
 _SHOWN_DIRECTORIES: Final = 30
 _SHOWN_CHANGES: Final = 40
+_SHOWN_READERS: Final = 10
 
 # A directory with one state is no group.
 _MATCHES: Final = """
@@ -90,12 +91,15 @@ _HISTORY: Final = """
     where h.place > %(first)s
     order by h.version_no desc
 """
-READERS: Final = """
-    select
-        (select s.short_name from kl.states as s where s.state_id = c.state_id) as name,
-        min(c.read_since) as since
-    from kl.output_consumers(%(name)s) as c
-    group by c.state_id
+_READERS: Final = """
+    select r.*, (select s.short_name from kl.states as s where s.state_id = r.state_id) as name
+    from (
+        select c.state_id, min(c.read_since) as since, count(*) over () as total
+        from kl.output_consumers(%(name)s) as c
+        group by c.state_id, c.state_name
+        order by c.state_name, c.state_id
+        limit %(most)s
+    ) as r
     order by name
 """
 _READS: Final = """
@@ -176,9 +180,14 @@ async def show_state(reader: Reader, arguments: Arguments) -> Page:
         "outputs": await reader.rows(
             "select * from kl.outputs as o where o.state_id = %(state_id)s order by o.name", **shown
         ),
-        "readers": await reader.rows_everywhere(READERS, name=state.name),
+        "readers": await first_readers(reader, state.name),
         "reads": await reader.rows_everywhere(_READS, **shown),
     }
+
+
+async def first_readers(reader: Reader, name: str) -> list[Any]:
+    """Return a few of the states that read a state's outputs. `total` counts all of them."""
+    return await reader.rows_everywhere(_READERS, name=name, most=_SHOWN_READERS)
 
 
 async def show_history(reader: Reader, arguments: Arguments) -> Page:

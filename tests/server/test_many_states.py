@@ -32,7 +32,10 @@ def reader(source, own_id="id"):
 def estate(newest_cluster):
     with newest_cluster.clone() as database, running_server(database) as server:
         for no in range(STATES):
-            server.backend(name(no)).post(reader(name(0), f"i-{no}")).raise_for_status()
+            backend, document = server.backend(name(no)), reader(name(0), f"i-{no}")
+            backend.post(document).raise_for_status()
+            document["resources"][-1]["instances"][0]["attributes"]["size"] = f"drifted-{no}"
+            backend.post(document | {"serial": 2}, source="refresh").raise_for_status()
         yield server
 
 
@@ -51,6 +54,52 @@ def test_pages_list_each_state_once(estate):
     assert listed(estate, "/ui?q=/EU/") == [european[:50], european[50:]]
     first, second = listed(estate, "/ui/outputs")
     assert sorted(first[1:] + second) == names
+
+
+def test_drift_is_paginated_and_filtered(estate):
+    names = sorted(map(name, range(STATES)))
+    assert listed(estate, "/ui/drift") == [names[:50], names[50:100], names[100:]]
+    european = [n for n in names if "/eu/" in n]
+    assert listed(estate, "/ui/drift?q=/EU/") == [european[:50], european[50:]]
+    page = estate.client.get("/ui/drift?skip=999").text
+    assert f"<h1>{STATES} objects changed" in page
+    assert '<span class="n">99+</span>' in page
+    for query in ("q=prod/us/service-0001", f"state={name(12)}"):
+        page = estate.client.get(f"/ui/drift?{query}").text
+        assert re.findall(r"drifted-\d+", page) == ["drifted-12"]
+
+
+def link(server, path, text):
+    page = server.client.get(path).raise_for_status().text
+    return html.unescape(re.search(f'href="([^"]+)">{text}<', page)[1])
+
+
+def test_a_hub_links_to_all_its_readers(estate):
+    names = sorted(map(name, range(STATES)))
+    first, second = listed(estate, link(estate, f"/ui/state?name={name(0)}", r"All \d+ readers"))
+    assert sorted(first[1:] + second) == names
+    assert listed(estate, f"/ui/outputs?source={name(1)}") == [[]]
+    impact = f"/ui/impact?state={name(0)}&address=terraform_data.c"
+    pages = listed(estate, link(estate, impact, "What may break there"))
+    assert pages == [names[:50], names[50:100], names[100:]]
+
+
+def test_an_underestimated_join_reads_each_view_once(estate):
+    estate.superuser.execute("analyze")
+    # The conditions hold for one resource of each state, but the planner expects one in all.
+    sql = """
+        select count(f.last_write_at), current_setting('enable_nestloop'), (
+            select sum(pg_stat_get_xact_tuples_returned(c.oid))
+            from pg_class as c
+            where starts_with(c.relname, 'state') and count(r.address) > 0  -- after the join
+        )
+        from resources as r left join freshness as f using (state_id)
+        where left(r.attributes ->> 'id', 2) = 'i-' and left(r.attributes ->> 'arn', 3) = 'arn'
+    """
+    response = estate.client.post("/v1/query", json={"sql": sql}).raise_for_status()
+    [[found, nested_loops, rows_read]] = response.json()["rows"]
+    assert (found, nested_loops) == (STATES, "on")
+    assert rows_read < STATES**2 / 4
 
 
 def test_filters_and_directories(estate):
@@ -92,6 +141,7 @@ def test_a_token_finds_only_its_states(estate):
             "select state from locate_resources('a')",
             "select state from locate_resources('i-')",
             f"select state_name from output_consumers('{name(0)}')",
+            f"select dependent_state from blast_radius('{name(0)}', 'terraform_data.c', true)",
             f"select state from blast_radius_across_states('{name(0)}', 'terraform_data.c')",
         ):
             assert {n for (n,) in conn.execute(query)} == set(map(name, range(0, STATES, 4)))
@@ -109,8 +159,14 @@ def test_only_a_sensitive_url_hides_a_reader(backend, hidden):
 
 
 def radius(server, start, address):
-    found = server.call("blast_radius_across_states", state=start, address=address)
-    return [(row["hops"], row["state"], row["address"].rpartition(".")[2]) for row in found]
+    found = server.call("blast_radius", state=start, address=address, across_states=True)
+    assert [r for r in found if not r["hops"]] == server.call(
+        "blast_radius", state=start, address=address
+    )
+    rows = [(row["hops"], row["dependent_state"], row["address"]) for row in found]
+    same = server.call("blast_radius_across_states", state=start, address=address)
+    assert rows == [(row["hops"], row["state"], row["address"]) for row in same]
+    return [(hops, name, address.rpartition(".")[2]) for hops, name, address in rows]
 
 
 def reached(*states):
@@ -160,6 +216,8 @@ def test_readers_in_another_database(newest_cluster):
         assert listed(server, "/ui/outputs") == [["first", far, "last"]]
         assert listed(server, "/ui") == [["first", "last", far]]
         assert radius(server, "first", "terraform_data.c") == reached(far, "last")
+        assert radius(server, far, REMOTE) == [(0, far, "a"), (0, far, "b"), *reached("last")]
+        assert listed(server, f"/ui/downstream?state={far}&address={REMOTE}") == [["last"]]
         assert [row["state"] for row in server.call("locate_resources", text=f"id-{far}")] == [far]
         with away.connect("postgres") as conn:  # the server fills the cache there too
             wait_for(lambda: conn.execute("select from kl_internal.resource_cache").fetchall())

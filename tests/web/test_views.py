@@ -38,6 +38,7 @@ VARIANTS = {
     "a resource with hostile names": f"/ui/resource?state={NASTY}&address={BUCKET}",
     "a module": "/ui/resource?state=payments/prod&address=module.cards",
     "an output": "/ui/resource?state=payments/prod&address=output.ledger_dsn",
+    "impact on other states": "/ui/downstream?state=network/prod&address=module.vpc",
     "drift of a state": "/ui/drift?state=payments/prod",
     "outputs of a state": "/ui/outputs?state=payments/prod",
 }

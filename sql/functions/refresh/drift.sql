@@ -39,44 +39,54 @@ the state. computed: only values that the provider decides or that other resourc
 manage. normalized: only the form, private data or the version of the schema.';
 comment on column kl.drift.is_older is 'Whether an apply has run since and left the object alone.';
 
+-- Subqueries instead of joins: counting and paging then read no objects.
 create or replace view kl.drift_history
 with (security_barrier)
 as
 select
-    s.name as state_name, d.address, d.deposed as deposed_key, o.type, d.kind as drift_kind,
-    d.left_no is not null as is_older,
-    case when n.id is not null then (
-        select coalesce(jsonb_agg(c.value order by c.no), '[]')
-        from jsonb_array_elements(kl_internal.value_changes(o.type, o.compared, n.compared))
-            with ordinality as c (value, no)
-        where not (
-            kl_internal.is_empty(c.value -> 'old') and kl_internal.is_empty(c.value -> 'new')
-        ) or (
-            kl_internal.is_empty_entry(c.value -> 'old', c.value -> 'new')
-            and c.value ->> 'path' ~ '([^]]\.[\w-]+|"\])$'  -- a key of a map
+    s.name as state_name, d.address, d.deposed as deposed_key,
+    (select o.type from kl_internal.contents as o where (o.state_id, o.id) = (s.id, d.before_id)),
+    d.kind as drift_kind, d.left_no is not null as is_older,
+    (
+        select (
+            select coalesce(jsonb_agg(c.value order by c.no), '[]')
+            from jsonb_array_elements(kl_internal.value_changes(o.type, o.compared, n.compared))
+                with ordinality as c (value, no)
+            where not (
+                kl_internal.is_empty(c.value -> 'old') and kl_internal.is_empty(c.value -> 'new')
+            ) or (
+                kl_internal.is_empty_entry(c.value -> 'old', c.value -> 'new')
+                and c.value ->> 'path' ~ '([^]]\.[\w-]+|"\])$'  -- a key of a map
+            )
         )
-    ) end as changes,
-    n.attributes as current_attributes, o.attributes as previous_attributes,
+        from kl_internal.contents as o
+        join kl_internal.contents as n on (n.state_id, n.id) = (s.id, d.after_id)
+        where (o.state_id, o.id) = (s.id, d.before_id) and d.kind <> 'deleted'
+    ) as changes,
+    (
+        select n.attributes
+        from kl_internal.contents as n
+        where (n.state_id, n.id) = (s.id, d.after_id) and d.kind <> 'deleted'
+    ) as current_attributes,
+    (
+        select o.attributes
+        from kl_internal.contents as o
+        where (o.state_id, o.id) = (s.id, d.before_id)
+    ) as previous_attributes,
     f.created_at as detected_at, f.serial as detected_at_serial, f.id as detected_at_version_id,
-    r.id as refresh_run_id, d.settled_by, d.settled_at, d.settled_no as settled_version_no,
+    (
+        select r.id
+        from kl_internal.refresh_runs as r
+        where r.state_id = s.id and r.to_no = d.found_no
+        limit 1
+    ) as refresh_run_id,
+    d.settled_by, d.settled_at, d.settled_no as settled_version_no,
     coalesce(d.actor, e.actor) as settled_actor, d.reason, s.id as state_id, d.path
 from kl_internal.visible_states as s
 join kl_internal.drift as d on d.state_id = s.id
-join kl_internal.state_versions as f on f.state_id = d.state_id and f.version_no = d.found_no
-left join kl_internal.state_versions as e on e.state_id = d.state_id and e.version_no = d.settled_no
-left join kl_internal.refresh_runs as r on r.state_id = d.state_id and r.to_no = d.found_no
-cross join lateral (
-    select o.*
-    from kl_internal.contents as o
-    where o.state_id = d.state_id and o.id = d.before_id
-    offset 0
-) as o
-left join lateral (
-    select n.*
-    from kl_internal.contents as n
-    where n.state_id = d.state_id and n.id = d.after_id and d.kind <> 'deleted'
-    offset 0
-) as n on true;
+left join kl_internal.state_versions as f on f.state_id = d.state_id and f.version_no = d.found_no
+left join kl_internal.state_versions as e
+    on e.state_id = d.state_id and e.version_no = d.settled_no;
 
 comment on view kl.drift_history is
 'One row for each change outside Terraform that a refresh ever found, and what became of it.

@@ -1,0 +1,76 @@
+"""What changed outside Terraform, in all states or in one."""
+
+from typing import Any, Final
+
+from server.web.frame import Arguments, Page, Reader
+from server.web.text import like_patterns, read_number
+
+_PAGE_OBJECTS: Final = 50
+_ACCEPTED: Final = 10
+_NAMED_STATES: Final = 20
+
+# Comparing attributes is the costly part, so _DETAILS does it for one page only.
+_PAGE: Final = """
+    select
+        d.state_id, d.path, d.is_older, s.short_name as state,
+        count(*) over () as total, count(*) filter (where not d.is_older) over () as found,
+        count(*) over (partition by d.is_older, d.state_id) as in_group
+    from kl.drift as d
+    join kl.states as s on s.state_id = d.state_id
+    where d.drift_kind in ('changed', 'deleted') and s.short_name ilike all (%(patterns)s)
+        and (%(id)s::uuid is null or d.state_id = %(id)s)
+    order by d.is_older, s.short_name collate "C", d.path collate "C"
+    limit %(rows)s offset %(skip)s
+"""
+_DETAILS: Final = """
+    select d.state_id, d.path, d.address, d.deposed_key, d.drift_kind, d.detected_at, d.changes
+    from kl.drift as d
+    where d.state_id = any (%(ids)s) and d.path = any (%(paths)s)
+"""
+_ACCEPTED_DRIFT: Final = """
+    select
+        h.address, h.reason, h.settled_actor, h.settled_at,
+        (select s.short_name from kl.states as s where s.state_id = h.state_id) as state
+    from kl.drift_history as h
+    where h.settled_by = 'accepted' and (%(id)s::uuid is null or h.state_id = %(id)s)
+    order by h.settled_at desc
+    limit %(most)s
+"""
+_NEVER_REFRESHED: Final = """
+    select s.short_name as name, count(*) over () as total
+    from kl.states as s
+    where s.object_count > 0 and not s.encrypted
+        and (select f.last_refresh_at from kl.freshness as f where f.state_id = s.state_id) is null
+        and s.short_name ilike all (%(patterns)s) and (%(id)s::uuid is null or s.state_id = %(id)s)
+    order by s.short_name collate "C"
+    limit %(most)s
+"""
+
+
+async def show_drift(reader: Reader, arguments: Arguments) -> Page:
+    """Show one page of the drift of `state`, or of all states whose names match `q`."""
+    name = arguments.get("state")
+    state = await reader.state(name) if name else None
+    words = "" if state else arguments.get("q", "").strip()
+    skipped = read_number(arguments.get("skip"))
+    selected = {"id": state and state.state_id, "patterns": like_patterns(words)}
+    page = await reader.rows(_PAGE, rows=_PAGE_OBJECTS, skip=skipped, **selected)
+    if skipped and not page:  # an outdated link must not suggest that no drift is left
+        return await show_drift(reader, arguments | {"skip": ""})
+    ids, paths = [row.state_id for row in page], [row.path for row in page]
+    details = {(d.state_id, d.path): d for d in await reader.rows(_DETAILS, ids=ids, paths=paths)}
+    groups: dict[tuple[bool, str, int], list[Any]] = {}
+    for row in page:
+        if found := details.get((row.state_id, row.path)):  # else it has just been settled
+            groups.setdefault((row.is_older, row.state, row.in_group), []).append(found)
+    return "drift.html" if state is None else "state_drift.html", {
+        "state": state,
+        "groups": groups,
+        "found": page[0].found if page else 0,
+        "total": page[0].total if page else 0,
+        "q": words,
+        "skipped": skipped,
+        "page_size": _PAGE_OBJECTS,
+        "accepted": await reader.rows(_ACCEPTED_DRIFT, most=_ACCEPTED, **selected),
+        "never_refreshed": await reader.rows(_NEVER_REFRESHED, most=_NAMED_STATES, **selected),
+    }
