@@ -118,8 +118,9 @@ async def _stage_and_write(
                     await stage_objects(conn, objects, missing)
                 return await write(conn, digests)
         except KilolockError as exc:
-            # Somebody else wrote after kl.missing_objects.
-            if exc.code != "changed_meanwhile" or attempt == _ATTEMPTS - 1:
+            # Another client wrote after kl.missing_objects, or a deadlock rolled this back.
+            is_conflict = exc.code == "changed_meanwhile" or exc.sqlstate == "40P01"
+            if not is_conflict or attempt == _ATTEMPTS - 1:
                 raise
     raise AssertionError
 

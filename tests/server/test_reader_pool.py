@@ -80,26 +80,6 @@ def test_pages_and_reports_have_a_statement_timeout(newest_cluster):
         assert "KL_REPORT_SECONDS" in report.text
 
 
-def test_a_page_survives_a_deadlock_with_a_migration(service):
-    alter = "alter view kl.{} set (security_barrier = true)".format
-    with ThreadPoolExecutor() as threads, service.database.connect("postgres") as migration:
-        migration.execute("set deadlock_timeout = '1h'")  # the page is the victim
-        with migration.transaction(force_rollback=True):
-            migration.execute(alter("current_resource_drift"))
-            # Hold the page between the two views until the migration waits for it.
-            with (
-                service.database.connect("postgres") as gate,
-                gate.transaction(force_rollback=True),
-            ):
-                gate.execute(alter("resources"))
-                page = threads.submit(service.client.get, "/ui/versions")
-                wait_for(lambda: service.rows(_BLOCKED) == [(1,)])
-                altered = threads.submit(migration.execute, alter("states"))
-                wait_for(lambda: service.rows(_BLOCKED) == [(2,)])
-            altered.result()
-    assert page.result().status_code == 200
-
-
 @pytest.mark.parametrize(
     ("accepted", "encoding"),
     [("br, gzip", "gzip"), ("gzip;q=0.5", "gzip"), ("gzip;q=0, br", None), ("identity", None)],

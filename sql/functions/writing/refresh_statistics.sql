@@ -10,9 +10,11 @@ create or replace function kl_internal.refresh_statistics(
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set lock_timeout = '2s'  -- autovacuum gives way after deadlock_timeout, by default 1s
 as $$
 declare
+    v_rows       constant real := (
+        select c.reltuples from pg_class as c where c.oid = 'kl_internal.objects'::regclass
+    );
     v_plan       json;
     v_is_unknown boolean := false;
 begin
@@ -24,24 +26,22 @@ begin
         into v_plan;
         v_is_unknown := (v_plan #>> '{0,Plan,Plan Rows}')::numeric < 5;
     end if;
-    if v_is_unknown then
-        begin
-            lock table kl_internal.objects, kl_internal.blocks, kl_internal.dependency_sets
-                in share update exclusive mode;
-        exception when lock_not_available or deadlock_detected then
-            null;  -- a later write tries again
-        end;
+    if v_is_unknown then  -- analyzing is futile if larger states fill the list of common values
+        v_is_unknown := not exists (
+            select
+            from pg_stats as s
+            where (s.schemaname, s.tablename, s.attname) = ('kl_internal', 'objects', 'state_id')
+                and s.most_common_freqs[current_setting('default_statistics_target')::integer]
+                    * v_rows >= p_after
+        );
     end if;
-    if v_is_unknown or p_after - p_before >= 1000 or p_opened >= greatest(1000, 0.1 * (
-        select c.reltuples from pg_class as c where c.oid = 'kl_internal.objects'::regclass
-    )) then
+    -- Waiting for these locks could deadlock with share_marks. A later write tries again.
+    if v_is_unknown or p_after - p_before >= 1000 or p_opened >= greatest(1000, 0.1 * v_rows) then
         analyze (skip_locked) kl_internal.objects (
             state_id, id, opened_no, closed_no, block, dependencies, path, deposed
         );
         analyze (skip_locked) kl_internal.blocks;
         analyze (skip_locked) kl_internal.dependency_sets (state_id, digest);
     end if;
-exception when lock_not_available then  -- skip_locked does not cover the locks on indexes
-    null;
 end;
 $$;
