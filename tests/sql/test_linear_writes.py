@@ -8,6 +8,7 @@ from tests.support.waiting import wait_for
 from tests.support.writing import put
 
 OBJECTS = 400
+LINEAR = 200  # rows per object: about 100 at most, or 400 and more with a scan for each object
 _WRITERS = (
     "select from pg_stat_activity where datname = current_database() and usename = 'kl_server'"
 )
@@ -57,11 +58,19 @@ def test_writes_to_a_new_state(database):
         "drift": rows_per_object(database, document(3, size=2), "refresh"),
         "moved module": rows_per_object(database, document(4, "module.n", size=2)),
     }
-    assert all(0 < count < OBJECTS / 4 for count in rows.values()), rows
+    assert all(0 < count < LINEAR for count in rows.values()), rows
 
 
 def test_a_later_write_analyzes_what_a_vacuum_prevented(database):
     with database.connect("postgres") as vacuum, vacuum.transaction():
         vacuum.execute("lock kl_internal.objects in share update exclusive mode")
-        assert rows_per_object(database, document(1)) < OBJECTS / 4
-    assert rows_per_object(database, document(2, size=2), "refresh") < OBJECTS / 4
+        assert rows_per_object(database, document(1)) < LINEAR
+    assert rows_per_object(database, document(2, size=2), "refresh") < LINEAR
+
+
+def test_drift_is_read_by_index_even_without_nested_loops(database):
+    before = rows_read(database)
+    with database.connect() as conn:
+        conn.execute("set enable_nestloop = off")
+        assert conn.execute("select * from kl.drift").rowcount == OBJECTS
+    assert (rows_read(database) - before) // OBJECTS < LINEAR

@@ -90,6 +90,7 @@ returns table (
 language plpgsql stable
 security definer  -- analysts call it through kl.resource_changes
 set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
 as $$
 begin
     if not kl_internal.can_compare(p_state_id, p_from_no, p_to_no, p_others) then

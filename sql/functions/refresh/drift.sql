@@ -39,40 +39,27 @@ the state. computed: only values that the provider decides or that other resourc
 manage. normalized: only the form, private data or the version of the schema.';
 comment on column kl.drift.is_older is 'Whether an apply has run since and left the object alone.';
 
--- Subqueries instead of joins: counting and paging then read no objects.
+-- No join with the objects, so that counting and paging do not read them.
 create or replace view kl.drift_history
 with (security_barrier)
 as
 select
     s.name as state_name, d.address, d.deposed as deposed_key,
-    (select o.type from kl_internal.contents as o where (o.state_id, o.id) = (s.id, d.before_id)),
-    d.kind as drift_kind, d.left_no is not null as is_older,
     (
-        select (
-            select coalesce(jsonb_agg(c.value order by c.no), '[]')
-            from jsonb_array_elements(kl_internal.value_changes(o.type, o.compared, n.compared))
-                with ordinality as c (value, no)
-            where not (
-                kl_internal.is_empty(c.value -> 'old') and kl_internal.is_empty(c.value -> 'new')
-            ) or (
-                kl_internal.is_empty_entry(c.value -> 'old', c.value -> 'new')
-                and c.value ->> 'path' ~ '([^]]\.[\w-]+|"\])$'  -- a key of a map
-            )
+        select b.type
+        from kl_internal.blocks as b
+        where b.state_id = s.id and b.digest = (
+            select o.block
+            from kl_internal.objects as o
+            where o.state_id = s.id and o.id = d.before_id
         )
-        from kl_internal.contents as o
-        join kl_internal.contents as n on (n.state_id, n.id) = (s.id, d.after_id)
-        where (o.state_id, o.id) = (s.id, d.before_id) and d.kind <> 'deleted'
-    ) as changes,
-    (
-        select n.attributes
-        from kl_internal.contents as n
-        where (n.state_id, n.id) = (s.id, d.after_id) and d.kind <> 'deleted'
-    ) as current_attributes,
-    (
-        select o.attributes
-        from kl_internal.contents as o
-        where (o.state_id, o.id) = (s.id, d.before_id)
-    ) as previous_attributes,
+    ) as type,
+    d.kind as drift_kind, d.left_no is not null as is_older,
+    case when d.kind <> 'deleted' then kl_internal.drift_changes(s.id, d.before_id, d.after_id) end
+        as changes,
+    case when d.kind <> 'deleted' then kl_internal.attributes_of(s.id, d.after_id) end
+        as current_attributes,
+    kl_internal.attributes_of(s.id, d.before_id) as previous_attributes,
     f.created_at as detected_at, f.serial as detected_at_serial, f.id as detected_at_version_id,
     (
         select r.id
@@ -119,3 +106,47 @@ comment on function kl.list_drift(text, boolean) is
 p_all: also what only the provider decides, and what differs only in form. The columns are those of
 kl.drift.
 Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- The masked attributes of an object.
+create or replace function kl_internal.attributes_of(p_state_id uuid, p_id bigint)
+returns jsonb
+language plpgsql stable
+security definer  -- analysts call it through kl.drift_history
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set enable_seqscan = off  -- a plan that was made while a table was small outlives that
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return (select c.attributes from kl_internal.content_of(p_state_id, p_id) as c);
+end;
+$$;
+
+-- The masked differences between two objects, except those between two kinds of empty.
+create or replace function kl_internal.drift_changes(p_state_id uuid, p_old bigint, p_new bigint)
+returns jsonb
+language plpgsql stable
+security definer  -- analysts call it through kl.drift_history
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set enable_seqscan = off  -- a plan that was made while a table was small outlives that
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return (
+        select (
+            select coalesce(jsonb_agg(c.value order by c.no), '[]')
+            from jsonb_array_elements(kl_internal.value_changes(o.type, o.compared, n.compared))
+                with ordinality as c (value, no)
+            where not (
+                kl_internal.is_empty(c.value -> 'old') and kl_internal.is_empty(c.value -> 'new')
+            ) or (
+                kl_internal.is_empty_entry(c.value -> 'old', c.value -> 'new')
+                and c.value ->> 'path' ~ '([^]]\.[\w-]+|"\])$'  -- a key of a map
+            )
+        )
+        from kl_internal.content_of(p_state_id, p_old) as o
+        cross join kl_internal.content_of(p_state_id, p_new) as n
+    );
+end;
+$$;
