@@ -1,7 +1,7 @@
 """Call functions of schema kl with named arguments in JSON, for `kl` and for the server."""
 
 import asyncio
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 from msgspec import Raw, Struct
@@ -22,7 +22,7 @@ _IN_MAIN: Final = ("blast_radius_across_states", "output_consumers")
 
 class _Named(Struct):
     state: str | None = None
-    across_states: Any = None  # PostgreSQL also reads a boolean from a string
+    across_states: bool | None = None
 
 
 async def call(
@@ -73,7 +73,7 @@ async def call(
 def _named(arguments: str) -> _Named:
     """Return the arguments that select the database. PostgreSQL checks them."""
     try:
-        return msgspec.json.decode(arguments, type=_Named)
+        return msgspec.json.decode(arguments, type=_Named, strict=False)
     except msgspec.DecodeError:
         return _Named()
 

@@ -31,7 +31,12 @@ _READS: Final = """
         from sources as s
         join urls as u on u.reads_state = s.url_name
         cross join unnest(u.ids, u.names) as r (state_id, name)
-        where r.state_id <> s.state_id and s.name || ' ' || r.name ilike all (%(patterns)s)
+        where r.state_id <> s.state_id and (
+            %(patterns)s::text[] = '{}' or s.name || ' ' || (
+                (select jsonb_object_agg(n.state_id, n.short_name) from kl.states as n)
+                    ->> r.state_id::text
+            ) ilike all (%(patterns)s)
+        )
     )
     select
         r.source, r.output_count, r.state_id, (select count(*) from reads) as total,

@@ -18,9 +18,9 @@ _HOLDERS: Final = """
 """
 _DOWNSTREAM: Final = """
     select
-        b.dependent_state as name, min(b.hops) as hops, count(distinct b.address) as resources,
+        b.dependent_state as name, min(b.hops) as hops, count(*) as resources,
         array_agg(distinct b.address) filter (where b.type = 'terraform_remote_state') as sources,
-        count(*) over () as total, sum(count(distinct b.address)) over ()::bigint as all_resources
+        count(*) over () as total, sum(count(*)) over ()::bigint as all_resources
     from kl.blast_radius(%(state)s, %(address)s, p_across_states => true) as b
     where b.hops > 0
     group by b.dependent_state

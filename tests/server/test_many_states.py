@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from server.commands import kld
-from tests.support.documents import instance, resource, state
+from tests.support.documents import ENCRYPTED, instance, resource, state
 from tests.support.many_states import name, remote_state
 from tests.support.readers import marks
 from tests.support.service import running_server
@@ -165,7 +165,7 @@ def radius(server, start, address):
     )
     rows = [(row["hops"], row["dependent_state"], row["address"]) for row in found]
     same = server.call("blast_radius_across_states", state=start, address=address)
-    assert rows == [(row["hops"], row["state"], row["address"]) for row in same]
+    assert {row[1:] for row in rows} == {(row["state"], row["address"]) for row in same}
     return [(hops, name, address.rpartition(".")[2]) for hops, name, address in rows]
 
 
@@ -179,11 +179,30 @@ def test_blast_radius_follows_readers_around_a_cycle(service):
         backend.post(reader(source.name)).raise_for_status()
     assert radius(service, one.name, "terraform_data.a") == [
         (0, one.name, "b"),
-        *reached(two.name, three.name, one.name),
+        *reached(two.name, three.name, one.name)[:-1],  # b is listed once
     ]
     for missing in ({"state": one.name, "address": "a.b"}, {"state": "nope", "address": "a.b"}):
         response = service.client.post("/v1/call/blast_radius_across_states", json=missing)
         assert response.status_code == 404
+
+
+def test_blast_radius_of_an_output_skips_instances_that_read_other_states(service):
+    hub, spoke = service.backend(), service.backend()
+    hub.post(state(1, outputs={"o": {"value": 1, "type": "number"}})).raise_for_status()
+    document = reader(hub.name)
+    document["resources"][0]["instances"] = [
+        remote_state(source)["instances"][0] | {"index_key": key}
+        for key, source in enumerate(("elsewhere", hub.name))
+    ]
+    spoke.post(document).raise_for_status()
+    assert [row[2] for row in radius(service, hub.name, "output.o")] == ["network[1]", "a", "b"]
+
+
+def test_blast_radius_refuses_an_encrypted_state(service, backend):
+    backend.post(ENCRYPTED).raise_for_status()
+    arguments = {"state": backend.name, "address": "a.b", "across_states": True}
+    response = service.client.post("/v1/call/blast_radius", json=arguments)
+    assert response.json()["error"] == "unsupported_capability"
 
 
 @pytest.mark.slow
@@ -214,6 +233,8 @@ def test_readers_in_another_database(newest_cluster):
             assert [row["state_name"] for row in found] == [consumer]
         assert server.rows("select count(reads_state_id) from remote_state_reads") == [(2,)]
         assert listed(server, "/ui/outputs") == [["first", far, "last"]]
+        assert listed(server, f"/ui/outputs?q={far}") == [["first", far, "last"]]
+        assert server.call("blast_radius", state=far, address=REMOTE, across_states="false")
         assert listed(server, "/ui") == [["first", "last", far]]
         assert radius(server, "first", "terraform_data.c") == reached(far, "last")
         assert radius(server, far, REMOTE) == [(0, far, "a"), (0, far, "b"), *reached("last")]

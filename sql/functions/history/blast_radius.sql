@@ -16,7 +16,19 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     if p_across_states then
-        return query select r.* from kl_internal.dependents_across_states(p_state, p_address) as r;
+        if (kl_internal.find_anywhere(p_state)).encrypted then
+            raise exception using
+                errcode = 'KL002', detail = json_build_object('state', p_state),
+                message = format('the client encrypts state %s, so it has no graph', p_state);
+        end if;
+        return query
+        select r.address, r.config_address, r.type, r.depth, r.state, r.hops
+        from (
+            select distinct on (r.state, r.address) r.*
+            from kl_internal.dependents_across_states(p_state, p_address) with ordinality as r
+            order by r.state, r.address, r.hops
+        ) as r
+        order by r.ordinality;
     else
         return query
         select
@@ -34,7 +46,7 @@ instance keys, so all instances of a dependent count.
 p_across_states: continue into the states that read the outputs of this one, and into their readers.
 A state does not record what its outputs depend on, so every reader counts: its
 terraform_remote_state, and all that depends on that. Their depth is null. hops: how many state
-boundaries lie between. A resource that is reached with different hops has a row for each.
+boundaries lie on the shortest way.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.';
 
 create or replace function kl.dependencies_of(

@@ -9,8 +9,9 @@ as $$
 $$;
 
 comment on function kl.blast_radius_across_states(text, text) is
-'Call kl.blast_radius with p_across_states, and sort by hops, state and address.
+'List the same resources as kl.blast_radius with p_across_states, by hops, state and address.
 
+A resource that is reached with different hops has a row for each.
 Raises: KL001, KL101, KL102, KL201, KL203, KL206.';
 
 -- Reads only views of kl, because they include the environments in other databases.
@@ -29,13 +30,18 @@ declare
     v_hops    integer := 0;
     v_ids     uuid[];
     v_sources text[];
+    v_readers text[];
 begin
     select array_agg(distinct r.config_address) into v_sources
     from kl.resources as r
     where r.state_id = v_state.state_id and (
         (select kl_internal.paths_below(array[p_address])) @> r.path or r.config_address = p_address
     );
-    if v_sources is null then
+    if v_sources is null and not exists (
+        select
+        from kl.outputs as o
+        where o.state_id = v_state.state_id and 'output.' || o.name = p_address
+    ) then
         raise exception using
             errcode = 'KL203', detail = json_build_object('addresses', array[p_address]),
             message = format('state %s has no readable resource %s', p_state, p_address);
@@ -57,20 +63,25 @@ begin
 
     loop
         v_hops := v_hops + 1;
-        select array_agg(r.state_id), array_agg(r.config_address) into v_ids, v_sources
+        select array_agg(r.state_id), array_agg(r.config_address), array_agg(r.address)
+        into v_ids, v_sources, v_readers
         from kl.remote_state_sources as r
         where r.reads_state = any (v_names);
         exit when v_ids is null;
         return query
         select d.address, d.config_address, d.type, null::integer, s.short_name, v_hops
         from (
-            select u.id, array_agg(distinct u.source) as sources
-            from unnest(v_ids, v_sources) as u (id, source)
+            select u.id, array_agg(distinct u.source) as sources, array_agg(u.reader) as readers
+            from unnest(v_ids, v_sources, v_readers) as u (id, source, reader)
             group by u.id
         ) as u
         join kl.states as s on s.state_id = u.id and s.state_id = any (v_ids)
         cross join lateral kl_internal.with_dependents(u.id, u.sources) as d
-        where not d.is_deposed
+        where not d.is_deposed and (
+            -- With for_each, other instances of a data source may read other states.
+            d.config_address <> all (u.sources) or d.address = any (u.readers)
+            or d.dependencies && u.sources
+        )
         order by s.short_name, d.path collate "C";
 
         -- Each state's readers are followed once, which ends cycles.
