@@ -1,12 +1,12 @@
 -- If the resource that most others depend on changes, what may break?
 -- depth: the distance in the graph.
 with ranked as (
-    select r.state_id, d.depends_on, count(*) as dependents
+    select r.state_id, r.state_name, d.depends_on, count(*) as dependents
     from kl.resources as r
     cross join lateral unnest(r.dependencies) as d (depends_on)
     where r.deposed_key is null
-    group by r.state_id, d.depends_on
-    order by dependents desc, d.depends_on
+    group by r.state_id, r.state_name, d.depends_on
+    order by dependents desc, d.depends_on, r.state_name
 ),
 -- A dependency may name a resource that the state does not have.
 hub as (
@@ -19,7 +19,7 @@ hub as (
         order by r.address
         limit 1
     ) as i
-    order by h.dependents desc, h.depends_on
+    order by h.dependents desc, h.depends_on, h.state_name
     limit 1
 )
 select

@@ -5,25 +5,26 @@ with period as (
         date_trunc('day', now()) - interval '1 day' as since,
         now() as until
 ),
--- Sorted first, so that a row limit also limits how many versions are compared.
-versions as (
-    select v.state_id, v.state_name, v.version_no
+-- Sorted first, so that a row limit also limits how many states are compared.
+written as (
+    select v.state_id, v.state_name, min(v.created_at) as first_at, max(v.created_at) as last_at
     from period as p
     inner join kl.state_versions as v on v.created_at >= p.since and v.created_at < p.until
-    order by v.state_name, v.version_no
+    group by v.state_id, v.state_name
+    order by v.state_name
 )
 select
     c.created_at,
-    v.state_name,
+    w.state_name,
     c.actor,
     c.change,
     c.address,
     c.changes
-from versions as v
+from written as w
 cross join lateral (
-    select c.*
+    select c.created_at, c.actor, c.change, c.address, c.changes, c.version_no, c.path
     from kl.resource_changes as c
-    where c.state_id = v.state_id and c.version_no = v.version_no
+    where c.state_id = w.state_id and c.created_at between w.first_at and w.last_at
     offset 0
 ) as c
-order by v.state_name, v.version_no, c.path collate "C";
+order by w.state_name, c.version_no, c.path collate "C";

@@ -1,5 +1,6 @@
 -- Which ARNs are managed in more than one place?
 -- places: the state and the address of each resource with this ARN.
+-- It misses states from Terraform before 1.8 until a refresh has cached the provider's schema.
 select
     r.arn,
     count(*) as objects,

@@ -1,5 +1,6 @@
 -- Which security groups let the whole Internet in, and on which ports?
 -- Protocol -1 means all protocols and ports, whatever from_port and to_port are.
+-- It misses states from Terraform before 1.8 until a refresh has cached the provider's schema.
 with rules as (
     select
         r.state_name,
