@@ -214,6 +214,8 @@ def _describe_error(exc: psycopg.Error, text: str) -> KilolockError:
             "query_refused", f"{reason}; use one SELECT, VALUES, TABLE, WITH or EXPLAIN"
         )
     message = exc.diag.message_primary or "the statement returns no rows"
+    if isinstance(exc, psycopg.errors.QueryCanceled):
+        message += "; narrow the query, or raise KL_QUERY_SECONDS (on the server, if you use one)"
     details: dict[str, Any] = {"sqlstate": exc.sqlstate, "hint": exc.diag.message_hint}
     if position := exc.diag.statement_position:
         before = text[: int(position) - 1 - (0 if _EXPLAIN.match(text) else len(_START))]
