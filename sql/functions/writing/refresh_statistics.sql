@@ -18,13 +18,13 @@ declare
     v_plan       json;
     v_is_unknown boolean := false;
 begin
-    -- For a state that it takes for empty, the planner rates all indexes on state_id alike. Each
-    -- lookup of one object may then read the whole state.
+    -- For a state that it takes for almost empty, the planner rates all indexes on state_id alike.
+    -- Each lookup of one object may then read the whole state.
     if p_after >= 100 and (p_after > p_before or p_opened >= 10) then
         execute 'explain (format json) select from kl_internal.objects as o where o.state_id = '
             || quote_literal(p_state_id)
         into v_plan;
-        v_is_unknown := (v_plan #>> '{0,Plan,Plan Rows}')::numeric < 5;
+        v_is_unknown := (v_plan #>> '{0,Plan,Plan Rows}')::numeric < p_after / 20;
     end if;
     if v_is_unknown then  -- analyzing is futile if larger states fill the list of common values
         v_is_unknown := not exists (
