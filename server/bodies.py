@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import hashlib
+import io
 import zlib
 from collections.abc import AsyncGenerator
 from typing import Any, Final
@@ -41,12 +42,13 @@ async def read_body(request: Request, limit: int | None = None) -> bytes:
         if int(declared) <= limit + DRAIN_BYTES:  # else it is too long to wait for
             await drain(request)
         raise too_large
-    body = bytearray()
+    buffer = io.BytesIO()  # unlike a bytearray, it becomes bytes without a copy
     while (chunk := await _read(request)) is not None:
-        body += chunk
-        if len(body) > limit:
+        buffer.write(chunk)
+        if buffer.tell() > limit:
             await drain(request)
             raise too_large
+    body = buffer.getvalue()
     expected = request.headers.get("content-md5")
     if expected:
         digest = hashlib.md5(body, usedforsecurity=False).digest()
@@ -54,7 +56,7 @@ async def read_body(request: Request, limit: int | None = None) -> bytes:
             raise KilolockError(
                 "invalid_request", "Content-MD5 does not match the body; send it again"
             )
-    return bytes(body)
+    return body
 
 
 async def drain(request: Request) -> None:
