@@ -7,6 +7,8 @@ from tests.support.readers import marks
 from tests.support.waiting import wait_for
 from tests.support.writing import put
 
+pytestmark = pytest.mark.slow
+
 OBJECTS = 400
 LINEAR = 200  # rows per object: about 100 at most, or 400 and more with a scan for each object
 _WRITERS = (
