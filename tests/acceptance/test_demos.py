@@ -10,6 +10,8 @@ import pytest
 
 from tests.support.terraform import environment
 
+pytestmark = pytest.mark.slow
+
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
 
@@ -34,12 +36,10 @@ def test_demo() -> None:
     assert "module.site[*]" in printed or 'module.site["lima"]' in printed
 
 
-@pytest.mark.slow
 def test_drift_demo() -> None:
     assert 'random_pet.web  ["keepers.image"]' in _run("drift")
 
 
-@pytest.mark.slow
 def test_big_demo() -> None:
     printed = _run("big-state", "10", "10")
     assert "kl: terraform planned 1 of 103 blocks" in printed

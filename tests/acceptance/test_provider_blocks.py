@@ -16,6 +16,8 @@ from tests.support.scoped_plans import kl
 from tests.support.service import Backend
 from tests.support.terraform import Folders, Terraform
 
+pytestmark = pytest.mark.slow
+
 SCHEMA = {
     "block": {
         "attributes": [
@@ -198,7 +200,6 @@ def test_opentofu_for_each(backend: Backend, tmp_path: Path) -> None:
     }
 
 
-@pytest.mark.slow
 def test_refresh_needs_no_more_setup(terraform: Terraform, backend: Backend) -> None:
     """Two regions of AWS, and a secret that only the environment has."""
     mirror = find_mirror()

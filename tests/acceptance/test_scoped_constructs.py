@@ -12,6 +12,8 @@ from tests.support.scoped_plans import differences, edited, kl, plan_scope
 from tests.support.service import Backend
 from tests.support.terraform import Folders, Terraform, programs
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def tofu(backend: Backend, tmp_path: Path) -> Terraform:
@@ -39,7 +41,6 @@ def test_constructs_of_opentofu(tofu: Terraform, construct: Construct) -> None:
     _compare(tofu, construct)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("construct", OPENTOFU_1_12.values(), ids=OPENTOFU_1_12)
 def test_constructs_of_opentofu_1_12(tofu: Terraform, construct: Construct) -> None:
     version = json.loads(tofu("version", "-json"))["terraform_version"]

@@ -8,6 +8,8 @@ import pytest
 from tests.support.choosing import some
 from tests.support.scoped_plans import applied, commit, inputs, run, saved_plan
 
+pytestmark = pytest.mark.slow
+
 REPLACED = 'R "a" { triggers_replace = {{1=>2}} }\n-- other.tf --\n'
 UPDATED = 'R "a" { input = {{1=>2}} }\n-- other.tf --\n'
 MODULE = '\n-- m/main.tf --\nvariable "x" { default = 0 }\nR "b" { input = var.x }'
@@ -51,7 +53,6 @@ def test_a_broken_dependent_stops_the_apply(terraform, backend, text):
     assert "No changes" in terraform("plan")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["state-engine", "http"])
 def test_a_plan_with_broken_dependents_is_saved_only_on_request(terraform, protocol):
     terraform.variables["KL_PROTOCOL"] = protocol
@@ -84,7 +85,6 @@ R "of_local" { input = local.size }
     assert "3 to change" in run(terraform, "plan -f main.tf -with-dependents").out
 
 
-@pytest.mark.slow
 def test_a_file_without_resources_means_its_readers(terraform):
     applied(terraform, FED)
     shared = terraform.folder.parent / "shared.tf"
@@ -100,7 +100,6 @@ def test_a_file_without_resources_means_its_readers(terraform):
         assert saved_plan(terraform, "saved").pending() == {f"terraform_data.by_{n}" for n in names}
 
 
-@pytest.mark.slow
 def test_a_deleted_file_gives_its_targets(terraform, backend):
     applied(
         terraform,
@@ -113,7 +112,6 @@ def test_a_deleted_file_gives_its_targets(terraform, backend):
     assert inputs(backend).keys() == {"a", "of_a_colleague"}
 
 
-@pytest.mark.slow
 def test_a_hint_builds_a_whole_module_after_one_plan(terraform):
     text = """
 R "policy" { input = [{{1=>2}}, module.bucket["reports"].id] }
@@ -134,7 +132,6 @@ output "id" { value = T.bucket.id }
     assert "No changes" in terraform("plan")
 
 
-@pytest.mark.slow
 def test_a_rename_suggests_moved_and_the_command_can_be_pasted(terraform):
     applied(terraform, 'R "{{old=>new}}" {}')
     above = replace(terraform, folder=terraform.folder.parent)
@@ -144,7 +141,6 @@ def test_a_rename_suggests_moved_and_the_command_can_be_pasted(terraform):
     assert "1 added" in run(above, shlex.join(shlex.split(done.err.rpartition("run: kl ")[2]))).out
 
 
-@pytest.mark.slow
 def test_a_plan_that_fails_with_a_held_dependency_names_the_target(terraform):
     text = """
 R "b" { input = T.a.input.{{old=>new}} }
@@ -155,7 +151,6 @@ R "a" { input = { {{old=>new}} = 1 } }
     assert "add -target=terraform_data.a" in run(terraform, "plan -f main.tf", 1).err
 
 
-@pytest.mark.slow
 def test_other_instances_and_resources_without_a_block_are_dependents(terraform):
     readers = 'R "b" {\ncount = 2\ninput = T.a.id\n}\n{{R "theirs" { input = T.a.id }=>}}'
     applied(terraform, REPLACED + readers)
@@ -164,7 +159,6 @@ def test_other_instances_and_resources_without_a_block_are_dependents(terraform)
     assert "dependency of terraform_data.theirs" in run(terraform, line, 1).err
 
 
-@pytest.mark.slow
 def test_readers_of_a_deleted_line_are_dependents(terraform):
     text = """
 module "m" {

@@ -14,6 +14,8 @@ from tests.support.documents import instance, resource
 from tests.support.refreshing import PROVIDER, SOURCE, Refreshing, error, thing, widget
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.slow
+
 KEYS = [
     "state", "run", "status", "dry run", "from version", "to version", "resources checked",
     "resources changed", "resources deleted", "resources failed", "resources superseded",

@@ -16,7 +16,7 @@ from tests.support.documents import instance, resource, state
 from tests.support.releases import FORMAT_1, FORMAT_2, record, rows
 from tests.support.service import running_server
 
-pytestmark = pytest.mark.thorough
+pytestmark = [pytest.mark.thorough, pytest.mark.slow]
 
 RESERVE = """
     select from kl.begin_apply_run('native', 'ann', null, '{}') as r,
@@ -124,7 +124,6 @@ def test_moved_objects_of_terraform_before_1_8_are_masked(old, conn):
     ) == [{"address": "terraform_data.c", "attributes": {"id": "(sensitive value)"}}]
 
 
-@pytest.mark.slow
 def test_installers_wait_for_an_old_writer_and_for_each_other(old, conn):
     with conn.transaction():
         conn.execute("select kl.set_tag('prod', 'late', 'v1')")
@@ -145,7 +144,6 @@ def test_kld_backup_writes_no_file_that_would_not_restore(old, tmp_path):
     assert not list(tmp_path.iterdir())
 
 
-@pytest.mark.slow
 def test_an_embedded_database_upgrades_when_it_is_opened(kl):
     async def fill(directory):
         async with embedded(directory) as server:

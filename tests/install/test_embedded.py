@@ -16,6 +16,8 @@ from pyengine.embedded import EmbeddedServer, embedded, exists
 from pyengine.errors import KilolockError
 from tests.support.clusters import VERSIONS, short_folder
 
+pytestmark = pytest.mark.slow
+
 SETTINGS = {"fsync": "off", "shared_buffers": "16MB"}
 USER = """
 import asyncio, sys

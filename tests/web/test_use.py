@@ -1,11 +1,14 @@
 """What people do with the page: keyboard, polling, questions, forms without script."""
 
+import pytest
 from playwright.sync_api import Browser, expect
 
 from tests.support.browsing import Visitor
 from tests.support.documents import lock_info
 from tests.support.estate import RECORDS
 from tests.support.service import Server, running_server
+
+pytestmark = pytest.mark.slow
 
 
 def test_an_open_page_shows_new_locks(visitor: Visitor) -> None:
