@@ -102,6 +102,7 @@ async def _stage_and_write(
     write: Callable[[db.Connection, str | None], Awaitable[T]],
 ) -> T:
     objects = document.objects
+    is_overtaken = False
     for attempt in range(_ATTEMPTS):
         try:
             async with database.transaction(caller) as conn:
@@ -115,12 +116,16 @@ async def _stage_and_write(
                         "select kl.missing_objects(%s, %s::uuid[], %s)::text[]",
                         (state, digests, slice_name),
                     )
-                    await stage_objects(conn, objects, missing)
+                    await stage_objects(conn, objects, None if is_overtaken else missing)
                 return await write(conn, digests)
         except KilolockError as exc:
-            # Another client wrote after kl.missing_objects, or a deadlock rolled this back.
-            is_conflict = exc.code == "changed_meanwhile" or exc.sqlstate == "40P01"
-            if not is_conflict or attempt == _ATTEMPTS - 1:
+            if attempt == _ATTEMPTS - 1:
+                raise
+            if exc.code == "changed_meanwhile":
+                # Another client wrote after kl.missing_objects. Among many writers that can happen
+                # every time, but it cannot fail a write that has staged all of its objects.
+                is_overtaken = True
+            elif exc.sqlstate != "40P01":  # deadlock
                 raise
     raise AssertionError
 
