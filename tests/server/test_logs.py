@@ -29,6 +29,12 @@ def test_the_log_names_who_asked_for_what(
     assert " 127.0.0.1 - GET /v1/states/stolen%0Ax 401\n" in log
 
 
+def test_the_log_says_why_a_state_was_refused(newest_cluster, capfd):
+    with newest_cluster.clone() as database, running_server(database) as server:
+        assert server.backend("s").post(state(), "lost-lock").status_code == 409
+    assert " POST /v1/states/s failed with lock_mismatch\n" in capfd.readouterr().err
+
+
 def _send_secrets(server: Server, token: str) -> list[int]:
     """Send PLANTED wherever a client can send a secret, ask for it, and return each status."""
     marks = [[{"type": "get_attr", "value": "password"}]]
