@@ -268,3 +268,21 @@ def test_six_people_share_an_output(backend: Backend, folder: Folders) -> None:
     with ThreadPoolExecutor(6) as pool:
         list(pool.map(work, range(6)))
     assert backend.get().json()["outputs"]["all"]["value"] == ["2"] * 6
+
+
+@pytest.mark.slow
+def test_an_output_that_only_two_applies_together_change(backend, folder):
+    terraform = folder(backend)
+    terraform.write("""
+        variable "enabled" { default = "" }
+        resource "terraform_data" "a" { input = var.enabled == "a" }
+        resource "terraform_data" "b" { input = var.enabled == "b" }
+        output "both" { value = terraform_data.a.output && terraform_data.b.output }
+    """)
+    terraform.apply()
+    kl = _kl(terraform)
+    for name in "ab":
+        kl("plan", f"-target=terraform_data.{name}", f"-var=enabled={name}", f"-out={name}.plan")
+    for name in "ab":
+        kl("apply", f"-var=enabled={name}", f"{name}.plan")
+    assert backend.get().json()["outputs"]["both"]["value"] is True

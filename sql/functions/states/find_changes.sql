@@ -1,9 +1,10 @@
 -- Compare a document with a slice of the state, and unstage what the slice may not write.
 -- p_digests: null for a document that its client encrypted. Raises: KL307, KL308.
 create or replace function kl_internal.find_changes(
-    p_state_id uuid,
-    p_slice    kl_internal.slice_paths,
-    p_digests  uuid[]
+    p_state_id   uuid,
+    p_slice      kl_internal.slice_paths,
+    p_digests    uuid[],
+    p_slice_name text default ''
 )
 returns kl_internal.document_changes
 language plpgsql volatile
@@ -54,7 +55,7 @@ begin
         );
         if v_outside.stale then
             select s.closed, v_changes.skipped || s.skipped into v_changes.closed, v_changes.skipped
-            from kl_internal.skip_outputs(p_state_id, v_changes.closed) as s;
+            from kl_internal.skip_outputs(p_state_id, p_slice_name, v_changes.closed) as s;
         end if;
     end if;
     v_changes.differ := v_changes.closed <> '{}' or exists (
@@ -196,9 +197,11 @@ begin
 end;
 $$;
 
--- Do not write outputs, since they were computed from something older. Returns their names.
+-- Do not write outputs, since they were computed from something older. Returns their names, also of
+-- those that equal the stored value: two applies can change "a && b" although neither sees it.
 create or replace function kl_internal.skip_outputs(
     p_state_id  uuid,
+    p_slice     text,
     p_closed    bigint[],
     out closed  bigint[],
     out skipped text[]
@@ -224,6 +227,10 @@ as $$
                 select s.address from staged as s
                 union
                 select o.address from stored as o where o.is_output
+                union
+                select w.address
+                from unnest((kl_internal.require_slice(p_state_id, p_slice)).writes) as w (address)
+                where starts_with(w.address, 'output.')
             ) as n
         );
 $$;

@@ -51,7 +51,7 @@ begin
     end if;
     perform kl_internal.keep_shared(v_state.id);  -- first, since the slice covers new blocks, too
     v_slice := kl_internal.find_slice(v_state.id, p_slice);
-    v_changes := kl_internal.find_changes(v_state.id, v_slice, p_digests);
+    v_changes := kl_internal.find_changes(v_state.id, v_slice, p_digests, p_slice);
     if p_slice <> '' then
         v_head.rest := kl_internal.merge_check_results(
             (kl_internal.current_version(v_state.id)).rest, p_rest, v_slice.writes

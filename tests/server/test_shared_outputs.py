@@ -1,0 +1,95 @@
+"""Scoped applies save at the same time, and one output reads all of their resources."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from pyengine import db, statefile, states
+from pyengine.places import Places
+from tests.support.documents import encoded, lock_info, resource, state
+from tests.support.waiting import wait_for
+
+OUTPUTS = {"all": {"value": False, "type": "bool"}}
+_WAITING = """
+    select from pg_stat_activity
+    where datname = current_database() and wait_event_type = 'Lock' and query ~ 'kl.write_state'
+"""
+
+
+def start_applies(backend, count, outputs=OUTPUTS):
+    """Return the locked slice of each apply, and the document that it is about to save."""
+    names = [f"r{number:02}" for number in range(count)]
+    assert backend.post(state(1, *map(resource, names), outputs=outputs)).is_success
+    applies = []
+    for number, name in enumerate(names):
+        backend.server.call(
+            "create_slice",
+            state=backend.name,
+            slice=name,
+            writes=[f"terraform_data.{name}", "output.all"],
+            seen=[f"terraform_data.{other}" for other in names],
+            permanent=False,
+        )
+        scope = backend.slice(name)
+        assert scope.lock(lock_info(name)).is_success
+        document = scope.get().json()
+        document["serial"] += 1
+        document["resources"][number]["instances"][0]["attributes"]["input"] = True
+        applies.append((scope, document))
+    return applies
+
+
+def save(scope, document):
+    response = scope.post(document, scope.slice_name)
+    return response.json().get("error", response.status_code)
+
+
+def inputs(backend):
+    return [r["instances"][0]["attributes"].get("input") for r in backend.get().json()["resources"]]
+
+
+def test_applies_that_queue_for_the_state_are_all_saved(service, backend):
+    applies = start_applies(backend, 12)
+    with (
+        ThreadPoolExecutor(len(applies)) as threads,
+        service.database.connect("postgres") as gate,
+        gate.transaction(),
+    ):
+        gate.execute("select from kl_internal.states where name = %s for update", (backend.name,))
+        saves = [threads.submit(save, *apply) for apply in applies]
+        wait_for(lambda: len(service.rows(_WAITING)) == len(applies))
+    assert [done.result() for done in saves] == [200] * len(applies)
+    assert inputs(backend) == [True] * len(applies)
+    assert service.call("verify_state", state=backend.name) == []
+
+
+def test_an_apply_that_is_overtaken_in_every_attempt_is_saved(service, backend, monkeypatch):
+    (scope, document), *rivals = start_applies(backend, 8)
+    stage_objects = states.stage_objects
+
+    async def stage_and_be_overtaken(*arguments):
+        await stage_objects(*arguments)
+        assert save(*rivals.pop()) == 200
+
+    async def upload():
+        async with db.Database(service.database.conninfo()) as database:
+            await states.write_state(
+                Places(database),
+                db.Caller(),
+                backend.name,
+                statefile.split(encoded(document)),
+                slice_name=scope.slice_name,
+                lock_id=scope.slice_name,
+            )
+
+    monkeypatch.setattr(states, "stage_objects", stage_and_be_overtaken)
+    asyncio.run(upload())
+    assert inputs(backend) == [True, *[None] * 5, True, True]
+
+
+@pytest.mark.parametrize("outputs", [OUTPUTS, {}], ids=["false", "null"])
+def test_an_output_from_old_values_is_skipped_even_if_it_looks_unchanged(service, backend, outputs):
+    """With `a && b`, each apply computes the stored value, but together they change it."""
+    assert [save(*apply) for apply in start_applies(backend, 2, outputs)] == [200, 200]
+    assert [s["skipped"] for s in service.call("list_slices", state=backend.name)] == [[], ["all"]]
