@@ -3,7 +3,9 @@
 import pytest
 
 from tests.support.documents import instance, resource, state
+from tests.support.measuring import Writer, large_body, request
 from tests.support.readers import marks
+from tests.support.service import running_server
 from tests.support.waiting import wait_for
 from tests.support.writing import put
 
@@ -16,7 +18,7 @@ _WRITERS = (
 )
 _ROWS_READ = """
     select sum(pg_stat_get_tuples_returned(oid))
-    from pg_class where relnamespace = 'kl_internal'::regnamespace
+    from pg_class where relnamespace = 'kl_internal'::regnamespace and relname like %s
 """
 
 
@@ -34,17 +36,17 @@ def document(serial, module="module.m", size=1, secrets=("password",)):
 @pytest.fixture(autouse=True)
 def analyzed(database):
     with database.connect("postgres") as conn:
-        for table in ("objects", "blocks", "dependency_sets", "drift"):
+        for table in ("objects", "blocks", "dependency_sets", "drift", "state_versions"):
             conn.execute(f"alter table kl_internal.{table} set (autovacuum_enabled = off)")
         put(database, "other", document(1))
         put(database, "other", document(2, size=2), source="refresh")
         conn.execute("analyze")
 
 
-def rows_read(database):
+def rows_read(database, relations="%"):
     with database.connect("postgres") as conn:
         wait_for(lambda: not conn.execute(_WRITERS).fetchall())  # they report when they exit
-        return conn.execute(_ROWS_READ).fetchone()[0]
+        return conn.execute(_ROWS_READ, (relations,)).fetchone()[0]
 
 
 def rows_per_object(database, body, source="http_backend"):
@@ -76,3 +78,16 @@ def test_drift_is_read_by_index_even_without_nested_loops(database):
         conn.execute("set enable_nestloop = off")
         assert conn.execute("select * from kl.drift").rowcount == OBJECTS
     assert (rows_read(database) - before) // OBJECTS < LINEAR
+
+
+def test_a_commit_does_not_read_the_history(database):
+    commits = 500
+    with running_server(database) as server:
+        request(server, "POST", "new", large_body(1000))
+        wait_for(lambda: server.as_kl_server("select kl.fill_cache()") == [(0,)])
+        writer = Writer(server, "new")
+        writer.claim()
+        for number in range(commits):
+            writer.commit(number)
+    # About 30 rows, or 250 more for each lookup that scans the history.
+    assert rows_read(database, "state_versions%") // commits < 150

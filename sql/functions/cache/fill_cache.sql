@@ -154,6 +154,7 @@ returns integer
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- a plan that was made while a table was small outlives that
+set enable_mergejoin = off  -- it would read all older versions for each object
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$

@@ -2,10 +2,11 @@
 -- too late, even for the rest of this transaction.
 -- p_before, p_after: the state's object counts.
 create or replace function kl_internal.refresh_statistics(
-    p_state_id uuid,
-    p_opened   bigint,
-    p_before   bigint,
-    p_after    bigint
+    p_state_id   uuid,
+    p_version_no bigint,
+    p_opened     bigint,
+    p_before     bigint,
+    p_after      bigint
 )
 returns void
 language plpgsql volatile
@@ -42,6 +43,14 @@ begin
         );
         analyze (skip_locked) kl_internal.blocks;
         analyze (skip_locked) kl_internal.dependency_sets (state_id, digest);
+    end if;
+    -- Likewise, each lookup of a version may read the whole history of a state in a new database.
+    if p_version_no % 64 = 0 and p_version_no > 2 * (
+        select c.reltuples from pg_class as c where c.oid = 'kl_internal.state_versions'::regclass
+    ) then
+        analyze (skip_locked) kl_internal.state_versions (
+            state_id, version_no, serial, lineage, run_id, request
+        );
     end if;
 end;
 $$;

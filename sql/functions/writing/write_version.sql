@@ -99,7 +99,8 @@ begin
     perform kl_internal.keep_encrypted(p_state_id, v_version.version_no);
     update kl_internal.states as s set version_no = v_version.version_no where s.id = p_state_id;
     perform kl_internal.refresh_statistics(
-        p_state_id, v_opened.objects, coalesce(v_base.object_count, 0), v_version.object_count
+        p_state_id, v_version.version_no, v_opened.objects, coalesce(v_base.object_count, 0),
+        v_version.object_count
     );
     if p_closed <> '{}' and (
         p_origin.source in ('http_backend', 'import', 'apply')
