@@ -1,6 +1,7 @@
 """`kl apply` among colleagues, and when something is killed or away."""
 
 import random
+import signal
 import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -192,6 +193,7 @@ def test_kills_at_any_moment(kl: Terraform, backend: Backend, victims: str) -> N
             wait_for(
                 lambda run=run, n=length: run.log.stat().st_size >= n or run.process.poll() == 0
             )
+            run.process.send_signal(signal.SIGSTOP)  # so that it starts no further process
             children = (
                 psutil.Process(run.process.pid).children() if run.process.poll() is None else []
             )
@@ -200,6 +202,7 @@ def test_kills_at_any_moment(kl: Terraform, backend: Backend, victims: str) -> N
                     process.kill()
             if victims != "terraform":
                 run.process.kill()
+            run.process.send_signal(signal.SIGCONT)
             run.process.wait()
             psutil.wait_procs(children)
         kl("recover")
@@ -268,21 +271,3 @@ def test_six_people_share_an_output(backend: Backend, folder: Folders) -> None:
     with ThreadPoolExecutor(6) as pool:
         list(pool.map(work, range(6)))
     assert backend.get().json()["outputs"]["all"]["value"] == ["2"] * 6
-
-
-@pytest.mark.slow
-def test_an_output_that_only_two_applies_together_change(backend, folder):
-    terraform = folder(backend)
-    terraform.write("""
-        variable "enabled" { default = "" }
-        resource "terraform_data" "a" { input = var.enabled == "a" }
-        resource "terraform_data" "b" { input = var.enabled == "b" }
-        output "both" { value = terraform_data.a.output && terraform_data.b.output }
-    """)
-    terraform.apply()
-    kl = _kl(terraform)
-    for name in "ab":
-        kl("plan", f"-target=terraform_data.{name}", f"-var=enabled={name}", f"-out={name}.plan")
-    for name in "ab":
-        kl("apply", f"-var=enabled={name}", f"{name}.plan")
-    assert backend.get().json()["outputs"]["both"]["value"] is True

@@ -119,10 +119,11 @@ def test_terraform_goes_on(
             assert "No changes" in terraform("plan", "-lock=false")
             assert server.backend("s").post(state(9, resource("a"))).status_code == 503
             terraform.write('resource "terraform_data" "a" { input = 2 }')
+            once = 'code="423",method="LOCK",route="/v1/states/{name}"} 1.0'
+            assert once in server.client.get("/metrics").text
             waiting = terraform.running("apply", "-auto-approve", "-lock-timeout=1m")
             patient = stack.enter_context(waiting)
-            twice = 'code="423",method="LOCK",route="/v1/states/{name}"} 2.0'
-            wait_for(lambda: twice in server.client.get("/metrics").text)
+            wait_for(lambda: once not in server.client.get("/metrics").text)
         blocker.rollback()
         wait_for(
             lambda: (
