@@ -135,7 +135,7 @@ class _Errors(ErrorHandler):
                 "invalid_request", f"unknown URL {request.path}; a state is at /v1/states/NAME"
             )
         if isinstance(exception, KilolockError):
-            if exception.http_status == 409 and request.path.startswith("/v1/states/"):
+            if exception.http_status in (409, 423) and request.path.startswith("/v1/states/"):
                 # Terraform shows only the status.
                 logging.getLogger("kilolock.server").warning(
                     "%s %s failed with %s", request.method, request.path, exception.code

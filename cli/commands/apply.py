@@ -46,6 +46,7 @@ def apply(
     """Apply what changed, or some files or resources and nothing else.
 
     kl shows the plan and applies exactly that plan after confirmation. A saved plan needs none.
+    Outputs that also read other resources may be computed afterward, from this checkout.
     Colleagues can apply other scopes at the same time.
     """
     if plan_spec is not None or (names and not scope["files"]):

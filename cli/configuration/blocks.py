@@ -18,7 +18,11 @@ LABELS: Final = {
 _CALL_ARGUMENTS: Final = ("source", "version", "count", "for_each", "depends_on", "lifecycle")
 _PREFIXES: Final = {"variable": "var.", "resource": ""}
 _ENDS: Final = {"moved": ("from", "to"), "import": ("to",), "removed": ("from",)}
-_TEXTS: Final = {"variable": ("ephemeral", "const", "sensitive", "description"), **_ENDS}
+_TEXTS: Final = {
+    "variable": ("ephemeral", "const", "sensitive", "description"),
+    "output": ("sensitive",),
+    **_ENDS,
+}
 # Arguments whose presence is a fact.
 _PRESENT: Final = frozenset({"count", "for_each", "default", "working_dir"})
 

@@ -23,7 +23,7 @@ from cli.configuration.items import Item, UnreadableError, kind_of
 from cli.configuration.json_syntax import JsonFile
 from cli.configuration.syntax import NativeFile, PathUse
 
-_FORMAT: Final = 3  # of the cache
+_FORMAT: Final = 4  # of the cache
 _ITEMS: Final = msgspec.msgpack.Decoder(list[Item])
 _OVERRIDE: Final = re.compile(r"(?:.*_)?override\.(?:tf|tofu)(?:\.json)?")
 

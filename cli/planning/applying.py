@@ -8,23 +8,18 @@ import os
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
-from cli.configuration.cut import Scope
-from cli.output import kl_command, shorten
+from cli.output import kl_command
 from cli.planning import apply_run
 from cli.planning import flags as terraform_flags
 from cli.planning.hints import print_notice
-from cli.planning.named import NamedScope
-from cli.planning.orphans import Orphans
-from cli.planning.planner import Planner
 from cli.planning.project import RETRIES, Project
-from cli.planning.rounds import NATIVE, PlanFailedError
+from cli.planning.rounds import NATIVE, Round
 from cli.planning.runs import ERRORED, Run
-from cli.planning.saved_plan import Manifest, inputs_of_outputs
+from cli.planning.saved_plan import Manifest
+from cli.planning.withheld_outputs import WithheldOutputs
 from pyengine.errors import EXIT_FAILED, KilolockError
-
-_ROUNDS: Final = 5
 
 
 def apply_saved(project: Project, name: str, manifest: Manifest, flags: Sequence[str]) -> int:
@@ -73,9 +68,12 @@ def apply_plan(
             f"{name} was killed; what it created in the last 20 seconds may be missing in the state"
         )
     try:
+        outputs = WithheldOutputs(project)
+        if manifest.lane == NATIVE:
+            outputs.read(run.name)
         if code == 0:
-            outputs = _skipped_outputs(project, run, manifest).union(manifest.outputs)
             _compute_outputs(project, apply_id, outputs, manifest, flags)
+        outputs.report()
         error = f"{name} exited with status {code}" if code else None
         apply_run.finish(project, apply_id, "failed" if code else "committed", error)
         if code > 0:
@@ -127,41 +125,20 @@ def _is_unsaved(project: Project, run: Run) -> bool:
     return True
 
 
-def _skipped_outputs(project: Project, run: Run, manifest: Manifest) -> set[str]:
-    """Return the outputs that the server left out, because what they read had changed."""
-    slices = project.call("list_slices", slice=run.name) if manifest.lane == NATIVE else []
-    return {name for made in slices for name in made["skipped"]}
-
-
 def _compute_outputs(
-    project: Project, apply_id: str, names: set[str], manifest: Manifest, flags: Sequence[str]
+    project: Project,
+    apply_id: str,
+    outputs: WithheldOutputs,
+    manifest: Manifest,
+    flags: Sequence[str],
 ) -> None:
-    """Write outputs that were left out. Everything that they read stays as it is."""
+    """Write outputs that were left out, as a part of the same run."""
     flags = ["-lock-timeout=60s", "-refresh=false", *terraform_flags.without(flags, "-replace")]
-    # Other files or variables than those of a saved plan would give values that nobody reviewed.
-    can_plan = (
-        not names
-        or manifest.output_inputs is None
-        or (inputs_of_outputs(project, names, flags).items() <= manifest.output_inputs.items())
-    )
-    for _ in range(_ROUNDS if can_plan else 0):
-        if not names:
-            return
-        nodes = frozenset(("", f"output.{name}") for name in names)
-        try:
-            gone = nodes.difference(project.configuration.root("output"))
-            named = NamedScope(project, Orphans(project), Scope(nodes - gone, gone), flags)
-            last = Planner(project, quiet=True).plan(named)
-        except (KilolockError, PlanFailedError):  # they read something that cannot be held
-            break
-        if not last.cut:
-            break
-        if last.has_changes:
-            project.call("continue_scoped_apply", apply_id=apply_id, slice=last.run.name)
-            silence = dict.fromkeys(("stdout", "stderr"), subprocess.DEVNULL)
-            if _run(project, last.run.plan, manifest, flags, **silence):
-                _is_unsaved(project, last.run)
-                break
-        names = _skipped_outputs(project, last.run, manifest)
-    if names:
-        print_notice(f"not up to date until the next apply: output {shorten(sorted(names))}")
+
+    def apply(last: Round) -> bool:
+        project.call("continue_scoped_apply", apply_id=apply_id, slice=last.run.name)
+        silence = dict.fromkeys(("stdout", "stderr"), subprocess.DEVNULL)
+        code = _run(project, last.run.plan, manifest, flags, **silence)
+        return not _is_unsaved(project, last.run) and code == 0
+
+    outputs.compute(manifest, flags, apply)

@@ -186,6 +186,12 @@ class ChangedScope:
         needed = configuration.closure([*blocks, *self.orphans.providers(writes)])
         reads = {node for node in needed if is_object(node[1])}
         writes.update(filter(last.plan.state.is_new, reads))
+        # An output that this plan does not change may change together with a colleague's apply.
+        writes |= {
+            output
+            for output in filter(is_root_output, chosen.keep)
+            if not configuration.closure([output]).isdisjoint(writes)
+        }
         everything = chosen.writes | chosen.reads | chosen.seen
         return bool(
             self.project.call(

@@ -20,7 +20,8 @@ class NamedScope:
     """See `planner.Strategy`.
 
     After the last round, `dependents` has the affected blocks outside the scope, and `outside` the
-    changes that a fallback plan has beyond it.
+    changes that a fallback plan has beyond it. After an error, `stuck` has the dependencies that
+    could not be held.
     """
 
     def __init__(
@@ -37,6 +38,7 @@ class NamedScope:
         self.project, self.orphans, self.scope, self.flags = project, orphans, scope, list(flags)
         self._with_dependents = with_dependents
         self.held: set[Node] = set()
+        self.stuck: set[Node] = set()
         self.dependents: dict[Node, Hit] = {}
         self.outside: list[Change] = []
         self._input_readers: dict[Node, Hit] = {}
@@ -113,6 +115,7 @@ class NamedScope:
         stuck = pending & (self.held | self._updated_first() | self.scope.partial)
         stuck |= {change.node for change in self.outside if not _can_be_held(change)} & needed
         if stuck:
+            self.stuck = stuck
             raise KilolockError("invalid_request", self.needs_change(stuck))
         self.held |= pending
 

@@ -11,6 +11,7 @@ from cli.planning import apply_run
 from cli.planning.hints import print_notice
 from cli.planning.project import Project
 from cli.planning.runs import ERRORED, unfinished_runs
+from cli.planning.withheld_outputs import WithheldOutputs
 from pyengine.errors import KilolockError
 
 
@@ -35,6 +36,8 @@ def recover(project: Project) -> None:
         error = None if status == "committed" else "the apply was cut off; ended by kl recover"
         apply_run.finish(project, apply_id, status or "failed", error)
     for run in unfinished:
+        if not project.has_slice_token:  # such a token has no native lane
+            _report_outputs(project, run.name)
         project.end_run(run)
     if unfinished:
         print_notice(f"ended {count(len(unfinished), 'unfinished run')}")
@@ -70,7 +73,14 @@ def _save(project: Project, document: bytes, apply_ids: set[str]) -> None:
             " import what the state lacks, and delete the file",
         )
     _write(project, document, found[0]["slice"], next(iter(found[0]["lock_ids"]), ""))
+    _report_outputs(project, found[0]["slice"])
     project.delete_slice(found[0]["slice"])
+
+
+def _report_outputs(project: Project, slice_name: str) -> None:
+    outputs = WithheldOutputs(project)
+    outputs.read(slice_name)
+    outputs.report()
 
 
 def _write(project: Project, document: bytes, slice_name: str, lock_id: str) -> None:

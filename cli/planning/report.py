@@ -23,7 +23,7 @@ def notices(named: NamedScope, last: Round, *, of_files: bool) -> Iterator[str]:
     if last.cut and (held := named.held & last.cut.keep):
         summary += f"; not changed, although a change is pending: {names(held)}"
     if last.cut and last.cut.skipped_outputs:
-        summary += f"; not planned: output {shorten(last.cut.skipped_outputs)}"
+        summary += f"; computed after the apply: output {shorten(last.cut.skipped_outputs)}"
     yield (summary)
     if not last.cut or scope.partial:
         unseen = [n for n in scope.nodes - last.plan.evaluated if _is_skipped_by_target(n)]

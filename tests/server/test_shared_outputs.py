@@ -93,3 +93,61 @@ def test_an_output_from_old_values_is_skipped_even_if_it_looks_unchanged(service
     """With `a && b`, each apply computes the stored value, but together they change it."""
     assert [save(*apply) for apply in start_applies(backend, 2, outputs)] == [200, 200]
     assert [s["skipped"] for s in service.call("list_slices", state=backend.name)] == [[], ["all"]]
+
+
+def with_output(document, value):
+    outputs = {} if value is None else {"all": {"value": value, "type": "string"}}
+    return document | {"outputs": outputs, "serial": document["serial"] + 1}
+
+
+def write_output(backend, value):
+    backend.server.call(
+        "create_slice", state=backend.name, slice="x", writes=["output.all"], permanent=False
+    )
+    scope = backend.slice("x")
+    assert scope.post(with_output(scope.get().json(), value)).is_success
+
+
+def stored_output(backend):
+    return backend.get().json()["outputs"].get("all", {}).get("value")
+
+
+@pytest.mark.parametrize(
+    ("base", "ours", "theirs", "outcome"),
+    [
+        ("old", "old", "new", "superseded"),
+        ("old", "old", None, "superseded"),
+        (None, None, "new", "superseded"),
+        ("old", "ours", "new", "skipped"),
+        ("old", None, "new", "skipped"),
+        ("old", "new", "new", None),
+    ],
+)
+def test_an_output_that_a_colleague_wrote_stays(backend, base, ours, theirs, outcome):
+    ((scope, document),) = start_applies(backend, 1, with_output(state(), base)["outputs"])
+    write_output(backend, theirs)
+    for number in range(2):  # a long apply saves several times
+        document = with_output(document, ours)
+        document["resources"][0]["instances"][0]["attributes"]["input"] = number
+        assert save(scope, document) == 200
+        assert (inputs(backend), stored_output(backend)) == ([number], theirs)
+        (found,) = backend.server.call("list_slices", state=backend.name, slice=scope.slice_name)
+        for column in ("skipped", "superseded"):
+            assert found[column] == (["all"] if column == outcome else [])
+
+
+def test_an_apply_overwrites_its_own_output(backend):
+    ((scope, document),) = start_applies(backend, 1)
+    for number, value in enumerate(["a", "a", None, None, "b"]):
+        document = with_output(document, value)
+        document["resources"][0]["instances"][0]["attributes"]["input"] = number
+        assert save(scope, document) == 200
+        assert stored_output(backend) == value
+
+
+def test_a_retry_succeeds_after_a_colleague_wrote_the_output(backend):
+    ((scope, document),) = start_applies(backend, 1)
+    assert save(scope, with_output(document, "ours")) == 200
+    write_output(backend, "theirs")
+    assert save(scope, with_output(document, "ours")) == 200
+    assert stored_output(backend) == "theirs"

@@ -62,11 +62,12 @@ begin
     delete from kl_internal.slices as s
     where s.state_id = v_state.id and kl_internal.is_forgotten(s);
     insert into kl_internal.slices (
-        state_id, name, permanent, writes, reads, seen, serial_no, actor, narrower
+        state_id, name, permanent, writes, reads, seen, serial_no, actor, narrower, base_no
     )
     values (
         v_state.id, p_slice, p_permanent, p_writes, p_reads, p_seen, v_state.version_no,
-        kl_internal.actor(), case when not p_permanent then (kl_internal.caller()).principal end
+        kl_internal.actor(), case when not p_permanent then (kl_internal.caller()).principal end,
+        v_state.version_no
     );
     return p_slice;
 exception

@@ -14,7 +14,8 @@ returns table (
     locked_by   text[],
     lock_ids    text[],
     actor       text,
-    created_at  timestamptz
+    created_at  timestamptz,
+    superseded  text[]
 )
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -45,7 +46,7 @@ as $$
             from kl_internal.reservations as r
             where r.state_id = s.state_id and r.slice = s.name and not r.waits
         ),
-        s.actor, s.created_at
+        s.actor, s.created_at, s.superseded
     from kl_internal.slices as s
     where s.state_id = (kl_internal.find_state(
         p_state, 'state:read', coalesce(p_slice, (kl_internal.caller()).slice)
@@ -60,5 +61,6 @@ comment on function kl.list_slices(text, text) is
 p_slice: only this one. outdated: another client has changed something in it since it was written
 last. made: addresses outside of writes where something was created through the
 slice. skipped: the outputs that the last write left out, because they were computed from something
-that had changed.
+that had changed, or another client had written them. superseded: the outputs that it did not
+change, and left as another client had written them.
 Raises: KL001, KL101, KL102, KL201, KL206.';

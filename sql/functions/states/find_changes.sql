@@ -4,7 +4,8 @@ create or replace function kl_internal.find_changes(
     p_state_id   uuid,
     p_slice      kl_internal.slice_paths,
     p_digests    uuid[],
-    p_slice_name text default ''
+    p_slice_name text default '',
+    p_run_id     text default null
 )
 returns kl_internal.document_changes
 language plpgsql volatile
@@ -13,7 +14,7 @@ as $$
 declare
     v_found   record;
     v_outside record;
-    v_changes kl_internal.document_changes := ('{}', false, '{}', '{}', '{}');
+    v_changes kl_internal.document_changes := ('{}', false, '{}', '{}', '{}', '{}');
 begin
     if p_digests is null then
         return v_changes;
@@ -53,10 +54,10 @@ begin
             from kl_internal.objects as o
             where o.state_id = p_state_id and o.id = any (v_found.gone) and p_slice.writes @> o.path
         );
-        if v_outside.stale then
-            select s.closed, v_changes.skipped || s.skipped into v_changes.closed, v_changes.skipped
-            from kl_internal.skip_outputs(p_state_id, p_slice_name, v_changes.closed) as s;
-        end if;
+        v_changes := kl_internal.withhold_outputs(
+            kl_internal.require_slice(p_state_id, p_slice_name), p_run_id, v_outside.stale,
+            v_changes
+        );
     end if;
     v_changes.differ := v_changes.closed <> '{}' or exists (
         select from kl_internal.staged_objects as s where s.xact = pg_current_xact_id()
@@ -195,42 +196,4 @@ begin
             p_addresses[1], coalesce(v_owner, 'rest')
         );
 end;
-$$;
-
--- Do not write outputs, since they were computed from something older. Returns their names, also of
--- those that equal the stored value: two applies can change "a && b" although neither sees it.
-create or replace function kl_internal.skip_outputs(
-    p_state_id  uuid,
-    p_slice     text,
-    p_closed    bigint[],
-    out closed  bigint[],
-    out skipped text[]
-)
-language sql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-    with staged as (
-        delete from kl_internal.staged_objects as s
-        where s.xact = pg_current_xact_id() and starts_with(s.address, 'output.')
-        returning s.address
-    ),
-    stored as (
-        select o.id, o.address, starts_with(o.address, 'output.') as is_output
-        from kl_internal.objects as o
-        where o.state_id = p_state_id and o.id = any (p_closed)
-    )
-    select
-        array(select o.id from stored as o where not o.is_output),
-        array(
-            select substr(n.address, 8)
-            from (
-                select s.address from staged as s
-                union
-                select o.address from stored as o where o.is_output
-                union
-                select w.address
-                from unnest((kl_internal.require_slice(p_state_id, p_slice)).writes) as w (address)
-                where starts_with(w.address, 'output.')
-            ) as n
-        );
 $$;

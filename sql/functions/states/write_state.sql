@@ -51,7 +51,7 @@ begin
     end if;
     perform kl_internal.keep_shared(v_state.id);  -- first, since the slice covers new blocks, too
     v_slice := kl_internal.find_slice(v_state.id, p_slice);
-    v_changes := kl_internal.find_changes(v_state.id, v_slice, p_digests, p_slice);
+    v_changes := kl_internal.find_changes(v_state.id, v_slice, p_digests, p_slice, v_run_id);
     if p_slice <> '' then
         v_head.rest := kl_internal.merge_check_results(
             (kl_internal.current_version(v_state.id)).rest, p_rest, v_slice.writes
@@ -310,7 +310,7 @@ begin
                 )
             )
         ),
-        skipped = p_changes.skipped,
+        skipped = p_changes.skipped, superseded = p_changes.superseded,
         lineage = case when p_version_no is null then s.lineage else p_head.lineage end,
         serial = case when p_version_no is null then s.serial else p_head.serial end,
         serial_no = coalesce(p_version_no, s.serial_no)

@@ -1,0 +1,121 @@
+"""Compute or name the root outputs that a scoped apply did not write.
+
+The server withholds some (kl_internal.withhold_outputs), and the cut leaves out others.
+"""
+
+import re
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+from cli.configuration.addresses import Node, is_root_output
+from cli.configuration.cut import Scope
+from cli.planning import flags as terraform_flags
+from cli.planning.hints import names, print_notice
+from cli.planning.named import NamedScope
+from cli.planning.orphans import Orphans
+from cli.planning.planner import Planner
+from cli.planning.project import Project
+from cli.planning.rounds import PlanFailedError, Round
+from cli.planning.saved_plan import Manifest, inputs_of_outputs
+from pyengine.errors import KilolockError
+
+_ROUNDS: Final = 8  # a colleague who overtakes a round computes the output, too
+_DIFF: Final = re.compile(r"^Changes to Outputs:\n((?:(?: .*)?\n)*)", re.MULTILINE)
+
+
+class WithheldOutputs:
+    """The outputs of one apply that are still to be written."""
+
+    def __init__(self, project: Project) -> None:
+        self._project = project
+        self._pending: set[Node] = set()
+        self._given_up: dict[str, set[Node]] = {}  # by reason
+
+    def read(self, slice_name: str) -> None:
+        """Ask the server which outputs it left out of the last write to a slice."""
+        try:
+            slices = self._project.call("list_slices", slice=slice_name)
+        except KilolockError as exc:
+            if exc.code != "state_not_found":
+                raise
+            return
+        for found in slices:
+            self._pending = _nodes(found["skipped"])
+            superseded = _nodes(found.get("superseded", ()))  # since 0.3.0
+            self._give_up(superseded, "another apply changed it after the plan")
+
+    def compute(
+        self, manifest: Manifest, flags: Sequence[str], apply: Callable[[Round], bool]
+    ) -> None:
+        """Write the outputs, and hold all that they read. apply: returns whether it succeeded."""
+        self._pending |= _nodes(manifest.outputs)
+        if self._pending and manifest.output_inputs is not None:
+            # Other files or variables would give values that nobody reviewed.
+            pending = [key.removeprefix("output.") for _, key in self._pending]
+            inputs = inputs_of_outputs(self._project, pending, flags)
+            other = _nodes(name for name, _ in inputs.items() - manifest.output_inputs.items())
+            self._give_up(other, "its files or variables may differ from the saved plan's")
+        flags = ["-no-color", *terraform_flags.without(flags, "-json", "-no-color")]
+        for _ in range(_ROUNDS):
+            if not self._pending:
+                return
+            if last := self._plan(flags):
+                if last.has_changes and not apply(last):
+                    return
+                self.read(last.run.name)
+                self._print_written(last)
+
+    def report(self) -> None:
+        """Name each output that was not written, with the reason."""
+        self._give_up(set(self._pending), "the apply failed or was overtaken")
+        for reason, outputs in self._given_up.items():
+            print_notice(f"possibly not up to date: {names(outputs)} ({reason})")
+        if self._given_up:
+            print_notice("to update an output, update the checkout and apply the output's file")
+
+    def _plan(self, flags: Sequence[str]) -> Round | None:
+        """Plan the pending outputs, or else give up at least one of them."""
+        project, nodes = self._project, frozenset(self._pending)
+        last = named = None
+        try:
+            gone = nodes.difference(project.configuration.root("output"))
+            named = NamedScope(project, Orphans(project), Scope(nodes - gone, gone), flags)
+            last = Planner(project, quiet=True).plan(named)
+        except (KilolockError, PlanFailedError):
+            stuck = project.statements.connected(named.stuck) if named else set()
+            for node in sorted(nodes - gone) if stuck else ():
+                if reads := project.configuration.closure([node]) & stuck:
+                    self._give_up({node}, f"this checkout would also change {names(reads)}")
+        if last and last.cut:
+            self._give_up(self._exposed(last), "it is sensitive only in the state")
+        elif self._pending == nodes:
+            self._give_up(set(nodes), "it cannot be planned on its own")
+        return last if self._pending == nodes else None
+
+    def _exposed(self, last: Round) -> set[Node]:
+        """Return the outputs that would lose `sensitive`, which needs a reviewed plan."""
+        configuration = self._project.configuration
+        stored = self._project.call("read_outputs", slice=last.run.name)
+        return {
+            node
+            for node in _nodes(name for name in stored if stored[name]["sensitive"])
+            if node in configuration and configuration.fact(node, "sensitive") != "true"
+        }
+
+    def _give_up(self, outputs: set[Node], reason: str) -> None:
+        if outputs:
+            self._given_up.setdefault(reason, set()).update(outputs)
+            self._pending -= outputs
+
+    def _print_written(self, last: Round) -> None:
+        """Show Terraform's diff, since the plan that the user saw did not have these values."""
+        changed = {change.node for change in last.plan.changes if is_root_output(change.node)}
+        if written := changed.difference(self._pending, *self._given_up.values()):
+            print_notice(f"updated from this checkout after the apply: {names(written)}")
+            for diff in _DIFF.findall(last.output.decode(errors="replace")):
+                for line in diff.rstrip().splitlines():
+                    print_notice(line)
+
+
+def _nodes(outputs: Iterable[str]) -> set[Node]:
+    return {("", f"output.{name}") for name in outputs}

@@ -1,0 +1,77 @@
+-- No lock protects the outputs of a scoped apply, so take those out of its write that may be wrong.
+-- p_stale: an object that they read has changed.
+-- skipped: the client must compute these again. superseded: the plan does not change these and
+-- another client has, so the stored value probably comes from a newer configuration.
+create or replace function kl_internal.withhold_outputs(
+    p_slice   kl_internal.slices,
+    p_run_id  text,
+    p_stale   boolean,
+    p_changes kl_internal.document_changes
+)
+returns kl_internal.document_changes
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_base_no constant bigint := coalesce(p_slice.base_no, p_slice.serial_no);
+begin
+    if p_slice.permanent and not p_stale then
+        return p_changes;
+    end if;
+    with changed as (
+        select coalesce(s.address, o.address) as address, s.digest, o.id, o.opened_no
+        from (
+            select s.address, s.digest
+            from kl_internal.staged_objects as s
+            where s.xact = pg_current_xact_id() and starts_with(s.address, 'output.')
+        ) as s
+        full join (
+            select o.address, o.id, o.opened_no
+            from kl_internal.objects as o
+            where o.state_id = p_slice.state_id and o.id = any (p_changes.closed)
+                and starts_with(o.address, 'output.')
+        ) as o on o.address = s.address
+    ),
+    withheld as materialized (
+        select
+            c.address, c.id,
+            not p_stale and c.digest is not distinct from (
+                select b.digest
+                from kl_internal.objects_at(
+                    p_slice.state_id, v_base_no, kl_internal.exact_paths(array[p.path])
+                ) as b
+            ) as is_superseded
+        from changed as c
+        cross join lateral (select kl_internal.address_path(c.address)) as p (path)
+        where p_stale or (
+            -- Whether another client was the last to write or delete it, after the base.
+            select
+                v.version_no > v_base_no and v.version_no <> p_slice.serial_no
+                    and (v.run_id = p_run_id) is not true
+            from kl_internal.state_versions as v
+            where v.state_id = p_slice.state_id and v.version_no = coalesce(c.opened_no, (
+                select max(o.closed_no)
+                from kl_internal.objects as o
+                where o.state_id = p_slice.state_id and o.closed_no is not null and o.path = p.path
+            ))
+        )
+    ),
+    unstaged as (
+        delete from kl_internal.staged_objects as s
+        where s.xact = pg_current_xact_id() and s.address in (select w.address from withheld as w)
+    )
+    select
+        array(select unnest(p_changes.closed) except select w.id from withheld as w),
+        p_changes.skipped || array(
+            select substr(w.address, 8) from withheld as w where not w.is_superseded
+            union
+            -- Also unchanged ones: two applies can change "a && b" although neither sees it.
+            select substr(w.address, 8)
+            from unnest(p_slice.writes) as w (address)
+            where p_stale and starts_with(w.address, 'output.')
+        ),
+        array(select substr(w.address, 8) from withheld as w where w.is_superseded)
+    into p_changes.closed, p_changes.skipped, p_changes.superseded;
+    return p_changes;
+end;
+$$;

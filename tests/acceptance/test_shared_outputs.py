@@ -1,0 +1,125 @@
+"""A colleague applies between a scoped plan and its apply, and both affect one output."""
+
+import pytest
+
+from tests.support.documents import encoded, state
+from tests.support.scoped_plans import run
+
+pytestmark = pytest.mark.slow
+
+
+def configuration(a, b, value, more=""):
+    return f"""
+        resource "terraform_data" "a" {{ input = {a} }}
+        resource "terraform_data" "b" {{ input = {b} }}
+        output "o" {{
+          value = {value}
+          {more}
+        }}
+    """.replace("T.", "terraform_data.")
+
+
+@pytest.fixture
+def team(backend, folder):
+    return folder(backend), folder(backend)
+
+
+def output(backend):
+    return backend.get().json()["outputs"]["o"]
+
+
+@pytest.mark.parametrize("scope", ["-target=T.{}", "-changed"])
+def test_an_output_that_only_two_applies_together_change(backend, team, scope):
+    ours, theirs = team
+    both = "T.a.input && T.b.input", "sensitive = true"
+    ours.apply(configuration("false", "false", *both))
+    run(ours, "plan -changed")
+    ours.write(configuration("true", "false", *both))
+    theirs.write(configuration("false", "true", *both))
+    for name, terraform in zip("ab", team, strict=True):
+        run(terraform, f"plan {scope.format(name)} -out=saved")
+    for terraform in team:
+        run(terraform, "apply saved")
+    assert output(backend) == {"value": True, "type": "bool", "sensitive": True}
+
+
+@pytest.mark.parametrize(
+    ("value", "notice"),
+    [("T.a.id", "another apply changed it"), ("T.a.output", "sensitive only in the state")],
+)
+def test_an_older_plan_does_not_expose_an_output(backend, team, value, notice):
+    ours, theirs = team
+    ours.apply(configuration(0, 0, value))
+    ours.write(configuration(1, 0, value))
+    run(ours, "plan -target=T.a -out=saved")
+    theirs.apply(configuration(0, 0, value, "sensitive = true"))
+    assert notice in run(ours, "apply saved").err
+    assert output(backend)["sensitive"]
+    run(ours, "apply -f main.tf -auto-approve")  # this plan shows the change
+    assert "sensitive" not in output(backend)
+
+
+def test_an_output_keeps_the_newer_value_of_a_data_source(backend, team, tmp_path):
+    ours, theirs = team
+    remote = tmp_path / "remote.tfstate"
+    value = "[T.a.output, data.terraform_remote_state.d.outputs.v]"
+    data = f"""
+        data "terraform_remote_state" "d" {{
+          backend = "local"
+          config  = {{ path = "{remote}" }}
+        }}
+    """
+    remote.write_bytes(encoded(state(outputs={"v": {"value": "old", "type": "string"}})))
+    theirs.apply(configuration(0, 0, value) + data)
+    ours.write(configuration(1, 0, value) + data)
+    run(ours, "plan -target=T.a -out=saved")
+    remote.write_text(remote.read_text().replace("old", "new"))
+    theirs.apply()
+    run(ours, "apply saved")
+    assert output(backend)["value"] == [1, "new"]
+
+
+def test_a_failed_apply_names_the_output_that_it_skipped(team):
+    ours, theirs = team
+    value = "[T.a.output, T.b.output]"
+    failing = """
+        resource "terraform_data" "c" {
+          input = terraform_data.a.output
+          provisioner "local-exec" { command = "false" }
+        }
+    """
+    ours.apply(configuration(0, 0, value))
+    ours.write(configuration(1, 0, value) + failing)
+    run(ours, "plan -target=T.a -target=T.c -out=saved")
+    theirs.apply(configuration(0, 1, value))
+    assert "not up to date: output.o (the apply failed" in run(ours, "apply saved", 1).err
+
+
+def test_an_output_that_cannot_be_computed_does_not_block_another(backend, team):
+    def text(a, b):
+        return f"""
+            resource "terraform_data" "a" {{ count = {a} }}
+            resource "terraform_data" "b" {{ count = {b} }}
+            output "o" {{ value = length(terraform_data.a) }}
+            output "all" {{ value = length(terraform_data.a) + length(terraform_data.b) }}
+        """
+
+    ours, theirs = team
+    ours.apply(text(1, 1))
+    ours.write(text(2, 1))
+    run(ours, "plan -target=T.a -out=saved")
+    theirs.apply(text(1, 2))
+    notices = run(ours, "apply saved").err
+    assert "output.all (this checkout would also change terraform_data.b)" in notices
+    assert output(backend)["value"] == 2
+
+
+@pytest.mark.parametrize(
+    ("more", "shown"), [("", "0 -> 7"), ("sensitive = true", "(sensitive value)")]
+)
+def test_the_change_of_an_output_after_the_apply_is_shown(terraform, more, shown):
+    terraform.apply(configuration(0, 0, "T.a.output + T.b.output", more))
+    terraform.write(configuration(7, 1, "T.a.output + T.b.output", more))
+    notices = run(terraform, "apply -target=T.a -auto-approve -json").err
+    assert "computed after the apply: output o" in notices
+    assert notices.endswith(f"after the apply: output.o\nkl:   ~ o = {shown}\n")
