@@ -82,7 +82,8 @@ def apply_plan(
         project.end_run(run, keep_slice=is_saved and code > 0)
     except KilolockError as exc:  # the state is saved, and the exit code is about that
         project.abandon(run)
-        run.apply_id.write_text(f"{apply_id} {'failed' if code else 'committed'}", encoding="ascii")
+        with run.apply_id.open("a", encoding="ascii") as file:
+            file.write(" failed" if code else " committed")
         recover = kl_command("recover")
         print_notice(f"cannot record the end of the run: {exc.message}; later, run: {recover}")
     return EXIT_FAILED if code else 0

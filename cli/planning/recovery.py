@@ -24,7 +24,8 @@ def recover(project: Project) -> None:
     outcomes = dict(
         run.apply_id.read_text("ascii").partition(" ")[::2]
         for run in unfinished
-        if run.apply_id.exists()
+        # It is empty if kl was killed while creating it, before Terraform started.
+        if run.apply_id.exists() and run.apply_id.stat().st_size
     )
     if errored.exists():
         _save(project, errored.read_bytes(), set(outcomes))

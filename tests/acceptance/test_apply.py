@@ -271,3 +271,11 @@ def test_six_people_share_an_output(backend: Backend, folder: Folders) -> None:
     with ThreadPoolExecutor(6) as pool:
         list(pool.map(work, range(6)))
     assert backend.get().json()["outputs"]["all"]["value"] == ["2"] * 6
+
+
+def test_recover_ends_a_run_that_was_killed_while_it_recorded_its_id(kl):
+    run = kl.folder / ".terraform" / "kl" / "run-1"
+    run.mkdir(parents=True)
+    (run / "apply_id").touch()
+    kl("recover")
+    assert not run.exists()
