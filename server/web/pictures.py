@@ -73,15 +73,7 @@ def draw_map(groups: list[Any], layout: str, full_width: int, full_height: int) 
     for group in groups:
         name = group.type if by_type else short_module(group.module)
         modules.setdefault(name, []).append(group)
-    sizes = {name: sum(g.resources for g in inside) for name, inside in modules.items()}
-    padding = total * 0.004 + 1.5
-    while True:  # what is too small for a label goes together
-        boxes = _squarify({n: size + padding for n, size in sizes.items()}, width, height)
-        if len(sizes) < 3 or min(min(w - 8, h) for _, _, w, h in boxes.values()) > _SMALLEST:
-            break
-        first, second = sorted(sizes, key=lambda n: (n != _OTHERS, sizes[n]))[:2]
-        sizes[_OTHERS] = sizes.pop(first) + sizes.pop(second)
-        modules[_OTHERS] = modules.pop(first) + modules.pop(second)
+    modules, boxes = _arrange(modules, total * 0.004 + 1.5, width, height)
     drawn = []
     for name, (x, y, w, h) in boxes.items():
         holders = {group.held_by for group in modules[name]}
@@ -91,7 +83,7 @@ def draw_map(groups: list[Any], layout: str, full_width: int, full_height: int) 
         drawn.append(
             Module(
                 name,
-                sizes[name],
+                sum(group.resources for group in modules[name]),
                 holders.pop() if len(holders) == 1 else None,
                 _box(x, y, w, h, width, height),
                 _box(-2, _LABEL - 2, max(w - 6, 4), max(h - _LABEL - 6, 4), w, h),
@@ -133,6 +125,25 @@ def _box(x: float, y: float, w: float, h: float, width: float, height: float) ->
 
 
 _Pixels = tuple[float, float, float, float]
+
+
+def _arrange(
+    modules: dict[str, list[Any]], padding: float, width: float, height: float
+) -> tuple[dict[str, list[Any]], dict[str, _Pixels]]:
+    """Return the modules to draw and their boxes. Those too small for a label share one box."""
+    sizes = {name: sum(g.resources for g in inside) for name, inside in modules.items()}
+    names = sorted(sizes, key=sizes.__getitem__)[::-1]
+    kept = min(len(names), int(width * height / _SMALLEST**2))  # no more can fit
+    while True:
+        if kept == len(names) - 1:  # the shared box is for several modules
+            kept -= 1
+        shown = {name: sizes[name] + padding for name in names[:kept]}
+        if others := names[kept:]:
+            shown[_OTHERS] = sum(sizes[name] for name in others) + padding
+        boxes = _squarify(shown, width, height)
+        if len(boxes) < 3 or min(min(w - 8, h) for _, _, w, h in boxes.values()) > _SMALLEST:
+            return modules | {_OTHERS: [group for name in others for group in modules[name]]}, boxes
+        kept = kept * 19 // 20
 
 
 def _squarify(sizes: dict[str, float], width: float, height: float) -> dict[str, _Pixels]:
