@@ -20,11 +20,12 @@ from pyengine.install import with_release
 from pyengine.places import Places
 from pyengine.query import Limits, QueryDoor
 from pyengine.settings import Settings
-from server import auth, compatibility, logs, readers, web
+from server import auth, compatibility, logs, web
 from server.api import backend, call, engine, health, metrics, openapi, query, token
 from server.bodies import DRAIN_BYTES
 from server.connections import refuse_odd_headers
 from server.oidc import Verifier
+from server.readers import Readers
 from server.web.frame import show_error
 from server.web.public_url import public_path
 
@@ -69,11 +70,10 @@ def create_app(settings: Settings) -> App:
         with_release(settings.database_url or "", auth_setting), application_name="kld"
     )
     app.ctx.places = Places(app.ctx.database)
-    readers.attach(app)
-    app.ctx.replica = settings.read_conninfo and db.Database(
-        with_release(settings.read_conninfo, auth_setting), timeout=1, application_name="kld"
-    )
-    app.ctx.query_door = QueryDoor(settings.query_conninfo, Limits(seconds=settings.query_seconds))
+    replica = settings.read_conninfo and with_release(settings.read_conninfo, auth_setting)
+    app.ctx.replica = replica and db.Database(replica, timeout=1, application_name="kld")
+    door = QueryDoor(settings.query_conninfo, Limits(seconds=settings.query_seconds))
+    app.ctx.readers = Readers(app.ctx.database.conninfo, replica, door)
     app.ctx.verifier = Verifier()
     app.ctx.requests = metrics.Requests()
     app.add_route(home, "/", methods=["GET"])
@@ -103,11 +103,13 @@ async def home(request: Request) -> HTTPResponse:
 
 async def _open(app: App) -> None:
     await app.ctx.database.open()
+    await app.ctx.readers.open()
     if app.ctx.replica:
         await app.ctx.replica.open_later()
 
 
 async def _close(app: App) -> None:
+    await app.ctx.readers.close()
     await app.ctx.places.aclose()
     await app.ctx.database.close()
     if app.ctx.replica:

@@ -1,16 +1,24 @@
-"""A separate pool for the web UI and for reports, so that Terraform never waits behind them."""
+"""Run the web UI, reports and queries apart, so that Terraform never waits behind them."""
 
 import asyncio
-from typing import Any, Final
+from collections.abc import Coroutine
+from contextlib import suppress
+from functools import partial
+from threading import Thread
+from typing import Any, Final, TypeVar
 
-from sanic import Request, Sanic
+from sanic import Request
 
 from pyengine import calls, db
 from pyengine.places import Places
+from pyengine.query import QueryDoor
 from server.auth import caller_of
 from server.cache import keep_filled
 
+T = TypeVar("T")
+
 SESSIONS: Final = 8
+_CLOSE_SECONDS: Final = 5
 # The read-only functions of /v1/call that no plan, apply or refresh needs.
 REPORTS: Final = frozenset(
     {
@@ -53,30 +61,58 @@ REPORTS: Final = frozenset(
 _WITHOUT_TIMEOUT: Final = "verify_state"
 
 
-def attach(app: Sanic[Any, Any]) -> None:
-    """Give the application the pool, as `app.ctx.readers`, and keep the query cache filled."""
-    pool = db.Database(app.ctx.database.conninfo, max_size=SESSIONS, application_name="kld reader")
-    app.ctx.readers = Places(pool, max_size=SESSIONS)
-    app.register_listener(_open, "before_server_start")
-    app.register_listener(_close, "after_server_stop")
+class Readers:
+    """The connections of readers, and their event loop, which runs in a thread of its own.
+
+    Only coroutines that are given to `run` may use `places`, `replica` and `door`.
+    """
+
+    def __init__(self, conninfo: str, replica_conninfo: str | None, door: QueryDoor) -> None:
+        pool = partial(db.Database, max_size=SESSIONS, application_name="kld reader")
+        self.places = Places(pool(conninfo), max_size=SESSIONS)
+        self.replica = pool(replica_conninfo, timeout=1) if replica_conninfo else None
+        self.door = door
+
+    async def run(self, work: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine in the readers' thread. Cancelling the caller cancels it, too."""
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))
+
+    async def open(self) -> None:
+        """Start the thread, open the pools, and keep the query cache filled."""
+        self._loop = asyncio.new_event_loop()
+        Thread(target=self._run_loop, name="readers", daemon=True).start()
+        await self.run(self._open())
+
+    async def close(self) -> None:
+        """Close the pools and end the thread. A page that is still computing is abandoned."""
+        with suppress(TimeoutError):
+            await asyncio.wait_for(self.run(self._close()), _CLOSE_SECONDS)
+        self._loop.call_soon_threadsafe(self._loop.stop)
+
+    def _run_loop(self) -> None:
+        with asyncio.Runner(loop_factory=lambda: self._loop):  # it cancels the remaining tasks
+            self._loop.run_forever()
+
+    async def _open(self) -> None:
+        await self.places.main.open_later()
+        if self.replica:
+            await self.replica.open_later()
+        self._filling = asyncio.create_task(keep_filled(self.places))
+
+    async def _close(self) -> None:
+        self._filling.cancel()
+        await asyncio.wait([self._filling], timeout=1)
+        await self.places.aclose()
+        await self.places.main.close()
+        if self.replica:
+            await self.replica.close()
 
 
 async def call_function(request: Request, function: str, arguments: bytes) -> bytes:
-    """Call a function of schema kl. A report runs in the readers' pool, with a timeout."""
+    """Call a function of schema kl. A report runs among the readers, with a timeout."""
     ctx, caller = request.app.ctx, caller_of(request)
     if function not in REPORTS:
         return await calls.call(ctx.places, caller, function, arguments)
     seconds = None if function == _WITHOUT_TIMEOUT else ctx.settings.report_seconds
-    return await calls.call(ctx.readers, caller, function, arguments, seconds)
-
-
-async def _open(app: Sanic[Any, Any]) -> None:
-    await app.ctx.readers.main.open_later()
-    app.ctx.filling = asyncio.create_task(keep_filled(app.ctx.readers))
-
-
-async def _close(app: Sanic[Any, Any]) -> None:
-    app.ctx.filling.cancel()
-    await asyncio.wait([app.ctx.filling], timeout=1)
-    await app.ctx.readers.aclose()
-    await app.ctx.readers.main.close()
+    readers: Readers = ctx.readers
+    return await readers.run(calls.call(readers.places, caller, function, arguments, seconds))

@@ -7,9 +7,9 @@ from sanic import Blueprint, HTTPResponse, Request
 
 from pyengine import db
 from pyengine.errors import KilolockError
-from pyengine.query import QueryDoor
 from server.auth import caller_of
 from server.bodies import read_body
+from server.readers import Readers
 
 _BODY_BYTES: Final = 1 << 20
 
@@ -36,6 +36,6 @@ async def query(request: Request) -> HTTPResponse:
         question = msgspec.json.decode(body, type=_Question)
     except (msgspec.DecodeError, UnicodeDecodeError) as exc:
         raise KilolockError("invalid_request", f'the body must be {{"sql": TEXT}}: {exc}') from exc
-    door: QueryDoor = request.app.ctx.query_door
-    answer = await door.ask(question.sql)
+    readers: Readers = request.app.ctx.readers
+    answer = await readers.run(readers.door.ask(question.sql))
     return HTTPResponse(msgspec.json.encode(answer), content_type="application/json")

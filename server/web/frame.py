@@ -3,7 +3,6 @@
 Views read through the views and functions of schema kl that analysts may use, which mask secrets.
 """
 
-import asyncio
 import hashlib
 import json
 import mimetypes
@@ -25,10 +24,10 @@ from sanic.exceptions import NotFound, SanicException
 
 from pyengine import db
 from pyengine.errors import KilolockError
-from pyengine.places import Places
 from pyengine.query import QueryDoor
 from server.auth import COOKIE, caller_of
 from server.bodies import read_body
+from server.readers import Readers
 from server.replica import following
 from server.web import differences, pictures, text
 from server.web.compression import compressed
@@ -102,7 +101,7 @@ class Reader:
         self._request = request
         self._is_placed = is_placed
         self._is_limited = False
-        self.door: QueryDoor = request.app.ctx.query_door
+        self.door: QueryDoor = request.app.ctx.readers.door
 
     async def rows(self, query: str, **values: object) -> list[Any]:
         """Return the rows of a query. Each has its columns as attributes. Raises `query_busy`."""
@@ -129,7 +128,7 @@ class Reader:
         complete: fail if one is unreachable, instead of reading only this state's database.
         """
         if self._is_placed:
-            main: db.Database = self._request.app.ctx.readers.main
+            main: db.Database = self._request.app.ctx.readers.places.main
             try:
                 async with main.transaction(caller_of(self._request), read_only=True) as conn:
                     return await Reader(conn, self._request).rows(query, **values)
@@ -169,36 +168,39 @@ def route(view: View) -> Callable[[Request], Coroutine[Any, Any, HTTPResponse]]:
     """Return the handler of a view."""
 
     async def handle(request: Request) -> HTTPResponse:
+        readers: Readers = request.app.ctx.readers
         arguments = await read_arguments(request)
-
-        async def show(reader: Reader) -> HTTPResponse:
-            template, values = await view(reader, arguments)
-            drift = await reader.row(_DRIFT_COUNT)
-            # A large page must not stall Terraform's requests on the event loop.
-            page = await asyncio.to_thread(
-                render, request, template, drift_count=drift.found, **values
-            )
-            return await compressed(request, page)
-
-        async def read(database: db.Database, caller: db.Caller) -> HTTPResponse:
-            # A page can deadlock with a migration, which locks the views in another order.
-            reader = partial(Reader, request=request, is_placed=database is not places.main)
-            return await database.run(lambda conn: show(reader(conn)), caller, read_only=True)
-
-        caller = caller_of(request)
-        places: Places = request.app.ctx.readers
-        replica = request.app.ctx.replica
-        if replica:
-            try:
-                async with following(replica, places.main, caller) as conn:
-                    return await show(Reader(conn, request))
-            except KilolockError as exc:
-                if exc.code == "query_busy":  # it would be as slow on the primary
-                    raise
-        state = arguments.get("state") or arguments.get("name") or None
-        return await places.run(state, caller, read)
+        return await readers.run(_respond(readers, view, request, arguments))
 
     return handle
+
+
+async def _respond(
+    readers: Readers, view: View, request: Request, arguments: Arguments
+) -> HTTPResponse:
+    """Run a view on the replica if that is up to date, or else in the database of its state."""
+    caller, places = caller_of(request), readers.places
+
+    async def show(reader: Reader) -> HTTPResponse:
+        template, values = await view(reader, arguments)
+        drift = await reader.row(_DRIFT_COUNT)
+        page = render(request, template, drift_count=drift.found, **values)
+        return await compressed(request, page)
+
+    async def read(database: db.Database, caller: db.Caller) -> HTTPResponse:
+        # A page can deadlock with a migration, which locks the views in another order.
+        reader = partial(Reader, request=request, is_placed=database is not places.main)
+        return await database.run(lambda conn: show(reader(conn)), caller, read_only=True)
+
+    if readers.replica:
+        try:
+            async with following(readers.replica, places.main, caller) as conn:
+                return await show(Reader(conn, request))
+        except KilolockError as exc:
+            if exc.code == "query_busy":  # it would be as slow on the primary
+                raise
+    state = arguments.get("state") or arguments.get("name") or None
+    return await places.run(state, caller, read)
 
 
 async def send_file(request: Request, name: str) -> HTTPResponse:

@@ -1,12 +1,16 @@
 """Slow readers do not delay Terraform, and do not run forever."""
 
+import os
+import re
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+import psycopg
 import pytest
 
 from server.readers import REPORTS, SESSIONS
 from tests.support.documents import lock_info, resource, state
+from tests.support.replicas import following
 from tests.support.service import running_server
 from tests.support.waiting import wait_for
 
@@ -14,6 +18,8 @@ _BLOCKED = """
     select count(*) from pg_stat_activity
     where datname = current_database() and wait_event_type = 'Lock'
 """
+_LOCKED_VIEW = "select from pg_locks where relation = 'kl.states'::regclass and mode ~ 'Exclusive'"
+_REPLAY = "select pg_get_wal_replay_pause_state()"
 
 
 @contextmanager
@@ -39,6 +45,63 @@ def test_terraform_works_while_readers_hang(service, backend, method, path):
         assert service.rows(_BLOCKED)[0][0] <= SESSIONS
         assert backend.unlock(lock_info("a")).status_code == 200
     assert 200 in {reader.result().status_code for reader in readers}
+
+
+def test_terraform_works_while_a_page_computes(newest_cluster, tmp_path):
+    """Reading a FIFO stands for a long computation: it never yields to the event loop."""
+    fifo = tmp_path / "fifo"
+    os.mkfifo(fifo)
+    stall = f"import server.web.pictures as p; p.lanes = lambda _: list(open('{fifo}'))"
+    with (
+        newest_cluster.clone() as database,
+        running_server(database, prelude=stall) as server,
+        ThreadPoolExecutor() as threads,
+    ):
+        backend = server.backend()
+        backend.post(state(1, resource())).raise_for_status()
+        page = threads.submit(server.client.get, f"/ui/state?name={backend.name}")
+        with fifo.open("w"):  # returns when the page has opened it
+            assert backend.post(state(2, resource("b"))).status_code == 200
+            assert backend.get().json()["serial"] == 2
+            assert not page.done()
+        assert page.result().status_code == 200
+
+
+@pytest.mark.slow
+def test_terraform_reads_from_the_replica_while_pages_hang_there(newest_cluster):
+    with newest_cluster.clone() as database, following(database) as replica:
+        with (
+            running_server(
+                database, KL_READ_URL=replica.conninfo("kl_server", database.name)
+            ) as server,
+            psycopg.connect(replica.conninfo("postgres", database.name), autocommit=True) as there,
+            ThreadPoolExecutor(20) as threads,
+        ):
+            backend, document = server.backend(), state(1, resource())
+            backend.post(document).raise_for_status()
+            with blocked_readers(server):
+                server.rows("select pg_switch_wal()")
+                wait_for(lambda: there.execute(_LOCKED_VIEW).fetchall())
+                for _ in range(20):
+                    threads.submit(server.client.get, "/ui")
+                wait_for(lambda: there.execute(_BLOCKED).fetchone()[0] >= SESSIONS)
+                # From here on, only the replica has the document.
+                there.execute("select pg_wal_replay_pause()")
+                wait_for(lambda: there.execute(_REPLAY).fetchone() == ("paused",))
+                server.superuser.execute("update kl_internal.objects set body = '{}'")
+                found = backend.get().json()["resources"]
+                blocked = there.execute(_BLOCKED).fetchone()
+                there.execute("select pg_wal_replay_resume()")
+            server.rows("select pg_switch_wal()")
+        assert (found, blocked) == (document["resources"], (SESSIONS,))
+
+
+def test_the_map_of_a_state_with_many_modules_counts_every_resource(service, backend):
+    resources = [resource(f"r{no}", module=f"module.m{no // 2}") for no in range(2000)]
+    backend.post(state(1, *resources)).raise_for_status()
+    page = service.client.get(f"/ui/state?name={backend.name}").raise_for_status().text
+    assert "(others)" in page
+    assert len(re.findall("h1v1h-1z", page)) == 2 * len(resources)  # a wide and a tall map
 
 
 def test_scrapes_share_one_connection(service, backend):

@@ -50,9 +50,12 @@ class Server:
 
 
 @contextmanager
-def serving(*words: str, **env: str) -> Iterator[tuple[subprocess.Popen[str], str]]:
-    """Run `kld serve` inside the block; lend the process and its URL."""
-    command = [sys.executable, "-c", _SERVE, "serve", "--listen", "127.0.0.1:0", *words]
+def serving(
+    *words: str, prelude: str = "", **env: str
+) -> Iterator[tuple[subprocess.Popen[str], str]]:
+    """Run `kld serve` inside the block; lend the process and its URL. It first runs `prelude`."""
+    code = f"{prelude}\n{_SERVE}"
+    command = [sys.executable, "-c", code, "serve", "--listen", "127.0.0.1:0", *words]
     clean = {k: v for k, v in os.environ.items() if not k.startswith(("KL_", "TF_", "PG"))}
     with subprocess.Popen(command, env=clean | env, stdout=subprocess.PIPE, text=True) as process:
         try:
