@@ -87,6 +87,8 @@ async def show_outputs(reader: Reader, arguments: Arguments) -> Page:
     page = await reader.rows(
         _READS, source=only, patterns=like_patterns(words), rows=_PAGE_READS, skip=skipped
     )
+    if skipped and not page:
+        return await show_outputs(reader, arguments | {"skip": ""})
     names = dict(await reader.rows(_NAMES, ids=[read.state_id for read in page]))
     reads = [(read.source, names[read.state_id]) for read in page if read.state_id in names]
     counts = {read.source: read.output_count for read in page}

@@ -71,6 +71,8 @@ async def show_found(reader: Reader, arguments: Arguments) -> Page:
     partial = bool(arguments.get("partial"))
     given = chosen | {"q": words, "root": ROOT, "partial": partial}
     rows = await reader.rows(_FOUND, rows=PAGE_ROWS, skip=skipped, **given)
+    if skipped and not rows:
+        return await show_found(reader, arguments | {"skip": ""})
     named = []
     if words and not state:
         named = await reader.rows(_NAMED_STATES, patterns=like_patterns(words))

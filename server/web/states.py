@@ -124,6 +124,8 @@ async def show_states(reader: Reader, arguments: Arguments) -> Page:
     matches = await reader.row(
         _MATCHES, prefix=prefix, patterns=like_patterns(words), rows=_PAGE_STATES, skip=skipped
     )
+    if skipped and not matches.page:
+        return await show_states(reader, arguments | {"skip": ""})
     since = datetime.now(UTC) - timedelta(days=_SHOWN_DAYS)
     changes: dict[object, list[Any]] = {}
     await reader.rows(_SET_LOCAL, value="on")  # kl.state_history reads this database only
@@ -198,6 +200,8 @@ async def show_history(reader: Reader, arguments: Arguments) -> Page:
     history = await reader.rows(
         _HISTORY, name=state.name, most=end + 1, first=skipped, detailed=end
     )
+    if skipped and not history:
+        return await show_history(reader, arguments | {"skip": ""})
     return "history.html", {
         "state": state,
         "changes": history[:_PAGE_CHANGES],

@@ -109,8 +109,19 @@ def test_filters_and_directories(estate):
     page = estate.client.get("/ui?prefix=prod/").text
     groups = re.findall(r'prefix=([^"]+)"><span.*?"q">(\d+)<', page)
     assert groups == [("prod%2Feu%2F", "13"), ("prod%2Fus%2F", "13")]
-    for query in ("q=%25", "q=_", "q=%5C", "prefix=pro_", "skip=999"):
+    for query in ("q=%25", "q=_", "q=%5C", "prefix=pro_"):
         assert "No state matches" in estate.client.get(f"/ui?{query}").text
+
+
+@pytest.mark.parametrize(
+    "path", ["/ui?q=eu", "/ui/outputs?q=eu", "/ui/find?q=i-1", f"/ui/history?name={name(0)}"]
+)
+def test_a_link_past_the_last_page_shows_the_first(estate, path):
+    first, beyond = (
+        re.findall('href="(.*?)"', estate.client.get(url).raise_for_status().text.split("<main")[1])
+        for url in (path, f"{path}&skip=999")
+    )
+    assert beyond == first
 
 
 def test_a_whole_id_comes_before_partial_matches(estate):
