@@ -2,7 +2,9 @@
 
 import asyncio
 import json
+from pathlib import Path
 
+import psycopg
 import pytest
 
 from pyengine import install
@@ -16,6 +18,11 @@ MASK = "(sensitive value)"
 _BLOCK = {"block": {"attributes": [{"name": "arn", "sensitive": True}], "block_types": []}}
 _SCHEMA = "select kl.cache_provider_schema('p', 'h', '{}', %s, p_state => %s)"
 _BACKLOG = "select distinct state_id from kl_internal.cache_backlog"
+_FILES = """
+    select relname, current_setting('data_directory') || '/' || pg_relation_filepath(oid)
+    from pg_class
+    where pg_relation_filepath(oid) is not null
+"""
 _SHOWN = "select arn, attributes ->> 'arn' from resources where state_name = 's' and name = 'a'"
 
 
@@ -94,6 +101,19 @@ def test_a_state_that_appears_while_a_schema_is_cached(database, root):
     assert rows(root, "select arn from resources") == [(MASK,)] * 4
 
 
+def test_a_schema_is_not_cached_with_an_old_snapshot(root):
+    """It would miss the rows that were cached since, and leave them unmasked."""
+    root.execute("begin isolation level repeatable read")
+    with pytest.raises(psycopg.Error, match="isolation level"):
+        cache_schema(root)
+    root.execute("rollback")
+
+
+def test_the_backlog_of_a_state_that_is_gone_is_removed(root):
+    root.execute("select kl_internal.invalidate_states(array[gen_random_uuid()])")
+    fill(root)
+
+
 def test_verify_finds_a_wrong_cache_and_reset_repairs_it(database, root):
     put(database, "s", state(1, pair()))
     for corruption in (
@@ -122,6 +142,24 @@ def test_scrub_and_prune_leave_no_copy(database, root):
         assert rows(root, copies)
         root.execute(f"select kl.{removal}")
         assert not rows(root, copies)
+
+
+def test_the_documented_steps_remove_a_scrubbed_id_from_the_data_files(database, root):
+    def files_with_secret():
+        root.execute("checkpoint")
+        files = rows(root, _FILES)
+        return {name for name, path in files if b"hunter22" in Path(path).read_bytes()}
+
+    for serial, value in enumerate(("hunter22", "new"), 1):
+        put(database, "s", state(serial, resource("a", instance({"id": value})), resource("b")))
+        if serial == 1:
+            root.execute("analyze")
+    assert rows(root, "select * from kl.scrub_state('s', 'hunter22', true)") == []
+    assert {"resource_cache", "pg_statistic"} <= files_with_secret()
+    fill(root)
+    root.execute("analyze")
+    root.execute("vacuum full")
+    assert files_with_secret() == set()
 
 
 def test_ids_of_any_shape_are_cached(database, root):

@@ -19,14 +19,14 @@ begin
     end if;
     perform kl_internal.require_read_committed();
     for v_state in
-        select s.id, s.environment_id
-        from kl_internal.states as s
-        where s.id in (select b.state_id from kl_internal.cache_backlog as b)
+        select b.state_id as id, s.environment_id
+        from (select distinct b.state_id from kl_internal.cache_backlog as b) as b
+        left join kl_internal.states as s on s.id = b.state_id  -- a backlog can outlive its state
         order by random()  -- several servers then work on different states
         limit 50
     loop
         exit when v_batches > 0 and clock_timestamp() > v_until;
-        if pg_try_advisory_xact_lock_shared(
+        if v_state.environment_id is null or pg_try_advisory_xact_lock_shared(
             kl_internal.environment_key(v_state.environment_id)
         ) then
             v_batches := v_batches + kl_internal.fill_state(v_state.id, v_until);

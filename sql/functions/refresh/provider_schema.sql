@@ -88,6 +88,7 @@ begin
         return;
     end if;
     perform kl_internal.require_permission('state:write', p_everywhere => true);
+    perform kl_internal.require_read_committed();  -- an older snapshot would miss cached rows
     insert into kl_internal.provider_schemas as p (source, hash, provider, version)
     values (p_source, p_hash, p_provider, p_version)
     on conflict (source, hash) do update
@@ -112,7 +113,7 @@ comment on function kl.cache_provider_schema(text, text, jsonb, jsonb, text, tex
 
 p_resources: each resource type with its schema. With p_state, the schemas apply only to that state.
 Without it they apply to all environments, which needs state:write for the whole installation.
-Locks: state row, with p_state. Raises: KL001, KL101, KL102, KL201, KL206.';
+Locks: state row, with p_state. Raises: KL001, KL002, KL101, KL102, KL201, KL206.';
 
 create or replace view kl.provider_schemas
 with (security_barrier)
