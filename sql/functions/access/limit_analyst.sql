@@ -24,5 +24,5 @@ comment on function kl.limit_analyst(text, text[]) is
 'Restrict the role of an analyst to some environments.
 
 An empty list removes the limit. The limit belongs to the name of the role: set it again after a
-rename. Query plans still tell whether a name exists in another environment.
+rename. EXPLAIN ANALYZE still reveals the names, addresses, IDs and ARNs of other environments.
 Raises: KL001, KL101, KL102, KL206.';
