@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Final
 
-from cli.client import decode
+from cli import client
 from cli.http_client import open_http
 from cli.output import kl_command
 from cli.planning.hints import print_notice
@@ -44,6 +44,16 @@ def begin(project: Project, manifest: Manifest, *, locks: bool = True) -> str:
     return apply_id
 
 
+def has_written(project: Project, apply_id: str) -> bool:
+    """Tell whether an apply has saved a version of the state."""
+
+    async def work() -> bytes:
+        async with open_http(project.settings) as server:
+            return await server.call("apply_run_status", {"apply_id": apply_id})
+
+    return client.decode(client.run(work))["to_version_id"] is not None
+
+
 def finish(project: Project, apply_id: str, status: str, error: str | None = None) -> None:
     """Record the outcome."""
     left = project.call("finish_scoped_apply", apply_id=apply_id, status=status, error=error)
@@ -66,7 +76,8 @@ def watching(
         async with open_http(replace(project.settings, retry_max=0)) as server:
             while not done.wait(_POLL_SECONDS):
                 with suppress(KilolockError):  # Terraform outlives an outage, too
-                    run = decode(await server.call("apply_run_status", {"apply_id": apply_id}))
+                    text = await server.call("apply_run_status", {"apply_id": apply_id})
+                    run = client.decode(text)
                     if run["status"] == "aborted":
                         reasons.append(run["error_summary"] or "no reason given")
                         return

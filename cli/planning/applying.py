@@ -71,6 +71,8 @@ def apply_plan(
         outputs = WithheldOutputs(project)
         if manifest.lane == NATIVE:
             outputs.read(run.name)
+        if code == 0 or (manifest.outputs and apply_run.has_written(project, apply_id)):
+            outputs.add_left_out(manifest)
         if code == 0:
             _compute_outputs(project, apply_id, outputs, manifest, flags)
         outputs.report()

@@ -20,6 +20,7 @@ from cli.planning.saved_plan import Manifest, inputs_of_outputs
 from pyengine.errors import KilolockError
 
 _ROUNDS: Final = 8  # a colleague who overtakes a round computes the output, too
+_SUPERSEDED: Final = "another apply changed it after the plan"
 _DIFF: Final = re.compile(r"^Changes to Outputs:\n((?:(?: .*)?\n)*)", re.MULTILINE)
 
 
@@ -29,6 +30,7 @@ class WithheldOutputs:
     def __init__(self, project: Project) -> None:
         self._project = project
         self._pending: set[Node] = set()
+        self._superseded: set[Node] = set()  # these may be checked, but not changed
         self._given_up: dict[str, set[Node]] = {}  # by reason
 
     def read(self, slice_name: str) -> None:
@@ -42,13 +44,17 @@ class WithheldOutputs:
         for found in slices:
             self._pending = _nodes(found["skipped"])
             superseded = _nodes(found.get("superseded", ()))  # since 0.3.0
-            self._give_up(superseded, "another apply changed it after the plan")
+            self._superseded |= superseded
+            self._give_up(superseded - self._pending, _SUPERSEDED)
+
+    def add_left_out(self, manifest: Manifest) -> None:
+        """Add the outputs that the plan left for after the apply."""
+        self._pending |= _nodes(manifest.outputs)
 
     def compute(
         self, manifest: Manifest, flags: Sequence[str], apply: Callable[[Round], bool]
     ) -> None:
         """Write the outputs, and hold all that they read. apply: returns whether it succeeded."""
-        self._pending |= _nodes(manifest.outputs)
         if self._pending and manifest.output_inputs is not None:
             # Other files or variables would give values that nobody reviewed.
             pending = [key.removeprefix("output.") for _, key in self._pending]
@@ -88,6 +94,7 @@ class WithheldOutputs:
                     self._give_up({node}, f"this checkout would also change {names(reads)}")
         if last and last.cut:
             self._give_up(self._exposed(last), "it is sensitive only in the state")
+            self._give_up(_changed(last) & self._superseded & self._pending, _SUPERSEDED)
         elif self._pending == nodes:
             self._give_up(set(nodes), "it cannot be planned on its own")
         return last if self._pending == nodes else None
@@ -109,12 +116,15 @@ class WithheldOutputs:
 
     def _print_written(self, last: Round) -> None:
         """Show Terraform's diff, since the plan that the user saw did not have these values."""
-        changed = {change.node for change in last.plan.changes if is_root_output(change.node)}
-        if written := changed.difference(self._pending, *self._given_up.values()):
+        if written := _changed(last).difference(self._pending, *self._given_up.values()):
             print_notice(f"updated from this checkout after the apply: {names(written)}")
             for diff in _DIFF.findall(last.output.decode(errors="replace")):
                 for line in diff.rstrip().splitlines():
                     print_notice(line)
+
+
+def _changed(last: Round) -> set[Node]:
+    return {change.node for change in last.plan.changes if is_root_output(change.node)}
 
 
 def _nodes(outputs: Iterable[str]) -> set[Node]:

@@ -2,10 +2,18 @@
 
 import pytest
 
-from tests.support.documents import encoded, state
+from tests.support.documents import encoded, lock_info, state
 from tests.support.scoped_plans import run
 
 pytestmark = pytest.mark.slow
+
+BOTH = 'output "both" { value = [terraform_data.a.output, terraform_data.b.output] }'
+FAILING = """
+    resource "terraform_data" "c" {
+      input = terraform_data.a.output
+      provisioner "local-exec" { command = "false" }
+    }
+"""
 
 
 def configuration(a, b, value, more=""):
@@ -82,14 +90,8 @@ def test_an_output_keeps_the_newer_value_of_a_data_source(backend, team, tmp_pat
 def test_a_failed_apply_names_the_output_that_it_skipped(team):
     ours, theirs = team
     value = "[T.a.output, T.b.output]"
-    failing = """
-        resource "terraform_data" "c" {
-          input = terraform_data.a.output
-          provisioner "local-exec" { command = "false" }
-        }
-    """
     ours.apply(configuration(0, 0, value))
-    ours.write(configuration(1, 0, value) + failing)
+    ours.write(configuration(1, 0, value) + FAILING)
     run(ours, "plan -target=T.a -target=T.c -out=saved")
     theirs.apply(configuration(0, 1, value))
     assert "not up to date: output.o (the apply failed" in run(ours, "apply saved", 1).err
@@ -123,3 +125,49 @@ def test_the_change_of_an_output_after_the_apply_is_shown(terraform, more, shown
     notices = run(terraform, "apply -target=T.a -auto-approve -json").err
     assert "computed after the apply: output o" in notices
     assert notices.endswith(f"after the apply: output.o\nkl:   ~ o = {shown}\n")
+
+
+@pytest.mark.parametrize(
+    ("value", "edit"),
+    [
+        ("T.a.id", configuration(0, 1, "upper(T.a.id)")),
+        ("T.a.id", configuration(0, 1, "null")),
+        ("T.a.output", configuration(0, 1, "null")),
+    ],
+    ids=["edited", "removed", "removed while the plan changes it"],
+)
+def test_an_older_plan_keeps_a_colleagues_output_if_a_resource_changed_too(
+    backend, team, value, edit
+):
+    ours, theirs = team
+    ours.apply(configuration(0, 0, value) + BOTH)
+    ours.write(configuration(1, 0, value) + BOTH)
+    run(ours, "plan -target=T.a -out=saved")
+    theirs.apply(edit + BOTH)
+    wanted = backend.get().json()["outputs"].get("o")
+    assert "output.o (another apply changed it" in run(ours, "apply saved").err
+    outputs = backend.get().json()["outputs"]
+    assert (outputs.get("o"), outputs["both"]["value"]) == (wanted, [1, 1])
+
+
+def test_a_colleagues_output_that_is_still_right_is_not_named(backend, team):
+    ours, theirs = team
+    value = "max(T.a.input, T.b.input)"
+    ours.apply(configuration(0, 5, value))
+    ours.write(configuration(1, 5, value))
+    run(ours, "plan -target=T.a -out=saved")
+    theirs.apply(configuration(0, 9, value))
+    assert "not up to date" not in run(ours, "apply saved").err
+    assert output(backend)["value"] == 9
+
+
+def test_a_failed_apply_names_the_output_that_its_plan_left_out(backend, terraform):
+    value = "[T.a.output, T.b.output]"
+    terraform.apply(configuration(0, 0, value))
+    terraform.write(configuration(1, 1, value) + FAILING)
+    planned = run(terraform, "plan -target=T.a -target=T.c -out=saved")
+    assert "computed after the apply: output o" in planned.err
+    assert backend.lock(lock_info("colleague")).is_success
+    assert "not up to date" not in run(terraform, "apply saved", 1).err  # nothing has changed
+    assert backend.unlock(lock_info("colleague")).is_success
+    assert "not up to date: output.o (the apply failed" in run(terraform, "apply saved", 1).err

@@ -118,6 +118,7 @@ def stored_output(backend):
         ("old", "old", "new", "superseded"),
         ("old", "old", None, "superseded"),
         (None, None, "new", "superseded"),
+        ("old", "ours", None, "superseded"),
         ("old", "ours", "new", "skipped"),
         ("old", None, "new", "skipped"),
         ("old", "new", "new", None),

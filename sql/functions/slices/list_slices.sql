@@ -61,6 +61,6 @@ comment on function kl.list_slices(text, text) is
 p_slice: only this one. outdated: another client has changed something in it since it was written
 last. made: addresses outside of writes where something was created through the
 slice. skipped: the outputs that the last write left out, because they were computed from something
-that had changed, or another client had written them. superseded: the outputs that it did not
-change, and left as another client had written them.
+that had changed, or another client had written them. superseded: the outputs that another client
+had deleted, or had changed while the write did not. An output can be in both lists.
 Raises: KL001, KL101, KL102, KL201, KL206.';

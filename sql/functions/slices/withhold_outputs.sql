@@ -1,7 +1,7 @@
 -- No lock protects the outputs of a scoped apply, so take those out of its write that may be wrong.
 -- p_stale: an object that they read has changed.
--- skipped: the client must compute these again. superseded: the plan does not change these and
--- another client has, so the stored value probably comes from a newer configuration.
+-- skipped: the client must compute these again. superseded: another client has deleted these, or
+-- changed them while the plan does not, probably with a newer configuration. An output can be both.
 create or replace function kl_internal.withhold_outputs(
     p_slice   kl_internal.slices,
     p_run_id  text,
@@ -35,26 +35,27 @@ begin
     withheld as materialized (
         select
             c.address, c.id,
-            not p_stale and c.digest is not distinct from (
+            f.is_foreign and (c.id is null or c.digest is not distinct from (
                 select b.digest
                 from kl_internal.objects_at(
                     p_slice.state_id, v_base_no, kl_internal.exact_paths(array[p.path])
                 ) as b
-            ) as is_superseded
+            )) as is_superseded
         from changed as c
         cross join lateral (select kl_internal.address_path(c.address)) as p (path)
-        where p_stale or (
+        cross join lateral (
             -- Whether another client was the last to write or delete it, after the base.
-            select
-                v.version_no > v_base_no and v.version_no <> p_slice.serial_no
-                    and (v.run_id = p_run_id) is not true
+            select count(*) > 0 as is_foreign
             from kl_internal.state_versions as v
             where v.state_id = p_slice.state_id and v.version_no = coalesce(c.opened_no, (
                 select max(o.closed_no)
                 from kl_internal.objects as o
                 where o.state_id = p_slice.state_id and o.closed_no is not null and o.path = p.path
             ))
-        )
+                and v.version_no > v_base_no and v.version_no <> p_slice.serial_no
+                and (v.run_id = p_run_id) is not true
+        ) as f
+        where p_stale or f.is_foreign
     ),
     unstaged as (
         delete from kl_internal.staged_objects as s
@@ -63,7 +64,7 @@ begin
     select
         array(select unnest(p_changes.closed) except select w.id from withheld as w),
         p_changes.skipped || array(
-            select substr(w.address, 8) from withheld as w where not w.is_superseded
+            select substr(w.address, 8) from withheld as w where p_stale or not w.is_superseded
             union
             -- Also unchanged ones: two applies can change "a && b" although neither sees it.
             select substr(w.address, 8)
