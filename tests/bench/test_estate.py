@@ -54,6 +54,7 @@ LIMITS = {
     "filter / plain table": 4,
     "join / plain table": 10,
     "join after two filters / plain table": 10,
+    "steepest query or search / states": 1.5,
     **dict.fromkeys(("one state", "its resources", "its outputs"), 1.5),
     **dict.fromkeys(("/ui", "/ui?prefix=prod/", "/ui/outputs", "search for an ID"), 2),
 }
@@ -79,7 +80,7 @@ def measure(databases, *, everything=True):
                 "KL_DATABASE_URL": database.conninfo(),
                 "KL_QUERY_URL": database.conninfo("kl_query"),
             }
-            _, url = stack.enter_context(serving(KL_QUERY_SECONDS="90", **urls))
+            _, url = stack.enter_context(serving(**urls, **_timeout(size)))
             clients[size] = stack.enter_context(httpx.Client(base_url=url, timeout=300))
         times = {size: {} for size in clients}
 
@@ -98,6 +99,11 @@ def measure(databases, *, everything=True):
             for size, client in clients.items():
                 times[size]["state GET during 16 searches"] = get_during_searches(client)
         return times
+
+
+def _timeout(size):
+    """Up to 2,000 states, every query must finish within the default timeout."""
+    return {"KL_QUERY_SECONDS": "90"} if size > 2000 else {}
 
 
 def shipped_queries():
@@ -149,6 +155,9 @@ def show(title, times):
         net = {name: taken[name] - taken["select 1"] for name in QUERIES}
         for name in ("filter", "join", "join after two filters"):
             ratios.add(size, {f"{name} / plain table": net[name] / net["plain table"]})
-        ratios.add(size, {name: value / times[min(times)][name] for name, value in taken.items()})
+        growth = {name: value / times[min(times)][name] for name, value in taken.items()}
+        ratios.add(size, growth)
+        if scans := [v for name, v in growth.items() if name.endswith((".sql", "text search"))]:
+            ratios.add(size, {"steepest query or search / states": max(scans) * min(times) / size})
     absolute.show()
     ratios.show()
