@@ -41,7 +41,8 @@ def translate(exc: psycopg.Error) -> KilolockError:
     if connection_failed(exc):
         return KilolockError(
             "database_unavailable",
-            "the database cannot be reached or ended the connection; try again",
+            "the database cannot be reached, has no free connection, or ended the connection;"
+            " try again",
             sqlstate=sqlstate,
         )
     if sqlstate in _INVALID_TEXT or (sqlstate is None and isinstance(exc, psycopg.DataError)):

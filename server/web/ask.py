@@ -1,12 +1,13 @@
 """SQL queries, saved or typed, for tokens that may view the whole installation."""
 
 import time
-from functools import cache
+from functools import cache, partial
 from typing import Any, Final
 
 from pyengine.errors import KilolockError
 from pyengine.install import tree
-from server.web.frame import Arguments, Page, Reader, load_json
+from pyengine.query import QueryDoor
+from server.web.frame import Arguments, DeferredPage, Page, Reader, load_json
 
 _SHOWN_ROWS: Final = 200
 _NUMBERS: Final = ("smallint", "integer", "bigint", "numeric", "real", "double precision")
@@ -30,26 +31,26 @@ _GROUPS: Final = {
 _OTHERS: Final = "Contents"
 
 
-async def show_ask(reader: Reader, arguments: Arguments) -> Page:
+async def show_ask(reader: Reader, arguments: Arguments) -> Page | DeferredPage:
     """Show the saved questions and, for one of them, the answer. A question in `sql` only shows."""
     await reader.rows("select kl.require_query()")
     chosen = arguments.get("question", "")
     question = _questions().get(chosen)
     if question is None:
         return _page(arguments.get("sql", ""))
-    return await _answer(reader, question, chosen)
+    return partial(_answer, reader.door, question, chosen)
 
 
-async def answer_question(reader: Reader, arguments: Arguments) -> Page:
+async def answer_question(reader: Reader, arguments: Arguments) -> DeferredPage:
     """Show the answer to a question that somebody typed."""
     await reader.rows("select kl.require_query()")
-    return await _answer(reader, arguments.get("sql", ""))
+    return partial(_answer, reader.door, arguments.get("sql", ""))
 
 
-async def _answer(reader: Reader, sql: str, chosen: str = "") -> Page:
+async def _answer(door: QueryDoor, sql: str, chosen: str = "") -> Page:
     started = time.monotonic()
     try:
-        answer = await reader.door.ask(sql)
+        answer = await door.ask(sql)
     except KilolockError as exc:
         return _page(sql, chosen, status=400, error=exc)
     rows = [load_json(bytes(row)) for row in answer.rows[:_SHOWN_ROWS]]

@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager
 from decimal import Decimal
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 from urllib.parse import parse_qs
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
@@ -32,6 +32,8 @@ from server.replica import following
 from server.web import differences, pictures, text
 from server.web.compression import compressed
 from server.web.public_url import base_url, with_public_links
+
+T = TypeVar("T")
 
 _FOLDER: Final = Path(__file__).parent
 _FILES: Final = {path.name: path.read_bytes() for path in sorted((_FOLDER / "static").iterdir())}
@@ -161,7 +163,9 @@ class Reader:
 Arguments = dict[str, str]
 # What a view returns: the name of its template, and what that shows.
 Page = tuple[str, dict[str, Any]]
-View = Callable[[Reader, Arguments], Awaitable[Page]]
+# Or the rest of its work, if that is slow and needs no Reader. It runs after the transaction.
+DeferredPage = Callable[[], Awaitable[Page]]
+View = Callable[[Reader, Arguments], Awaitable[Page | DeferredPage]]
 
 
 def route(view: View) -> Callable[[Request], Coroutine[Any, Any, HTTPResponse]]:
@@ -178,28 +182,33 @@ def route(view: View) -> Callable[[Request], Coroutine[Any, Any, HTTPResponse]]:
 async def _respond(
     readers: Readers, view: View, request: Request, arguments: Arguments
 ) -> HTTPResponse:
-    """Run a view on the replica if that is up to date, or else in the database of its state."""
+    async def read(reader: Reader) -> tuple[Page | DeferredPage, str | None]:
+        return await view(reader, arguments), (await reader.row(_DRIFT_COUNT)).found
+
+    state = arguments.get("state") or arguments.get("name") or None
+    page, drift_count = await _with_reader(readers, request, state, read)
+    template, values = await page() if callable(page) else page
+    return await compressed(request, render(request, template, drift_count=drift_count, **values))
+
+
+async def _with_reader(
+    readers: Readers, request: Request, state: str | None, work: Callable[[Reader], Awaitable[T]]
+) -> T:
+    """Run `work` on the replica if that is up to date, or else in the database of a state."""
     caller, places = caller_of(request), readers.places
 
-    async def show(reader: Reader) -> HTTPResponse:
-        template, values = await view(reader, arguments)
-        drift = await reader.row(_DRIFT_COUNT)
-        page = render(request, template, drift_count=drift.found, **values)
-        return await compressed(request, page)
-
-    async def read(database: db.Database, caller: db.Caller) -> HTTPResponse:
+    async def read(database: db.Database, caller: db.Caller) -> T:
         # A page can deadlock with a migration, which locks the views in another order.
         reader = partial(Reader, request=request, is_placed=database is not places.main)
-        return await database.run(lambda conn: show(reader(conn)), caller, read_only=True)
+        return await database.run(lambda conn: work(reader(conn)), caller, read_only=True)
 
     if readers.replica:
         try:
             async with following(readers.replica, places.main, caller) as conn:
-                return await show(Reader(conn, request))
+                return await work(Reader(conn, request))
         except KilolockError as exc:
             if exc.code == "query_busy":  # it would be as slow on the primary
                 raise
-    state = arguments.get("state") or arguments.get("name") or None
     return await places.run(state, caller, read)
 
 

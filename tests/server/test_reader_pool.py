@@ -18,6 +18,11 @@ _BLOCKED = """
     select count(*) from pg_stat_activity
     where datname = current_database() and wait_event_type = 'Lock'
 """
+_IDLE_READERS = """
+    select from pg_stat_activity
+    where datname = current_database() and application_name = 'kld reader'
+        and state = 'idle in transaction' and query ~ 'require_query|current_resource_drift'
+"""
 _LOCKED_VIEW = "select from pg_locks where relation = 'kl.states'::regclass and mode ~ 'Exclusive'"
 _REPLAY = "select pg_get_wal_replay_pause_state()"
 
@@ -102,6 +107,19 @@ def test_the_map_of_a_state_with_many_modules_counts_every_resource(service, bac
     page = service.client.get(f"/ui/state?name={backend.name}").raise_for_status().text
     assert "(others)" in page
     assert len(re.findall("h1v1h-1z", page)) == 2 * len(resources)  # a wide and a tall map
+
+
+def test_queries_in_the_web_ui_hold_no_connection_of_other_pages(service):
+    sleeping = """
+        select pid from pg_stat_activity
+        where datname = current_database() and wait_event = 'PgSleep'
+    """
+    with ThreadPoolExecutor(1) as threads:
+        asked = threads.submit(service.client.post, "/ui/ask", data={"sql": "select pg_sleep(99)"})
+        wait_for(lambda: service.rows(sleeping))
+        held = service.rows(_IDLE_READERS)
+        service.rows(f"select pg_cancel_backend(pid) from ({sleeping}) as s")
+    assert (held, asked.result().status_code) == ([], 400)
 
 
 def test_scrapes_share_one_connection(service, backend):
