@@ -11,4 +11,6 @@ where r.mode = 'managed'
     and r.arn <> '(sensitive value)'
 group by r.arn
 having count(*) > 1
+    -- Within a state, resources of different types can share an ARN: a topic and its policy.
+    and (min(r.state_id::text) <> max(r.state_id::text) or count(*) > count(distinct r.type))
 order by objects desc, arn;

@@ -1,18 +1,25 @@
 -- Which S3 buckets have no encryption of their own configured?
 -- Neither in the bucket nor by aws_s3_bucket_server_side_encryption_configuration in its state.
+-- masked: the deciding values are masked, so the bucket may be encrypted after all.
 select
     b.state_name,
     b.address,
-    b.attributes ->> 'bucket' as bucket
+    b.attributes ->> 'bucket' as bucket,
+    '(sensitive value)' in (
+        coalesce(b.attributes ->> 'bucket', ''),
+        coalesce(b.attributes ->> 'server_side_encryption_configuration', '')
+    ) as masked
 from kl.resources as b
 where b.type = 'aws_s3_bucket'
     and b.mode = 'managed'
     and b.deposed_key is null
-    and coalesce(b.attributes -> 'server_side_encryption_configuration', '[]') in ('[]', 'null')
+    and coalesce(b.attributes -> 'server_side_encryption_configuration', '[]')
+        in ('[]', 'null', '"(sensitive value)"')
     -- A subquery that does not depend on the bucket runs only once.
     and (b.state_id, coalesce(b.attributes ->> 'bucket', '')) not in (
         select e.state_id, coalesce(e.attributes ->> 'bucket', '')
         from kl.resources as e
         where e.type = 'aws_s3_bucket_server_side_encryption_configuration'
+            and e.attributes ->> 'bucket' <> '(sensitive value)'
     )
 order by b.state_name, b.address;

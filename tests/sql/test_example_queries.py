@@ -6,10 +6,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from psycopg.rows import dict_row
 
 from tests.support.clusters import Cluster, Database
 from tests.support.documents import Json, instance, lock_info, resource, state
 from tests.support.large import document
+from tests.support.readers import marks
 from tests.support.writing import put
 
 QUERIES = {path.stem: path for path in Path(__file__).parents[2].glob("sql/queries/*.sql")}
@@ -160,6 +162,57 @@ def test_a_query_has_its_answer(estate: Database, name: str) -> None:
         names = [column.name for column in cursor.description or ()]
         rows = [tuple(row[names.index(column)] for column in columns) for row in cursor]
     assert rows[: len(expected)] == expected
+
+
+def _ask(database, name, *columns):
+    with database.connect("kl_query") as analyst:
+        cursor = analyst.cursor(row_factory=dict_row).execute(QUERIES[name].read_bytes())
+        return [tuple(row[column] for column in columns) for row in cursor]
+
+
+def test_audits_list_what_they_cannot_judge(database):
+    """All strings of a state from Terraform 1.5 are masked, and one mask equals another."""
+    rule = {"type": "ingress", "cidr_blocks": ["0.0.0.0/0"], "ipv6_cidr_blocks": None}
+    resources = (
+        _aws("s3_bucket", "plain", instance({"bucket": "plain"})),
+        _aws("s3_bucket", "safe", instance({"bucket": "safe"})),
+        _aws("s3_bucket_server_side_encryption_configuration", "s", instance({"bucket": "safe"})),
+        _aws("security_group", "a", instance({"ingress": [rule]})),
+        _aws(
+            "security_group",
+            "b",
+            instance({"ingress": [rule]}, sensitive_attributes=marks("ingress")),
+        ),
+        _aws("security_group", "closed", instance({"ingress": []})),
+        _aws("security_group_rule", "c", instance(rule)),
+    )
+    put(database, "new", state(1, *resources))
+    put(database, "old", state(1, *resources) | {"terraform_version": "1.5.7"})
+    columns = "state_name", "address", "masked"
+    assert _ask(database, "unencrypted_buckets", *columns) == [
+        ("new", "aws_s3_bucket.plain", False),
+        ("old", "aws_s3_bucket.plain", True),
+        ("old", "aws_s3_bucket.safe", True),
+    ]
+    assert set(_ask(database, "public_ingress", *columns)) == {
+        (name, f"aws_security_group{rest}", name == "old" or rest == ".b")
+        for name in ("new", "old")
+        for rest in (".a", ".b", "_rule.c")
+    }
+
+
+def test_a_topic_and_its_policy_are_no_duplicates(database):
+    resources = [
+        _aws(kind, name, instance({"arn": f"arn:{arn}"}))
+        for kind, name, arn in (
+            ("sns_topic", "a", "once"),
+            ("sns_topic_policy", "a", "once"),
+            ("sns_topic", "b", "twice"),
+            ("sns_topic", "c", "twice"),
+        )
+    ]
+    put(database, "s", state(1, *resources))
+    assert _ask(database, "duplicated_arns", "arn") == [("arn:twice",)]
 
 
 @pytest.mark.slow
