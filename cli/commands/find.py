@@ -25,8 +25,9 @@ def find(ctx: click.Context, text: str, *, partial: bool) -> None:
     found = call(ctx, "locate_resources", text=text, partial=partial)
     if not found:
         raise click.ClickException(
-            "no resource matches; masked values are not searched, which includes states from before"
-            " Terraform 1.8 until kl refresh has cached their provider schemas"
+            "no resource matches; check the spelling, or try a part of the ID. Masked values are"
+            " not searched, nor the IDs in states from before Terraform 1.8 until kl refresh has"
+            " cached their provider schemas"
         )
     found.sort(key=lambda row: (row["state"], row["path"]))
     if format_of(ctx) == "json":

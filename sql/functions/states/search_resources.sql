@@ -18,6 +18,7 @@ declare
     v_words    text[] := regexp_split_to_array(trim(p_text), '\s+');
     -- An ID or ARN is one word with a digit or a sign.
     v_is_id    boolean := cardinality(v_words) = 1 and v_words[1] ~ '[0-9:/-]';
+    v_id       text := lower(v_words[1] collate "C");
     -- For LIKE. Paths have control characters in place of "[" and ".".
     v_patterns text[] := array(
         select '%' || regexp_replace(
@@ -30,15 +31,18 @@ begin
     select r.state_id, r.address, r.module, r.type, r.version_no, r.changed_at, r.actor, r.path
     from kl_internal.searched_resources(v_state_id) as r
     where lower(r.path) like all (v_patterns)
-        or v_is_id and (strpos(r.resource_id, v_words[1]) > 0 or strpos(r.arn, v_words[1]) > 0);
+        or v_is_id and (
+            strpos(lower(r.resource_id collate "C"), v_id) > 0
+            or strpos(lower(r.arn collate "C"), v_id) > 0
+        );
 end;
 $$;
 
 comment on function kl.search_resources(text, text) is
 'Search for resources by words in their addresses, or by a part of their ID or ARN.
 
-p_text: all words must be in the address, in upper or lower case. One word with a digit or one of
-":/-" is also looked up in IDs and ARNs, unless they are masked. An empty text finds everything.
+p_text: all words must be in the address. One word with a digit or one of ":/-" is also looked up in
+IDs and ARNs, unless they are masked. Case is ignored. An empty text finds everything.
 p_state: only this state. actor, changed_at: who changed the resource last, and when.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
@@ -65,10 +69,14 @@ set plan_cache_mode = force_custom_plan
 as $$
 declare
     v_state_id uuid := case when p_state is not null then kl.state_id(p_state) end;
-    v_id       text := trim(p_text);
+    v_id       text := btrim(p_text, E' \t\r\n' || chr(160));
+    -- Without what surrounds an ID in HCL, JSON, Markdown or Terraform's progress lines.
+    v_bare     text := regexp_replace(
+        rtrim(v_id, ','), '^(?:["''`](.+)["''`]|\[id=(.+)\])$', '\1\2'
+    );
 begin
     perform kl_internal.require_permission('state:view');
-    if not p_partial and v_id not in ('', '(sensitive value)') then
+    if not p_partial and v_bare not in ('', '(sensitive value)') then
         return query
         select
             coalesce(p_state, (
@@ -77,15 +85,18 @@ begin
             r.state_id, r.address, r.module, r.type, r.version_no, r.changed_at, r.actor, r.path,
             true
         from kl_internal.searched_resources(v_state_id) as r
-        where r.resource_id = v_id or r.arn = v_id;
+        where r.resource_id in (v_id, v_bare) or r.arn in (v_id, v_bare);
         if found then
             return;
         end if;
     end if;
     return query
     select coalesce(p_state, s.short_name), r.*, false
-    from kl.search_resources(p_text, p_state) as r
+    from kl.search_resources(v_id, p_state) as r
     left join kl.states as s on p_state is null and s.state_id = r.state_id;
+    if not found and v_bare not in ('', v_id) then
+        return query select r.* from kl.locate_resources(v_bare, p_state, true) as r;
+    end if;
 end;
 $$;
 
@@ -93,7 +104,8 @@ comment on function kl.locate_resources(text, text, boolean) is
 'Find the resources that have an ID or ARN, by index. If there are none, search for the string.
 
 The search and the columns are those of kl.search_resources. p_partial: search in any case. state:
-the name for commands. exact: the row comes from the index. Masked values are not found.
+the name for commands. exact: the row comes from the index. Masked values are not found. Quotes and
+white space around the string, a trailing comma and [id=...] are ignored.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- The instances of a state of this database or, for null, of all states in all databases. Inlined.
