@@ -49,7 +49,7 @@ def query(
 ) -> None:
     """Run one SELECT, VALUES, TABLE, WITH or EXPLAIN over the views of Kilolock.
 
-    Queries are read-only. Through a server, they need the permission admin.
+    Queries are read-only. Through a server, they need state:view for the whole installation.
     """
     if (sql is None) == (file is None):
         raise click.UsageError("give either a statement or -f FILE", ctx)
