@@ -1,6 +1,5 @@
 """What concerns all states: who reads whose outputs, and versions in use."""
 
-from collections import Counter
 from typing import Final
 
 from server.web.frame import Arguments, Page, Reader
@@ -49,7 +48,9 @@ _NAMES: Final = (
     "select s.state_id, s.short_name from kl.states as s where s.state_id = any (%(ids)s)"
 )
 _VERSIONS: Final = """
-    select s.terraform_version as version, array_agg(s.short_name order by s.short_name) as states
+    select
+        s.terraform_version as version, count(*) as total,
+        (array_agg(s.short_name order by s.short_name collate "C"))[:5] as states
     from kl.states as s
     group by s.terraform_version
     order by
@@ -92,9 +93,7 @@ async def show_outputs(reader: Reader, arguments: Arguments) -> Page:
     names = dict(await reader.rows(_NAMES, ids=[read.state_id for read in page]))
     reads = [(read.source, names[read.state_id]) for read in page if read.state_id in names]
     counts = {read.source: read.output_count for read in page}
-    readers = Counter(source for source, _ in reads)
-    levels = _levels(reads)
-    order = sorted(levels, key=lambda name: (levels[name], -readers[name], name))
+    order = _order(reads)
     place = {name: number for number, name in enumerate(order)}
     return "outputs.html", {
         "order": order,
@@ -111,14 +110,23 @@ async def show_outputs(reader: Reader, arguments: Arguments) -> Page:
     }
 
 
-def _levels(reads: list[tuple[str, str]]) -> dict[str, int]:
-    """Return how many states lie above each one. States that read each other share a level."""
-    levels = dict.fromkeys((name for pair in reads for name in pair), 0)
-    for _ in levels:  # no way is longer than this
-        for source, reader in reads:
-            if levels[reader] <= levels[source] < len(levels):
-                levels[reader] = levels[source] + 1
-    return levels
+def _order(reads: list[tuple[str, str]]) -> list[str]:
+    """Return the states, each below the last one that it reads, so that lines are short."""
+    waiting: dict[str, set[str]] = {name: set() for pair in sorted(reads) for name in pair}
+    for source, reader in reads:
+        waiting[reader].add(source)
+    order: list[str] = []
+    while waiting:
+        # The first without a source above it. Among states that read each other, there is none.
+        stack = [min(waiting, key=lambda name: bool(waiting[name]))]
+        while stack:
+            order.append(source := stack.pop())
+            del waiting[source]
+            for name in sorted(waiting, reverse=True):
+                if waiting[name] == {source}:
+                    stack.append(name)
+                waiting[name].discard(source)
+    return order
 
 
 async def show_versions(reader: Reader, _: Arguments) -> Page:

@@ -169,7 +169,10 @@ def _name_types(nodes: list[Any]) -> list[str]:
     for node in nodes:
         kind = split_address(node.config_address).type.rstrip(".").removeprefix("data.")
         types[kind.partition("_")[2].replace("_", " ") or kind] += node.instances
+    named = types.most_common(_NAMED_TYPES)
+    others = types.total() - sum(number for _, number in named)
     return [
         count(number, kind, f"{kind[:-1]}ies" if kind.endswith("y") else f"{kind}s")
-        for kind, number in types.most_common(_NAMED_TYPES)
+        for kind, number in [*named, ("other", others)]
+        if number
     ]

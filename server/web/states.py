@@ -22,6 +22,7 @@ _MATCHES: Final = """
         select s.state_id, s.short_name collate "C" as name, s.object_count
         from kl.states as s
         where starts_with(s.short_name, %(prefix)s) and s.short_name ilike all (%(patterns)s)
+            and %(version)s in ('', coalesce(nullif(s.terraform_version, ''), 'unknown'))
     )
     select
         count(*) as total, coalesce(sum(m.object_count), 0)::bigint as objects,
@@ -118,12 +119,11 @@ _READS: Final = """
 
 
 async def show_states(reader: Reader, arguments: Arguments) -> Page:
-    """Show the active locks, and one page of the states that match `prefix` and `q`."""
+    """Show the active locks, and one page of the states that match `prefix`, `q`, `version`."""
     prefix, words = arguments.get("prefix", ""), arguments.get("q", "").strip()
-    skipped = read_number(arguments.get("skip"))
-    matches = await reader.row(
-        _MATCHES, prefix=prefix, patterns=like_patterns(words), rows=_PAGE_STATES, skip=skipped
-    )
+    version, skipped = arguments.get("version", ""), read_number(arguments.get("skip"))
+    filters = {"prefix": prefix, "patterns": like_patterns(words), "version": version}
+    matches = await reader.row(_MATCHES, rows=_PAGE_STATES, skip=skipped, **filters)
     if skipped and not matches.page:
         return await show_states(reader, arguments | {"skip": ""})
     since = datetime.now(UTC) - timedelta(days=_SHOWN_DAYS)
@@ -136,9 +136,10 @@ async def show_states(reader: Reader, arguments: Arguments) -> Page:
         "holders": await reader.rows(_HOLDERS, state_id=None),
         "states": await reader.rows(_STATES, ids=matches.page),
         "matches": matches,
-        "directories": matches.directories[:_SHOWN_DIRECTORIES],
+        "directories": matches.directories[: None if arguments.get("all") else _SHOWN_DIRECTORIES],
         "prefix": prefix,
         "q": words,
+        "version": version,
         "skipped": skipped,
         "page_size": _PAGE_STATES,
         "state": None,

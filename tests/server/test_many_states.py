@@ -131,6 +131,43 @@ def test_a_whole_id_comes_before_partial_matches(estate):
     assert "<h1>5 resources " in estate.client.get("/ui/find?q=i-10&partial=1").text
 
 
+@pytest.mark.parametrize(
+    "text", ['"i-10"', "'i-10'", "`i-10`", '"arn:i-10",', "[id=i-10]", "i-10\r\n", "\xa0i-10\t"]
+)
+def test_a_pasted_id_is_found_by_index(estate, text):
+    found = estate.call("locate_resources", text=text)
+    assert [(r["state"], r["exact"]) for r in found] == [(name(10), True)]
+
+
+@pytest.mark.parametrize(
+    ("text", "numbers"), [("I-103", [103]), ('"N:I-103"', [103]), ('""', []), (",", [])]
+)
+def test_a_part_of_an_id_is_found_in_any_case(estate, text, numbers):
+    found = estate.call("locate_resources", text=text)
+    assert [r["state"] for r in found] == [name(no) for no in numbers]
+
+
+def test_a_version_links_to_all_its_states(estate):
+    assert listed(estate, link(estate, "/ui/versions", f"all {STATES}")) == listed(estate, "/ui")
+    assert "No state matches" in estate.client.get("/ui?version=0.1.0").text
+
+
+def test_every_directory_can_be_reached(service):
+    for no in range(64):
+        service.backend(f"many/d{no // 2:02}/{no}").post(state(1)).raise_for_status()
+    page = service.client.get(link(service, "/ui?prefix=many/", "and 2 more")).text
+    assert len(set(re.findall(r"prefix=many%2Fd\d+", page))) == 32
+
+
+def test_readers_stand_below_the_state_that_they_read(service):
+    reads = {"a2": "a1", "a3": "a2", "b2": "b1", "c1": "c2", "c2": "c1"}
+    for own in ("a1", "b1", *reads):
+        document = reader(f"tree/{reads[own]}") if own in reads else state(1)
+        service.backend(f"tree/{own}").post(document).raise_for_status()
+    expected = [f"tree/{own}" for own in ("a1", "a2", "a3", "b1", "b2", "c1", "c2")]
+    assert listed(service, "/ui/outputs?q=tree/") == [expected]
+
+
 def test_analysts_get_sound_estimates_and_index_lookups(estate):
     estate.superuser.execute("analyze")
     with estate.database.connect("kl_query") as analyst:
