@@ -1,9 +1,6 @@
 """SQL and the web UI across many small states. KL_BENCH_STATES=200,10000 sets other sizes."""
 
 import os
-import statistics
-import threading
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
 from itertools import pairwise, product
@@ -15,7 +12,7 @@ from pyengine.install import tree
 from tests.bench.table import SizeTable
 from tests.support import many_states
 from tests.support.clusters import running_cluster
-from tests.support.measuring import Clock, milliseconds
+from tests.support.measuring import Clock, get_during_pages
 from tests.support.service import serving
 
 pytestmark = pytest.mark.bench
@@ -97,7 +94,8 @@ def measure(databases, *, everything=True):
             add(query, shipped_queries(), rounds=3)
             add(get, PAGES | {"state GET": _STATE}, rounds=21)
             for size, client in clients.items():
-                times[size]["state GET during 16 searches"] = get_during_searches(client)
+                taken = get_during_pages(client, _STATE, PAGES["free-text search"])
+                times[size]["state GET during 16 searches"] = taken
         return times
 
 
@@ -128,22 +126,6 @@ def query(client, sql):
 
 def get(client, path):
     client.get(path).raise_for_status()
-
-
-def get_during_searches(client):
-    done = threading.Event()
-
-    def search():
-        while not done.is_set():
-            client.get(PAGES["free-text search"])
-
-    with ThreadPoolExecutor(16) as threads:
-        for _ in range(16):
-            threads.submit(search)
-        try:
-            return statistics.median(milliseconds(partial(get, client, _STATE)) for _ in range(51))
-        finally:
-            done.set()
 
 
 def show(title, times):

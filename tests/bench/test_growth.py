@@ -7,7 +7,7 @@ import pytest
 from tests.bench.table import Table
 from tests.support.documents import instance, resource, state
 from tests.support.engine import ask
-from tests.support.measuring import milliseconds
+from tests.support.measuring import get_during_pages, milliseconds
 
 pytestmark = pytest.mark.bench
 
@@ -18,6 +18,24 @@ def test_growth(server):
     for name in small:
         table.note(f"{name}: 1,000, ms", small[name])
         table.ratio(f"{name}: 10,000 / 1,000", large[name] / small[name], 15)
+    table.show()
+
+
+def test_growth_of_the_overview(server):
+    """Drawing many modules is work in Python, which must not hold up Terraform's requests."""
+    table, taken, small = Table(), {}, server.backend()
+    small.post(state(1, resource())).raise_for_status()
+    for size in (1000, 10_000):
+        backend = server.backend()
+        modules = (resource(module=f"module.m{no}") for no in range(size))
+        backend.post(state(1, *modules)).raise_for_status()
+        page = f"/ui/state?name={backend.name}"
+        server.client.get(page).raise_for_status()
+        taken[size] = min(milliseconds(partial(server.client.get, page)) for _ in range(3))
+        table.note(f"overview of {size:,} modules, ms", taken[size])
+        busy = get_during_pages(server.client, small.path, page)
+        table.note(f"state GET during 16 overviews of {size:,} modules, ms", busy)
+    table.ratio("overview: 10,000 / 1,000", taken[10_000] / taken[1000], 15)
     table.show()
 
 

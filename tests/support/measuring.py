@@ -2,13 +2,16 @@
 
 import os
 import statistics
+import threading
 import time
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+import httpx
 import msgspec
 
 from tests.support import large
@@ -29,6 +32,25 @@ def milliseconds(work: Callable[[], object]) -> float:
     start = time.perf_counter()
     work()
     return (time.perf_counter() - start) * 1000
+
+
+def get_during_pages(client: httpx.Client, path: str, page: str) -> float:
+    """Return the median milliseconds of a GET while 16 clients keep loading a page."""
+    done = threading.Event()
+
+    def load() -> None:
+        while not done.is_set():
+            client.get(page)
+
+    with ThreadPoolExecutor(16) as threads:
+        for _ in range(16):
+            threads.submit(load)
+        try:
+            return statistics.median(
+                milliseconds(lambda: client.get(path).raise_for_status()) for _ in range(51)
+            )
+        finally:
+            done.set()
 
 
 class Clock:
