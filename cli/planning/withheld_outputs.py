@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from cli.configuration.addresses import Node, is_root_output
+from cli.configuration.addresses import Node, is_root_output, node_of
 from cli.configuration.cut import Scope
 from cli.planning import flags as terraform_flags
 from cli.planning.hints import names, print_notice
@@ -30,7 +30,8 @@ class WithheldOutputs:
     def __init__(self, project: Project) -> None:
         self._project = project
         self._pending: set[Node] = set()
-        self._superseded: set[Node] = set()  # these may be checked, but not changed
+        self._superseded: set[Node] = set()
+        self._changed: set[Node] = set()  # the resources that made the superseded outputs pending
         self._given_up: dict[str, set[Node]] = {}  # by reason
 
     def read(self, slice_name: str) -> None:
@@ -43,9 +44,9 @@ class WithheldOutputs:
             return
         for found in slices:
             self._pending = _nodes(found["skipped"])
-            superseded = _nodes(found.get("superseded", ()))  # since 0.3.0
-            self._superseded |= superseded
-            self._give_up(superseded - self._pending, _SUPERSEDED)
+            self._superseded = _nodes(found.get("superseded", ()))  # since 0.3.0
+            self._changed = set(map(node_of, found.get("seen_changed") or ()))  # since 0.3.1
+            self._give_up(self._superseded - self._pending, _SUPERSEDED)
 
     def add_left_out(self, manifest: Manifest) -> None:
         """Add the outputs that the plan left for after the apply."""
@@ -63,6 +64,7 @@ class WithheldOutputs:
             self._give_up(other, "its files or variables may differ from the saved plan's")
         flags = ["-no-color", *terraform_flags.without(flags, "-json", "-no-color")]
         for _ in range(_ROUNDS):
+            self._give_up(self._edited(), _SUPERSEDED)
             if not self._pending:
                 return
             if last := self._plan(flags):
@@ -94,18 +96,29 @@ class WithheldOutputs:
                     self._give_up({node}, f"this checkout would also change {names(reads)}")
         if last and last.cut:
             self._give_up(self._exposed(last), "it is sensitive only in the state")
-            self._give_up(_changed(last) & self._superseded & self._pending, _SUPERSEDED)
         elif self._pending == nodes:
             self._give_up(set(nodes), "it cannot be planned on its own")
         return last if self._pending == nodes else None
+
+    def _edited(self) -> set[Node]:
+        """Return the outputs that a colleague changed, although no resource that they read has."""
+        configuration = self._project.configuration
+        return {
+            node
+            for node in self._superseded & self._pending
+            if node not in configuration or not configuration.closure([node]) & self._changed
+        }
 
     def _exposed(self, last: Round) -> set[Node]:
         """Return the outputs that would lose `sensitive`, which needs a reviewed plan."""
         configuration = self._project.configuration
         stored = self._project.call("read_outputs", slice=last.run.name)
+        sensitive = [name for name in stored if stored[name]["sensitive"]]
+        for found in self._project.call("list_slices", slice=last.run.name):
+            sensitive += found.get("removed_sensitive", ())  # since 0.3.1
         return {
             node
-            for node in _nodes(name for name in stored if stored[name]["sensitive"])
+            for node in _nodes(sensitive)
             if node in configuration and configuration.fact(node, "sensitive") != "true"
         }
 
@@ -116,15 +129,12 @@ class WithheldOutputs:
 
     def _print_written(self, last: Round) -> None:
         """Show Terraform's diff, since the plan that the user saw did not have these values."""
-        if written := _changed(last).difference(self._pending, *self._given_up.values()):
+        changed = {change.node for change in last.plan.changes if is_root_output(change.node)}
+        if written := changed.difference(self._pending, *self._given_up.values()):
             print_notice(f"updated from this checkout after the apply: {names(written)}")
             for diff in _DIFF.findall(last.output.decode(errors="replace")):
                 for line in diff.rstrip().splitlines():
                     print_notice(line)
-
-
-def _changed(last: Round) -> set[Node]:
-    return {change.node for change in last.plan.changes if is_root_output(change.node)}
 
 
 def _nodes(outputs: Iterable[str]) -> set[Node]:

@@ -150,15 +150,39 @@ def test_an_older_plan_keeps_a_colleagues_output_if_a_resource_changed_too(
     assert (outputs.get("o"), outputs["both"]["value"]) == (wanted, [1, 1])
 
 
-def test_a_colleagues_output_that_is_still_right_is_not_named(backend, team):
+@pytest.mark.parametrize(
+    ("value", "expected"),
+    [
+        ("T.a.input * T.b.input", 6),
+        ("T.b.input == 3 ? T.a.input : null", 2),
+        ("T.b.input > T.a.input + 1 ? null : T.a.input", 2),
+    ],
+)
+def test_an_output_that_a_colleague_changed_through_a_resource_is_computed(
+    backend, team, value, expected
+):
     ours, theirs = team
-    value = "max(T.a.input, T.b.input)"
-    ours.apply(configuration(0, 5, value))
-    ours.write(configuration(1, 5, value))
+    ours.apply(configuration(1, 0, value))
+    ours.write(configuration(2, 0, value))
     run(ours, "plan -target=T.a -out=saved")
-    theirs.apply(configuration(0, 9, value))
+    theirs.apply(configuration(1, 3, value))
     assert "not up to date" not in run(ours, "apply saved").err
-    assert output(backend)["value"] == 9
+    assert output(backend)["value"] == expected
+
+
+@pytest.mark.parametrize("b", [0, 1], ids=["in the plan", "left out"])
+def test_a_removed_sensitive_output_does_not_come_back(backend, team, b):
+    ours, theirs = team
+    value = '"hunter-${T.a.output}-${T.b.output}"'
+    ours.apply(configuration(0, 0, value))
+    ours.write(configuration(1, b, value))
+    run(ours, "plan -target=T.a -out=saved")
+    theirs.apply(configuration(0, 1, value, "sensitive = true"))
+    theirs.apply(configuration(0, 1, "null"))
+    notices = run(ours, "apply saved").err
+    assert "output.o (it is sensitive only in the state)" in notices
+    assert "hunter" not in notices
+    assert backend.get().json()["outputs"] == {}
 
 
 def test_a_failed_apply_names_the_output_that_its_plan_left_out(backend, terraform):

@@ -15,7 +15,9 @@ returns table (
     lock_ids    text[],
     actor       text,
     created_at  timestamptz,
-    superseded  text[]
+    superseded  text[],
+    seen_changed text[],
+    removed_sensitive text[]
 )
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -46,7 +48,9 @@ as $$
             from kl_internal.reservations as r
             where r.state_id = s.state_id and r.slice = s.name and not r.waits
         ),
-        s.actor, s.created_at, s.superseded
+        s.actor, s.created_at, s.superseded,
+        case when s.superseded && s.skipped then kl_internal.changed_seen(s) end,
+        kl_internal.removed_sensitive_outputs(s)
     from kl_internal.slices as s
     where s.state_id = (kl_internal.find_state(
         p_state, 'state:read', coalesce(p_slice, (kl_internal.caller()).slice)
@@ -62,5 +66,7 @@ p_slice: only this one. outdated: another client has changed something in it sin
 last. made: addresses outside of writes where something was created through the
 slice. skipped: the outputs that the last write left out, because they were computed from something
 that had changed, or another client had written them. superseded: the outputs that another client
-had deleted, or had changed while the write did not. An output can be in both lists.
+had deleted, or had changed while the write did not. If an output is in both lists, seen_changed has
+the addresses of seen whose values have changed since the plan. removed_sensitive: the outputs of
+writes that no longer exist, and were sensitive when they last did.
 Raises: KL001, KL101, KL102, KL201, KL206.';

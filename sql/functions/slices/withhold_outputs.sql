@@ -76,3 +76,51 @@ begin
     return p_changes;
 end;
 $$;
+
+-- The addresses of a slice's `seen` under which values have changed since its plan.
+create or replace function kl_internal.changed_seen(p_slice kl_internal.slices)
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select array(
+        select a.address
+        from unnest(p_slice.seen) as a (address)
+        where kl_internal.instance_paths(p_slice.state_id, array[a.address]) && (
+            select kl_internal.exact_paths(array_agg(c.path))
+            from kl_internal.changes_between(
+                p_slice.state_id, coalesce(p_slice.base_no, p_slice.serial_no),
+                (kl_internal.current_version(p_slice.state_id)).version_no
+            ) as c
+            where kl_internal.object_values(c.old_body)
+                is distinct from kl_internal.object_values(c.new_body)
+        )
+    );
+$$;
+
+-- The names of the outputs that a slice could create again, and that were sensitive in the end.
+create or replace function kl_internal.removed_sensitive_outputs(p_slice kl_internal.slices)
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select array(
+        select substr(w.address, 8)
+        from unnest(p_slice.writes) as w (address)
+        cross join lateral (select kl_internal.address_path(w.address)) as p (path)
+        where case
+            when not starts_with(w.address, 'output.') or exists (
+                select
+                from kl_internal.objects as o
+                where o.state_id = p_slice.state_id and o.closed_no is null and o.path = p.path
+            ) then false
+            else kl_internal.projected((
+                select o.body
+                from kl_internal.objects as o
+                where o.state_id = p_slice.state_id and o.closed_no is not null and o.path = p.path
+                order by o.closed_no desc
+                limit 1
+            )) @> '{"sensitive": true}'
+        end
+    );
+$$;
