@@ -11,6 +11,10 @@ where r.mode = 'managed'
     and r.arn <> '(sensitive value)'
 group by r.arn
 having count(*) > 1
-    -- Within a state, resources of different types can share an ARN: a topic and its policy.
-    and (min(r.state_id::text) <> max(r.state_id::text) or count(*) > count(distinct r.type))
+    -- An attachment can repeat the ARN of its resource: aws_sns_topic_policy, of aws_sns_topic.
+    and (count(*) > count(distinct r.type) or (
+        select count(*)
+        from unnest(array_agg(r.type)) as t (type)
+        where not starts_with(t.type, min(r.type collate "C") || '_')
+    ) > 1)
 order by objects desc, arn;

@@ -8,6 +8,11 @@ select
     '(sensitive value)' in (
         coalesce(b.attributes ->> 'bucket', ''),
         coalesce(b.attributes ->> 'server_side_encryption_configuration', '')
+    ) or b.state_id in (
+        select e.state_id
+        from kl.resources as e
+        where e.type = 'aws_s3_bucket_server_side_encryption_configuration'
+            and e.attributes ->> 'bucket' = '(sensitive value)'
     ) as masked
 from kl.resources as b
 where b.type = 'aws_s3_bucket'

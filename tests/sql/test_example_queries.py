@@ -201,6 +201,13 @@ def test_audits_list_what_they_cannot_judge(database):
     }
 
 
+def test_a_bucket_may_belong_to_a_masked_encryption_resource(database):
+    hidden = instance({"bucket": "b"}, sensitive_attributes=marks("bucket"))
+    encryption = _aws("s3_bucket_server_side_encryption_configuration", "b", hidden)
+    put(database, "s", state(1, _aws("s3_bucket", "b", instance({"bucket": "b"})), encryption))
+    assert _ask(database, "unencrypted_buckets", "bucket", "masked") == [("b", True)]
+
+
 def test_a_topic_and_its_policy_are_no_duplicates(database):
     resources = [
         _aws(kind, name, instance({"arn": f"arn:{arn}"}))
@@ -209,10 +216,12 @@ def test_a_topic_and_its_policy_are_no_duplicates(database):
             ("sns_topic_policy", "a", "once"),
             ("sns_topic", "b", "twice"),
             ("sns_topic", "c", "twice"),
+            ("lb", "d", "two-types"),
+            ("alb", "d", "two-types"),
         )
     ]
     put(database, "s", state(1, *resources))
-    assert _ask(database, "duplicated_arns", "arn") == [("arn:twice",)]
+    assert _ask(database, "duplicated_arns", "arn") == [("arn:twice",), ("arn:two-types",)]
 
 
 @pytest.mark.slow
