@@ -117,8 +117,12 @@ def _order(reads: list[tuple[str, str]]) -> list[str]:
         waiting[reader].add(source)
     order: list[str] = []
     while waiting:
-        # The first without a source above it. Among states that read each other, there is none.
-        stack = [min(waiting, key=lambda name: bool(waiting[name]))]
+        # The first without a source above it. Failing that, one of some that read each other.
+        start, visited = min(waiting, key=lambda name: bool(waiting[name])), set()
+        while waiting[start] and start not in visited:
+            visited.add(start)
+            start = min(waiting[start])
+        stack = [start]
         while stack:
             order.append(source := stack.pop())
             del waiting[source]

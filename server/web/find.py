@@ -71,7 +71,7 @@ async def show_found(reader: Reader, arguments: Arguments) -> Page:
     partial = bool(arguments.get("partial"))
     given = chosen | {"q": words, "root": ROOT, "partial": partial}
     rows = await reader.rows(_FOUND, rows=PAGE_ROWS, skip=skipped, **given)
-    if skipped and not rows:
+    if skipped and not rows and not arguments.get("append"):
         return await show_found(reader, arguments | {"skip": ""})
     named = []
     if words and not state:

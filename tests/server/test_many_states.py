@@ -134,7 +134,7 @@ def test_a_whole_id_comes_before_partial_matches(estate):
 @pytest.mark.parametrize(
     "text", ['"i-10"', "'i-10'", "`i-10`", '"arn:i-10",', "[id=i-10]", "i-10\r\n", "\xa0i-10\t"]
 )
-def test_a_pasted_id_is_found_by_index(estate, text):
+def test_a_pasted_id_is_found(estate, text):
     found = estate.call("locate_resources", text=text)
     assert [(r["state"], r["exact"]) for r in found] == [(name(10), True)]
 
@@ -145,6 +145,20 @@ def test_a_pasted_id_is_found_by_index(estate, text):
 def test_a_part_of_an_id_is_found_in_any_case(estate, text, numbers):
     found = estate.call("locate_resources", text=text)
     assert [r["state"] for r in found] == [name(no) for no in numbers]
+
+
+def test_a_quoted_key_is_searched_in_addresses(service, backend):
+    ids = {"user": "alice", "key": "AKIA"}
+    blocks = [resource(n, instance({"id": i}, index_key="alice")) for n, i in ids.items()]
+    backend.post(state(1, *blocks)).raise_for_status()
+    assert len(service.call("locate_resources", text='"alice"', state=backend.name)) == 2
+
+
+def test_scrolling_past_the_end_appends_nothing(estate):
+    page = estate.client.get("/ui/find?q=terraform_data").text
+    more = html.unescape(re.search('hx-get="(/ui/find.*?)"', page)[1])
+    assert "<tbody>" in estate.client.get(more).text
+    assert "<tbody>" not in estate.client.get(more.replace("skip=100", "skip=9999")).text
 
 
 def test_a_version_links_to_all_its_states(estate):
@@ -160,11 +174,11 @@ def test_every_directory_can_be_reached(service):
 
 
 def test_readers_stand_below_the_state_that_they_read(service):
-    reads = {"a2": "a1", "a3": "a2", "b2": "b1", "c1": "c2", "c2": "c1"}
+    reads = {"a2": "a1", "a3": "a2", "b2": "b1", "c1": "c2", "c2": "c1", "c0": "c2"}
     for own in ("a1", "b1", *reads):
         document = reader(f"tree/{reads[own]}") if own in reads else state(1)
         service.backend(f"tree/{own}").post(document).raise_for_status()
-    expected = [f"tree/{own}" for own in ("a1", "a2", "a3", "b1", "b2", "c1", "c2")]
+    expected = [f"tree/{own}" for own in ("a1", "a2", "a3", "b1", "b2", "c1", "c2", "c0")]
     assert listed(service, "/ui/outputs?q=tree/") == [expected]
 
 

@@ -1,7 +1,7 @@
 """Slow readers do not delay Terraform, and do not run forever."""
 
-import os
 import re
+import textwrap
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
@@ -53,10 +53,17 @@ def test_terraform_works_while_readers_hang(service, backend, method, path):
 
 
 def test_terraform_works_while_a_page_computes(newest_cluster, tmp_path):
-    """Reading a FIFO stands for a long computation: it never yields to the event loop."""
-    fifo = tmp_path / "fifo"
-    os.mkfifo(fifo)
-    stall = f"import server.web.pictures as p; p.lanes = lambda _: list(open('{fifo}'))"
+    """The page is made to wait for a file, without yielding to the event loop."""
+    started, finish = tmp_path / "started", tmp_path / "finish"
+    stall = textwrap.dedent(f"""
+        import os, time, server.web.pictures as pictures
+        def lanes(_):
+            os.mkdir("{started}")
+            while not os.path.exists("{finish}"):
+                time.sleep(0.01)
+            return []
+        pictures.lanes = lanes
+    """)
     with (
         newest_cluster.clone() as database,
         running_server(database, prelude=stall) as server,
@@ -65,10 +72,13 @@ def test_terraform_works_while_a_page_computes(newest_cluster, tmp_path):
         backend = server.backend()
         backend.post(state(1, resource())).raise_for_status()
         page = threads.submit(server.client.get, f"/ui/state?name={backend.name}")
-        with fifo.open("w"):  # returns when the page has opened it
+        try:
+            wait_for(started.exists)
             assert backend.post(state(2, resource("b"))).status_code == 200
             assert backend.get().json()["serial"] == 2
             assert not page.done()
+        finally:
+            finish.touch()
         assert page.result().status_code == 200
 
 

@@ -69,34 +69,34 @@ set plan_cache_mode = force_custom_plan
 as $$
 declare
     v_state_id uuid := case when p_state is not null then kl.state_id(p_state) end;
-    v_id       text := btrim(p_text, E' \t\r\n' || chr(160));
+    v_text     text := btrim(p_text, E' \t\r\n' || chr(160));
     -- Without what surrounds an ID in HCL, JSON, Markdown or Terraform's progress lines.
     v_bare     text := regexp_replace(
-        rtrim(v_id, ','), '^(?:["''`](.+)["''`]|\[id=(.+)\])$', '\1\2'
+        rtrim(v_text, ','), '^(?:["''`](.+)["''`]|\[id=(.+)\])$', '\1\2'
     );
+    v_id       text;
 begin
     perform kl_internal.require_permission('state:view');
-    if not p_partial and v_bare not in ('', '(sensitive value)') then
-        return query
-        select
-            coalesce(p_state, (
-                select s.short_name from kl.states as s where s.state_id = r.state_id
-            )),
-            r.state_id, r.address, r.module, r.type, r.version_no, r.changed_at, r.actor, r.path,
-            true
-        from kl_internal.searched_resources(v_state_id) as r
-        where r.resource_id in (v_id, v_bare) or r.arn in (v_id, v_bare);
-        if found then
-            return;
+    -- As given first: quotes are also a part of addresses.
+    foreach v_id in array v_text || array_remove(array_remove(array[v_bare], v_text), '') loop
+        if not p_partial and v_id not in ('', '(sensitive value)') then
+            return query
+            select
+                coalesce(p_state, (
+                    select s.short_name from kl.states as s where s.state_id = r.state_id
+                )),
+                r.state_id, r.address, r.module, r.type, r.version_no, r.changed_at, r.actor,
+                r.path, true
+            from kl_internal.searched_resources(v_state_id) as r
+            where r.resource_id = v_id or r.arn = v_id;
+            exit when found;
         end if;
-    end if;
-    return query
-    select coalesce(p_state, s.short_name), r.*, false
-    from kl.search_resources(v_id, p_state) as r
-    left join kl.states as s on p_state is null and s.state_id = r.state_id;
-    if not found and v_bare not in ('', v_id) then
-        return query select r.* from kl.locate_resources(v_bare, p_state, true) as r;
-    end if;
+        return query
+        select coalesce(p_state, s.short_name), r.*, false
+        from kl.search_resources(v_id, p_state) as r
+        left join kl.states as s on p_state is null and s.state_id = r.state_id;
+        exit when found;
+    end loop;
 end;
 $$;
 
@@ -104,8 +104,8 @@ comment on function kl.locate_resources(text, text, boolean) is
 'Find the resources that have an ID or ARN, by index. If there are none, search for the string.
 
 The search and the columns are those of kl.search_resources. p_partial: search in any case. state:
-the name for commands. exact: the row comes from the index. Masked values are not found. Quotes and
-white space around the string, a trailing comma and [id=...] are ignored.
+the name for commands. exact: the row comes from the index. Masked values are not found. If nothing
+matches, it tries again without surrounding quotes, a trailing comma or [id=...].
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- The instances of a state of this database or, for null, of all states in all databases. Inlined.
