@@ -7,6 +7,8 @@ from uuid import UUID
 
 import click
 
+from cli.applying import apply as applying
+from cli.applying import apply_run, recovery, saved_plan
 from cli.client import call
 from cli.commands.plan import ask_variable, request_of, run_plain, scope_options
 from cli.commands.terraform_options import (
@@ -19,11 +21,12 @@ from cli.commands.terraform_options import (
 from cli.configuration.expressions import CONFIGURATION
 from cli.options import TEXT, Command, format_of, shared_options
 from cli.output import kl_command, print_json
-from cli.planning import apply_run, applying, flags, git, recovery, saved_plan
+from cli.planning import git
 from cli.planning.hints import print_notice
 from cli.planning.planner import Planner
 from cli.planning.request import Request, plan_request
 from cli.planning.rounds import FALLBACK, NATIVE, PlanFailedError
+from cli.terraform import flags
 from pyengine.errors import EXIT_FAILED, KilolockError
 
 

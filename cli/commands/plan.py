@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import click
 
+from cli.applying import saved_plan
 from cli.commands.terraform_options import (
     F,
     TerraformCommand,
@@ -18,13 +19,13 @@ from cli.commands.terraform_options import (
 )
 from cli.configuration.addresses import parse_target
 from cli.output import escaped, kl_command
-from cli.planning import flags, saved_plan
 from cli.planning.hints import print_notice, print_output
 from cli.planning.planner import Planner
 from cli.planning.project import Project
 from cli.planning.request import Request, plan_request
 from cli.planning.rounds import CHANGES, PlanFailedError, Round
 from cli.planning.summary import as_markdown
+from cli.terraform import flags
 from pyengine.errors import EXIT_FAILED, KilolockError
 
 _SWITCHES: Final = {

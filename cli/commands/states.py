@@ -130,7 +130,7 @@ def _tell_unfinished() -> None:
     """Say whether a `kl plan` or `kl apply` in this folder was cut off."""
     from cli.planning.hints import print_notice
     from cli.planning.runs import ERRORED, is_applying, unfinished_runs
-    from cli.planning.terraform import data_folder
+    from cli.terraform.binary import data_folder
 
     folder, data = Path.cwd(), data_folder(Path.cwd())
     if not is_applying(data) and ((folder / ERRORED).exists() or unfinished_runs(data)):

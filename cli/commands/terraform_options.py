@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import click
 
 from cli.options import Command, actor_option, settings_of
-from cli.planning.terraform import Program, find_program
+from cli.terraform.binary import Program, find_program
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, split_state_url
 

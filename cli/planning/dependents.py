@@ -8,7 +8,7 @@ from cli.configuration.addresses import Node, child, show
 from cli.configuration.graph import ALL, ORDER
 from cli.configuration.items import kind_of
 from cli.configuration.readers import Readers
-from cli.planning.plan_file import Change
+from cli.terraform.plan_file import Change
 
 
 @dataclass(frozen=True)

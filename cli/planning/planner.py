@@ -15,10 +15,10 @@ from typing import Final, Protocol
 from cli.configuration.addresses import Node
 from cli.configuration.cut import Cut
 from cli.configuration.items import FallbackError
-from cli.planning import flags as terraform_flags
 from cli.planning.hints import print_notice, print_output
 from cli.planning.project import Project
 from cli.planning.rounds import FALLBACK, NATIVE, Progress, Round, plan_cut, plan_directory
+from cli.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
 
 _PROTOCOLS: Final = ("state-engine", "http")

@@ -20,10 +20,10 @@ from cli.configuration.statements import Statements
 from cli.http_client import open_http
 from cli.options import TERRAGRUNT_HINT
 from cli.output import age, kl_command, name_part
-from cli.planning import flags
 from cli.planning.hints import print_notice
 from cli.planning.runs import APPLY_LOCK, Run, is_applying, locked, unfinished_runs
-from cli.planning.terraform import Program
+from cli.terraform import flags
+from cli.terraform.binary import Program
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, split_state_url
 

@@ -22,10 +22,10 @@ from cli.configuration.cut import Scope, cut
 from cli.configuration.graph import Configuration, without_default_host
 from cli.configuration.items import FallbackError
 from cli.configuration.providers import ProviderBlock, add_resources
-from cli.planning import flags as terraform_flags
-from cli.planning.plan_file import marked
 from cli.planning.project import Project
 from cli.planning.rounds import scratch_workplace
+from cli.terraform import flags as terraform_flags
+from cli.terraform.plan_file import marked
 from pyengine.codec import ProviderConfig
 from pyengine.errors import KilolockError
 from pyengine.provider.address import parse_config_address

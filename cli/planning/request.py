@@ -7,16 +7,16 @@ from functools import partial
 
 from cli.configuration.addresses import Target
 from cli.configuration.variables import Variables
-from cli.planning import flags as terraform_flags
-from cli.planning import report
 from cli.planning.hints import print_notice, print_output
-from cli.planning.named import NamedScope
+from cli.planning.named import report
+from cli.planning.named.selection import Selection
+from cli.planning.named.strategy import NamedScope
 from cli.planning.orphans import Orphans
 from cli.planning.planner import Planner, Strategy
 from cli.planning.project import Project
 from cli.planning.rounds import PlanFailedError, Round
-from cli.planning.selection import Selection
 from cli.planning.verification import verify_named
+from cli.terraform import flags as terraform_flags
 
 # Asks for the value of a variable: name, description, whether it is secret. None: no answer.
 Prompt = Callable[[str, str, bool], str | None]
@@ -54,8 +54,8 @@ def plan_request(project: Project, planner: Planner, request: Request, prompt: P
     if terraform_flags.allows_input(request.flags) and not variables.unreadable:
         _ask_for_missing(project, variables, prompt)
     if request.changed:
-        from cli.planning import changed_report
-        from cli.planning.changed import ChangedScope
+        from cli.planning.changed import report as changed_report
+        from cli.planning.changed.strategy import ChangedScope
 
         changed = ChangedScope(project, variables, request.flags, will_apply=request.will_apply)
         last = _plan(project, planner, changed)

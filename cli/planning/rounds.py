@@ -14,11 +14,11 @@ from cli.configuration.addresses import Node
 from cli.configuration.cut import Cut
 from cli.configuration.items import FallbackError
 from cli.configuration.scratch import Scratch
-from cli.planning import flags as terraform_flags
 from cli.planning import scratch_checks
-from cli.planning.plan_file import Plan, read_plan
 from cli.planning.project import Project
 from cli.planning.runs import Run
+from cli.terraform import flags as terraform_flags
+from cli.terraform.plan_file import Plan, read_plan
 
 NATIVE: Final = "native-slice"
 FALLBACK: Final = "full-trunk-fallback"

@@ -16,7 +16,7 @@ from cli.configuration.expressions import (
 from cli.configuration.graph import ALL, Configuration
 from cli.configuration.items import FallbackError
 from cli.configuration.scratch import Scratch
-from cli.planning.plan_file import Plan
+from cli.terraform.plan_file import Plan
 
 # They run a program during the plan. Only data.external can be sent to the real directory.
 _RUN_PROGRAMS: Final = (

@@ -5,8 +5,8 @@ from typing import Final
 
 from cli.configuration.graph import ALL
 from cli.output import escaped, shorten
-from cli.planning.plan_file import Change
 from cli.planning.rounds import Round
+from cli.terraform.plan_file import Change
 
 _MOST_CHARACTERS: Final = 60_000  # a comment on GitHub takes 65,536
 

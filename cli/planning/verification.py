@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from cli.configuration.addresses import Node, enclosing, is_root_output, parent
 from cli.output import count
 from cli.planning.hints import print_notice
-from cli.planning.named import NamedScope
-from cli.planning.plan_file import Change
+from cli.planning.named.strategy import NamedScope
 from cli.planning.project import Project
 from cli.planning.rounds import Round, plan_directory
+from cli.terraform.plan_file import Change
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from cli.configuration.addresses import parse_target
-from cli.planning.plan_file import read_plan, read_shown
+from cli.terraform.plan_file import read_plan, read_shown
 from pyengine.errors import KilolockError
 from tests.support.scoped_plans import applied
 from tests.support.terraform import Terraform, programs

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cli.planning.plan_file import read_plan
+from cli.terraform.plan_file import read_plan
 from tests.support.cloud import running_cloud
 from tests.support.company import ALIAS, EDITS, FILES, PROVIDER, cloud_variables
 from tests.support.scoped_plans import block_of, files_of, install_providers, named, run

@@ -35,10 +35,10 @@ _EDITED = ('default = "1.0"', 'default = "1.1"')
 _SEED = """
 from pathlib import Path
 from cli.configuration.variables import Variables
-from cli.planning.prior_state import PriorState
+from cli.terraform.prior_state import PriorState
 from cli.planning.project import Project
-from cli.planning.receipts import Receipts
-from cli.planning.terraform import find_program
+from cli.planning.changed.receipts import Receipts
+from cli.terraform.binary import find_program
 from pyengine.settings import load
 receipts = Receipts(Project(find_program(Path.cwd()), load(of_folder=True)), Variables(Path(), []))
 receipts.record(receipts.digests, PriorState.from_shown({}), 1)

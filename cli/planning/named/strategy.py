@@ -6,13 +6,13 @@ from dataclasses import replace
 from cli.configuration.addresses import Node, enclosing, is_root_output, parent, parse_target, show
 from cli.configuration.cut import Cut, Scope, cut
 from cli.configuration.items import FallbackError, is_object, kind_of
-from cli.planning import flags as terraform_flags
 from cli.planning.dependents import Hit, find_broken, find_hits
 from cli.planning.hints import as_targets, names
 from cli.planning.orphans import Orphans
-from cli.planning.plan_file import Change
 from cli.planning.project import Project
 from cli.planning.rounds import Round
+from cli.terraform import flags as terraform_flags
+from cli.terraform.plan_file import Change
 from pyengine.errors import KilolockError
 
 

@@ -6,7 +6,7 @@ from cli.configuration.addresses import Node, is_root_output, show
 from cli.configuration.items import is_object
 from cli.output import count, kl_command, shorten
 from cli.planning import git
-from cli.planning.changed import DOWNSTREAM, ChangedScope
+from cli.planning.changed.strategy import DOWNSTREAM, ChangedScope
 from cli.planning.hints import names, print_notice
 from cli.planning.project import addresses
 from cli.planning.rounds import Round

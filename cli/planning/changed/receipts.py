@@ -17,8 +17,8 @@ from cli.configuration.fingerprints import Fingerprint, Fingerprints, Surroundin
 from cli.configuration.graph import without_default_host
 from cli.configuration.items import kind_of
 from cli.configuration.variables import Variables
-from cli.planning.prior_state import PriorState
 from cli.planning.project import Project, addresses
+from cli.terraform.prior_state import PriorState
 from pyengine.provider.cli_config import read_cli_config
 from pyengine.provider.lockfile import read_lock_file
 

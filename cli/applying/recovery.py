@@ -5,13 +5,13 @@ import shlex
 import msgspec
 
 from cli import client
+from cli.applying import apply_run
+from cli.applying.withheld_outputs import WithheldOutputs
 from cli.http_client import open_http
 from cli.output import count, kl_command
-from cli.planning import apply_run
 from cli.planning.hints import print_notice
 from cli.planning.project import Project
 from cli.planning.runs import ERRORED, unfinished_runs
-from cli.planning.withheld_outputs import WithheldOutputs
 from pyengine.errors import KilolockError
 
 

@@ -10,15 +10,15 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from cli.applying import apply_run
+from cli.applying.saved_plan import Manifest
+from cli.applying.withheld_outputs import WithheldOutputs
 from cli.output import kl_command
-from cli.planning import apply_run
-from cli.planning import flags as terraform_flags
 from cli.planning.hints import print_notice
 from cli.planning.project import RETRIES, Project
 from cli.planning.rounds import NATIVE, Round
 from cli.planning.runs import ERRORED, Run
-from cli.planning.saved_plan import Manifest
-from cli.planning.withheld_outputs import WithheldOutputs
+from cli.terraform import flags as terraform_flags
 from pyengine.errors import EXIT_FAILED, KilolockError
 
 

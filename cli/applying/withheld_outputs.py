@@ -7,16 +7,16 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
+from cli.applying.saved_plan import Manifest, inputs_of_outputs
 from cli.configuration.addresses import Node, is_root_output, node_of
 from cli.configuration.cut import Scope
-from cli.planning import flags as terraform_flags
 from cli.planning.hints import names, print_notice
-from cli.planning.named import NamedScope
+from cli.planning.named.strategy import NamedScope
 from cli.planning.orphans import Orphans
 from cli.planning.planner import Planner
 from cli.planning.project import Project
 from cli.planning.rounds import PlanFailedError, Round
-from cli.planning.saved_plan import Manifest, inputs_of_outputs
+from cli.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
 
 _ROUNDS: Final = 8  # a colleague who overtakes a round computes the output, too

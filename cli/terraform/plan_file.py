@@ -19,7 +19,7 @@ import msgspec
 
 from cli.configuration.addresses import Node, node_of
 from cli.configuration.graph import ALL
-from cli.planning.prior_state import PriorState
+from cli.terraform.prior_state import PriorState
 
 Json = Any
 Message = defaultdict[int, list[Any]]  # the values of each field

@@ -14,11 +14,11 @@ from dataclasses import replace
 from typing import Final
 
 from cli import client
+from cli.applying.saved_plan import Manifest
 from cli.http_client import open_http
 from cli.output import kl_command
 from cli.planning.hints import print_notice
 from cli.planning.project import Project
-from cli.planning.saved_plan import Manifest
 from pyengine.errors import KilolockError
 
 _POLL_SECONDS: Final = 1

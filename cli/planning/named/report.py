@@ -8,7 +8,7 @@ from cli.configuration.graph import Configuration
 from cli.configuration.items import is_object
 from cli.output import count, shorten
 from cli.planning.hints import as_targets, names
-from cli.planning.named import NamedScope
+from cli.planning.named.strategy import NamedScope
 from cli.planning.rounds import Round
 
 _MOST_GROUPS: Final = 40

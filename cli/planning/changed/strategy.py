@@ -13,13 +13,13 @@ from cli.configuration.addresses import Node, is_root_output, parse_target, show
 from cli.configuration.cut import Cut, Scope, cut
 from cli.configuration.items import FallbackError, is_object, kind_of
 from cli.configuration.variables import Variables
-from cli.planning import flags as terraform_flags
+from cli.planning.changed.receipts import Receipts, find_doubt
 from cli.planning.dependents import find_hits
 from cli.planning.hints import print_notice
 from cli.planning.orphans import Orphans
 from cli.planning.project import Project, addresses
-from cli.planning.receipts import Receipts, find_doubt
 from cli.planning.rounds import Round
+from cli.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
 
 _CHEAP: Final = 300  # instances that cost less than one more round

@@ -1,0 +1,1 @@
+"""Save a scoped plan, apply it, and recover from an apply that did not finish."""

@@ -1,0 +1,1 @@
+"""The strategy of `-changed`: plan the units without a receipt, and what their changes affect."""

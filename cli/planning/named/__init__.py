@@ -1,0 +1,1 @@
+"""The strategy of `-f` and `-target`: only what the user named may change."""
