@@ -11,12 +11,11 @@ from typing import Final
 import msgspec
 from msgspec import Raw, Struct
 
-from cli.configuration.addresses import is_root_output
+from cli.configuration.addresses import Node, addresses, is_root_output
 from cli.configuration.fingerprints import Fingerprints, Surroundings, with_values
-from cli.configuration.items import kind_of
 from cli.configuration.variables import Variables
 from cli.planning import git
-from cli.planning.project import Project, addresses
+from cli.planning.project import Project
 from cli.planning.rounds import NATIVE, Round
 
 _ENTRY: Final = "kilolock.json"
@@ -76,10 +75,8 @@ def inputs_of_outputs(
     )
     found = {}
     for name in names:
-        output = ("", f"output.{name}")
-        data = sorted(
-            node for node in configuration.closure([output]) if kind_of(node[1]) == "data"
-        )
+        output = Node.root_output(name)
+        data = sorted(node for node in configuration.closure([output]) if node.kind == "data")
         found[name] = with_values(b"", (prints.of(node).digest for node in [output, *data])).hex()
     return found
 
@@ -89,7 +86,7 @@ def save(
 ) -> None:
     """Move a plan file to where the user wants it."""
     plan, written = last.run.plan, last.cut.writes if last.cut else ()
-    names = [key.removeprefix("output.") for _, key in filter(is_root_output, written)]
+    names = [node.name for node in filter(is_root_output, written)]
     inputs = inputs_of_outputs(project, [*names, *manifest.outputs], flags)
     manifest = msgspec.structs.replace(manifest, output_inputs=inputs)
     if zipfile.is_zipfile(plan):

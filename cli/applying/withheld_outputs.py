@@ -58,7 +58,7 @@ class WithheldOutputs:
         """Write the outputs, and hold all that they read. apply: returns whether it succeeded."""
         if self._pending and manifest.output_inputs is not None:
             # Other files or variables would give values that nobody reviewed.
-            pending = [key.removeprefix("output.") for _, key in self._pending]
+            pending = [node.name for node in self._pending]
             inputs = inputs_of_outputs(self._project, pending, flags)
             other = _nodes(name for name, _ in inputs.items() - manifest.output_inputs.items())
             self._give_up(other, "its files or variables may differ from the saved plan's")
@@ -138,4 +138,4 @@ class WithheldOutputs:
 
 
 def _nodes(outputs: Iterable[str]) -> set[Node]:
-    return {("", f"output.{name}") for name in outputs}
+    return set(map(Node.root_output, outputs))

@@ -1,25 +1,71 @@
-"""Addresses in a configuration and on the command line.
-
-A node is a module and the key of an item in it. Modules have the names that Terraform gives them in
-modules.json: "" is the root, and "net.inner" is module.net.module.inner.
-"""
+"""Addresses in a configuration and on the command line."""
 
 import re
 import unicodedata
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Iterable, Iterator
+from typing import Final, Self
 
 from msgspec import Struct
 
+from cli.configuration.items import OBJECTS, kind_of
 from pyengine.errors import KilolockError
-
-Node = tuple[str, str]
 
 _NAME: Final = r"(?![\d-])(?:[\w-]|[^\x00-\x7f])+"
 _STRING: Final = r'"(?:[^"\\\n]|\\(?:[nrt"\\]|u[\da-fA-F]{4}|U00(?:0[\da-fA-F]|10)[\da-fA-F]{4}))*"'
 _STEP: Final = re.compile(rf"\.\s*({_NAME})\s*(?:\[\s*([0-9]+|{_STRING})\s*\]\s*)?")
 _INNERMOST_KEY: Final = re.compile(r'\[(?:"(?:[^"\\]|\\.)*"|[^]["])*\]')
 _ESCAPE: Final = re.compile(r"\\(?:u.{4}|U.{8}|.)")
+
+
+class Node(Struct, frozen=True, order=True, array_like=True, gc=False):
+    """The address of an item of the configuration, without instance keys.
+
+    module: as Terraform names it in modules.json; "" is the root, and "net.inner" is
+    module.net.module.inner. key: of the item (see `items`), or "" for the whole module.
+    """
+
+    module: str
+    key: str = ""
+
+    @classmethod
+    def root_output(cls, name: str) -> Self:
+        """Return the address of an output of the root module."""
+        return cls("", f"output.{name}")
+
+    @property
+    def kind(self) -> str:
+        """Return the kind of the item, such as "resource", "data" or "var"."""
+        return kind_of(self.key)
+
+    @property
+    def is_object(self) -> bool:
+        """Tell whether the item is a resource or a data source."""
+        return kind_of(self.key) in OBJECTS
+
+    @property
+    def type(self) -> str:
+        """Return the type of a resource or data source, such as "aws_vpc"."""
+        return self.key.split(".")[-2]
+
+    @property
+    def name(self) -> str:
+        """Return the last label of a block, or the name of a local value."""
+        return self.key.rpartition(".")[2]
+
+    @property
+    def call(self) -> "Node":
+        """Return the module call that an argument or an entry of `providers` belongs to."""
+        return Node(self.module, self.key.partition("(")[0].partition("{")[0])
+
+    @property
+    def called_module(self) -> str:
+        """Return the module of a module call, or of one of its parts."""
+        return child(self.module, self.call.key)
+
+    @property
+    def parameter(self) -> str:
+        """Return the called module's name for an argument or an entry of `providers`."""
+        return self.key[len(self.call.key) + 1 : -1]
 
 
 class Target(Struct, frozen=True):
@@ -90,21 +136,19 @@ def node_of(address: str, module: str = "") -> Node:
         module, names = child(module, names[1]), names[2:]
     if names[:1] == ["resource"]:
         names = names[1:]
-    return module, ".".join(names)
+    return Node(module, ".".join(names))
 
 
 def show(node: Node) -> str:
     """Return the address of a node, without instance keys."""
-    module, key = node
-    if not module:
-        return key
-    return f"module.{module.replace('.', '.module.')}.{key}".removesuffix(".")
+    if not node.module:
+        return node.key
+    return f"module.{node.module.replace('.', '.module.')}.{node.key}".removesuffix(".")
 
 
 def covers(address: Node, node: Node) -> bool:
     """Tell whether an address is a node, or a module around it."""
-    module, key = address
-    return node == address if key else f"{node[0]}.".startswith(f"{module}.")
+    return node == address if address.key else f"{node.module}.".startswith(f"{address.module}.")
 
 
 def child(module: str, call: str) -> str:
@@ -115,7 +159,7 @@ def child(module: str, call: str) -> str:
 def parent(module: str) -> Node:
     """Return the call of a module."""
     above, _, name = module.rpartition(".")
-    return above, f"module.{name}"
+    return Node(above, f"module.{name}")
 
 
 def enclosing(module: str) -> Iterator[str]:
@@ -124,6 +168,11 @@ def enclosing(module: str) -> Iterator[str]:
     return (".".join(names[:length]) for length in range(1, len(names) + 1))
 
 
+def addresses(nodes: Iterable[Node]) -> list[str]:
+    """Return nodes as the server names them."""
+    return sorted(map(show, nodes))
+
+
 def is_root_output(node: Node) -> bool:
     """Tell whether a node is an output that the state stores."""
-    return not node[0] and node[1].startswith("output.")
+    return not node.module and node.kind == "output"

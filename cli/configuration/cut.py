@@ -8,9 +8,9 @@ from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, replace
 from typing import Final
 
-from cli.configuration.addresses import Node, Target, child, is_root_output, node_of, show
+from cli.configuration.addresses import Node, Target, is_root_output, node_of, show
 from cli.configuration.graph import Configuration
-from cli.configuration.items import FallbackError, is_object, kind_of
+from cli.configuration.items import FallbackError
 from cli.configuration.statements import Statements
 
 # An output that needs more than this beside the scope is computed after the apply. Terraform would
@@ -80,7 +80,7 @@ def cut(
     # All root variables stay as they are declared, so that none has an invented value.
     start = [*scope.also, *configuration.root("terraform", "var")]
     # Terraform stores all that a resource waits for, and later destroys in that order.
-    keep = configuration.closure([n for n in scope.nodes if is_object(n[1])], order=True)
+    keep = configuration.closure([n for n in scope.nodes if n.is_object], order=True)
     configuration.add_needs(keep, [*start, *(n for n in scope.nodes if not is_root_output(n))])
     addresses = _complete(configuration, statements, keep, scope)
     needed = set(keep)
@@ -89,11 +89,11 @@ def cut(
     everything = _complete(configuration, statements, keep, scope)
     _refuse_unsafe(configuration, keep, scope)
 
-    own = {node for node in scope.nodes if is_object(node[1])} | scope.removed
+    own = {node for node in scope.nodes if node.is_object} | scope.removed
     moved = {node for node in statements.connected(own) if node not in configuration}
     writes = statements.earlier(own) | moved | set(filter(is_root_output, keep))
-    for check in (node for node in keep if kind_of(node[1]) == "check"):
-        writes |= {check, (check[0], configuration.fact(check, "data") or check[1])}
+    for check in (node for node in keep if node.kind == "check"):
+        writes |= {check, Node(check.module, configuration.fact(check, "data") or check.key)}
     return Cut(
         keep,
         needed,
@@ -116,20 +116,20 @@ def _complete(
     addresses: set[Node] = set()
     while size != len(keep):
         size = len(keep)
-        objects = [node for node in keep if is_object(node[1])]
+        objects = [node for node in keep if node.is_object]
         addresses = statements.connected([*objects, *scope.removed])
         more = statements.about(addresses) | addresses
-        for module, key in keep:
-            if kind_of(key) == "module":
-                inner = child(module, key)
-                more.update((inner, name) for name in configuration.module(inner).keys("terraform"))
-            elif kind_of(key) == "argument":
-                call, _, name = key[:-1].partition("(")
-                more |= {(module, call), (child(module, call), f"var.{name}")}
-            elif kind_of(key) == "passed":
-                call, _, name = key[:-1].partition("{")
-                more |= {(module, call), (child(module, call), f"required.{name.split('.')[0]}")}
-            more.update(end for end in statements.ends.get((module, key), {}).values() if end[1])
+        for node in keep:
+            kind = node.kind
+            if kind == "module":
+                inner = node.called_module
+                more.update(Node(inner, k) for k in configuration.module(inner).keys("terraform"))
+            elif kind == "argument":
+                more |= {node.call, Node(node.called_module, f"var.{node.parameter}")}
+            elif kind == "passed":
+                local = node.parameter.partition(".")[0]
+                more |= {node.call, Node(node.called_module, f"required.{local}")}
+            more.update(end for end in statements.ends.get(node, {}).values() if end.key)
         configuration.add_needs(keep, [node for node in more if node in configuration])
     return addresses
 
@@ -150,7 +150,7 @@ def _add_outputs(
             continue
         more = needs - known
         if len(more) > _OUTPUT_LIMIT or more & held:
-            skipped.append(output[1].removeprefix("output."))
+            skipped.append(output.name)
         else:
             keep |= needs
     return skipped
@@ -164,31 +164,30 @@ def _forced_to_create_first(configuration: Configuration, keep: set[Node]) -> se
     declared = set()
     for module in configuration.modules:
         for file in configuration.module(module).files:
-            for node in ((module, key) for key in file.create_before_destroy):
+            for node in (Node(module, key) for key in file.create_before_destroy):
                 value = configuration.fact(node, "create_before_destroy")
                 if value == "true":
                     declared.add(node)
                 elif value != "false":
                     raise FallbackError(f"{show(node)} computes create_before_destroy")
-    if declared <= keep and not any(kind_of(key) == "module" for _, key in keep):
+    if declared <= keep and not any(node.kind == "module" for node in keep):
         return set()
     forced = configuration.closure(declared, order=True)
-    return {node for node in forced & keep - declared if kind_of(node[1]) == "resource"}
+    return {node for node in forced & keep - declared if node.kind == "resource"}
 
 
 def _refuse_unsafe(configuration: Configuration, keep: set[Node], scope: Scope) -> None:
     """Raise FallbackError for what a cut plan could get wrong."""
-    if configuration.fact(("", "terraform.encryption"), "state") is not None:
+    if configuration.fact(Node("", "terraform.encryption"), "state") is not None:
         raise FallbackError("the configuration encrypts the state")
     for node in sorted(keep):
-        module, key = node
-        if key.startswith("action."):
+        if node.kind == "action":
             raise FallbackError(f"{show(node)} is an action")
-        if key.startswith("import.") and module:
-            raise FallbackError(f"{show((module, ''))} has an import block")
+        if node.kind == "import" and node.module:
+            raise FallbackError(f"{show(Node(node.module))} has an import block")
         if reason := configuration.fact(node, "uncuttable"):
             raise FallbackError(f"{show(node)} {reason}")
-        if key.startswith("provider."):
+        if node.kind == "provider":
             for other in sorted(configuration.closure([node]) & scope.nodes):
-                if kind_of(other[1]) == "resource":
+                if other.kind == "resource":
                     raise FallbackError(f"{show(node)} reads {show(other)}, which is in the scope")

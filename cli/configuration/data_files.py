@@ -18,7 +18,6 @@ from cli.configuration.expressions import (
     template_code,
 )
 from cli.configuration.graph import Configuration
-from cli.configuration.items import kind_of
 from cli.configuration.variables import Variables
 
 # Names of arguments through which a provider finds files.
@@ -35,14 +34,14 @@ def file_readers(configuration: Configuration, variables: Variables, path: Path)
     around = [path, *(p for p in path.parents if not configuration.folder.is_relative_to(p))]
     found = set()
     for node, text, calls in _items(configuration, variables):
-        module = node[0]
+        module = node.module
         patterns = [
             ANY if function == "templatefile" and _includes(configuration, module, each) else each
             for function, each in calls
         ]
         if any(matches(configuration, module, pattern, path) for pattern in patterns) or any(
             matches(configuration, module, pattern, place)
-            for pattern in _named_paths(node[1], text)
+            for pattern in _named_paths(node.key, text)
             for place in around
         ):
             found.add(node)
@@ -81,10 +80,11 @@ def _items(
             for item in file.items():
                 text = folder.sources[file.name][item.start : item.end]
                 # The text of a call has its source and its arguments.
-                yield (module, item.key), b"" if kind_of(item.key) == "module" else text, item.files
+                node = Node(module, item.key)
+                yield node, b"" if node.kind == "module" else text, item.files
     for name, texts in variables.texts.items():
-        if ("", f"var.{name}") in configuration:
-            yield ("", f"var.{name}"), texts[-1], ()
+        if (node := Node("", f"var.{name}")) in configuration:
+            yield node, texts[-1], ()
 
 
 def templates(configuration: Configuration, module: str, pattern: str) -> list[bytes] | None:

@@ -15,12 +15,12 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from cli.configuration.addresses import Node, child, enclosing, parent, show
+from cli.configuration.addresses import Node, enclosing, parent, show
 from cli.configuration.data_files import literal_path
 from cli.configuration.expressions import ANY, FILE_CALL, IMPURE_CALL, LOCATION
 from cli.configuration.folder import stamp
 from cli.configuration.graph import ORDER, Configuration, Edge
-from cli.configuration.items import STATEMENTS, Item, kind_of
+from cli.configuration.items import STATEMENTS, Item
 from cli.configuration.statements import Statements
 from cli.configuration.variables import Variables
 
@@ -69,7 +69,7 @@ class Fingerprints:
         self._used: set[Node] = set()
         self._files: dict[Path, tuple[object, set[Node]]] = {}  # stamp and readers
         settings = [
-            node for node in configuration.root("terraform") if node[1] != "terraform.backend"
+            node for node in configuration.root("terraform") if node.key != "terraform.backend"
         ]
         self._common = _hash(surroundings.common, [self._chain(node).digest for node in settings])
 
@@ -86,7 +86,7 @@ class Fingerprints:
     def of(self, unit: Node) -> Fingerprint:
         """Return the fingerprint of one unit."""
         own, through = self._read_own(unit)
-        if self._statements.ends and kind_of(unit[1]) == "resource":
+        if self._statements.ends and unit.kind == "resource":
             through = [*through, *self._statements.about(self._statements.connected([unit]))]
         return _combine(self._common + own.digest, [own, *map(self._chain, through)])
 
@@ -102,7 +102,7 @@ class Fingerprints:
     def _waits_deeply(self, node: Node) -> bool:
         """Tell whether any change upstream of a data source defers it, not only a direct one."""
         configuration = self._configuration
-        around = [node, *map(parent, enclosing(node[0]))]
+        around = [node, *map(parent, enclosing(node.module))]
         return configuration.fact(node, "condition") is not None or any(
             item.waits_for for each in around for item in configuration.items(each)
         )
@@ -119,16 +119,16 @@ class Fingerprints:
 
     def _read_own(self, node: Node) -> tuple[Fingerprint, list[Node]]:
         """Return the fingerprint of an item alone, and the items through which it reads."""
-        configuration, (module, key) = self._configuration, node
-        kind, edges = kind_of(key), configuration.edges(node)
-        facts: list[object] = [module, kind if kind in STATEMENTS else key, edges]
+        configuration, module = self._configuration, node.module
+        kind, edges = node.kind, configuration.edges(node)
+        facts: list[object] = [module, kind if kind in STATEMENTS else node.key, edges]
         reads, through, volatile = [], [], self._volatile_kind(node, kind)
-        for edge in edges:
-            if edge[1] != ORDER and (source := self._source(edge[0])):
-                reads.append(edge)
+        for other, attribute in edges:
+            if attribute != ORDER and (source := self._source(other)):
+                reads.append((other, attribute))
                 facts.append(source)
-            elif edge[1] != ORDER:
-                through.append(edge[0])
+            elif attribute != ORDER:
+                through.append(other)
         for item in configuration.items(node):
             facts += (item.digest, self._pin(module, item.providers))
             if item.facts or item.files:
@@ -136,16 +136,15 @@ class Fingerprints:
         if module:
             facts.append(configuration.installed[module])
         elif kind == "var":
-            facts.append(self._variables.texts.get(key[4:]))
+            facts.append(self._variables.texts.get(node.name))
         if kind in STATEMENTS:
             facts.append([end in configuration for end in self._statements.ends[node].values()])
         elif kind == "argument":  # without its variable, it is an error
-            call, _, name = key[:-1].partition("(")
-            facts.append((child(module, call), f"var.{name}") in configuration)
+            facts.append(Node(node.called_module, f"var.{node.parameter}") in configuration)
         return Fingerprint(_hash(facts), tuple(reads), volatile), through
 
     def _volatile_kind(self, node: Node, kind: str) -> str | None:
-        if kind == "resource" and self._is_listed(node[1].partition(".")[0]):
+        if kind == "resource" and self._is_listed(node.type):
             return "its type reads the clock, a file or a server, or is in always_plan"
         if kind == "data" and self._source(node):
             return "it is a data source"
@@ -153,14 +152,14 @@ class Fingerprints:
 
     def _describe_source(self, node: Node) -> object:
         """Return what shapes the value of an object beside its state. None for any other item."""
-        configuration, kind = self._configuration, kind_of(node[1])
+        configuration, kind = self._configuration, node.kind
         if kind not in ("resource", "data") or (
-            node[1].startswith(_PURE)
+            node.key.startswith(_PURE)
             and not self._waits_deeply(node)
-            and not self._is_listed(node[1].split(".")[1])
+            and not self._is_listed(node.type)
         ):
             return None
-        pins = [self._pin(node[0], item.providers) for item in configuration.items(node)]
+        pins = [self._pin(node.module, item.providers) for item in configuration.items(node)]
         return configuration.repetition(node), configuration.fact(node, "enabled"), pins
 
     def _read_pin(self, module: str, providers: tuple[str, ...]) -> bytes:
@@ -177,7 +176,7 @@ class Fingerprints:
         for function, pattern in item.files:
             if ANY in pattern or function == "fileset":
                 return f"{show(node)} reads a computed path"
-            path = literal_path(self._configuration, node[0], pattern)
+            path = literal_path(self._configuration, node.module, pattern)
             self._files.setdefault(path, (stamp(path), set()))[1].add(node)
             if not path.exists():
                 facts.append(None)

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from cli.configuration.addresses import Node, child, covers, parent, show
 from cli.configuration.folder import Folder
-from cli.configuration.items import OBJECTS, Item, Reference, is_object
+from cli.configuration.items import OBJECTS, Item, Reference
 from pyengine.errors import KilolockError
 
 # What a node needs of another one: the name of an attribute, or one of these two.
@@ -60,7 +60,7 @@ class Configuration:
         if module not in self.installed:
             raise KilolockError(
                 "invalid_configuration",
-                f"module {show((module, ''))} is not installed; run: terraform init",
+                f"module {show(Node(module))} is not installed; run: terraform init",
             )
         return self.installed[module].dir
 
@@ -98,9 +98,9 @@ class Configuration:
     def nodes(self, *kinds: str, below: str = "") -> list[Node]:
         """Return the nodes of some kinds, or all nodes. below: a module."""
         return [
-            (module, key)
+            Node(module, key)
             for module in self.modules
-            if not below or covers((below, ""), (module, ""))
+            if not below or covers(Node(below), Node(module))
             for key in self.module(module).keys(*kinds)
         ]
 
@@ -111,11 +111,11 @@ class Configuration:
 
     def root(self, *kinds: str) -> list[Node]:
         """Return the nodes of some kinds in the root module."""
-        return [("", key) for key in self.module("").keys(*kinds)]
+        return [Node("", key) for key in self.module("").keys(*kinds)]
 
     def items(self, node: Node) -> list[Item]:
         """Return an item with its overrides."""
-        return self.module(node[0]).items(node[1])
+        return self.module(node.module).items(node.key)
 
     def fact(self, node: Node, name: str) -> str | None:
         """Return a fact of an item (`Item.fact`). The last override wins."""
@@ -132,8 +132,9 @@ class Configuration:
         return ""
 
     def __contains__(self, node: Node) -> bool:
-        module, key = node
-        return module in self._called and (not key or key in self.module(module))
+        return node.module in self._called and (
+            not node.key or node.key in self.module(node.module)
+        )
 
     @cached_property
     def _called(self) -> frozenset[str]:
@@ -160,13 +161,13 @@ class Configuration:
 
     def edges(self, node: Node, *, order: bool = False) -> list[Edge]:
         """Return what a node needs directly."""
-        module, key = node
-        found = []
+        module, found = node.module, []
         if module:
-            above, call = parent(module)
-            found.append(((above, call), ALL))
-            if key.startswith("var.") and (argument := (above, f"{call}({key[4:]})")) in self:
-                found.append((argument, ALL))
+            call = parent(module)
+            found.append((call, ALL))
+            if node.kind == "var":
+                argument = Node(call.module, f"{call.key}({node.name})")
+                found += [(argument, ALL)] if argument in self else []
         for item in self.items(node):
             for reference in item.needs:
                 found += self.resolve(module, reference, order=order)
@@ -183,15 +184,15 @@ class Configuration:
 
     def resolve(self, module: str, reference: Reference, *, order: bool = False) -> list[Edge]:
         """Return what a reference reads. A name that `for` binds reads nothing."""
-        node = (module, reference.key)
+        node = Node(module, reference.key)
         if reference.key not in self.module(module):
             return []
         if not reference.key.startswith("module."):
-            return [(node, self._attribute(node, reference) if is_object(node[1]) else ALL)]
-        inner, name = child(*node), self._attribute(node, reference)
+            return [(node, self._attribute(node, reference) if node.is_object else ALL)]
+        inner, name = node.called_module, self._attribute(node, reference)
         is_plain = f"output.{name}" in self.module(inner)
         outputs = [f"output.{name}"] if is_plain else self.module(inner).keys("output")
-        found = [(node, ALL), *(((inner, key), ALL) for key in outputs)]
+        found = [(node, ALL), *((Node(inner, key), ALL) for key in outputs)]
         # Terraform cannot tell instances apart before it runs, so it waits for the whole module.
         if order and (not is_plain or reference.first in ("[]", "*")):
             found += [(other, ORDER) for other in self.everything(inner)]
@@ -214,14 +215,15 @@ class Configuration:
         """Yield the provider block that a name such as "aws.west" means, and what leads to it."""
         local, _, alias = name.partition(".")
         for key in (f"required.{local}", f"meta.{local}", f"provider.{name}"):
-            if (module, key) in self:
-                yield module, key
-        if not module or (module, f"provider.{name}") in self:
+            if Node(module, key) in self:
+                yield Node(module, key)
+        if not module or Node(module, f"provider.{name}") in self:
             return
-        above, call = parent(module)
-        if (above, f"{call}{{{name}}}") in self:
-            yield above, f"{call}{{{name}}}"
+        call = parent(module)
+        if (passed := Node(call.module, f"{call.key}{{{name}}}")) in self:
+            yield passed
         elif not alias:
+            above = call.module
             yield from self.provider(above, self.local_name(above, self.source(module, local)))
 
     def source(self, module: str, local: str) -> str:
@@ -230,7 +232,7 @@ class Configuration:
             default = (
                 "terraform.io/builtin/terraform" if local == "terraform" else f"hashicorp/{local}"
             )
-            source = self.fact((module, f"required.{local}"), "source") or default
+            source = self.fact(Node(module, f"required.{local}"), "source") or default
             self._sources[module, local] = without_default_host(source)
         return self._sources[module, local]
 
@@ -252,7 +254,7 @@ class Configuration:
         if module not in self._called:
             raise KeyError(address)
         name = self.local_name(module, without_default_host(found[2]))
-        node = (module, f"provider.{name}.{found[3]}" if found[3] else f"provider.{name}")
+        node = Node(module, f"provider.{name}.{found[3]}" if found[3] else f"provider.{name}")
         if node in self:
             return node
         if found[3] or module:

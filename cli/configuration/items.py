@@ -88,8 +88,3 @@ def kind_of(key: str) -> str:
     if kind == "module" and key[-1] in ")}":
         return "argument" if key[-1] == ")" else "passed"
     return kind if kind in _PREFIXES else "resource"
-
-
-def is_object(key: str) -> bool:
-    """Tell whether an item is a resource or a data source."""
-    return kind_of(key) in OBJECTS

@@ -7,7 +7,6 @@ import msgspec
 
 from cli.configuration.addresses import Node, show
 from cli.configuration.graph import Configuration
-from cli.configuration.items import kind_of
 from cli.configuration.json_syntax import JsonFile
 from cli.configuration.syntax import NativeFile, read_arguments
 
@@ -36,12 +35,12 @@ def add_resources(configuration: Configuration) -> dict[str, ProviderBlock]:
     blocks: dict[str, ProviderBlock] = {}
     added: dict[str, dict[str, Json]] = {}
     for number, node in enumerate(configuration.nodes("provider")):
-        module, key = node
+        module, key = node.module, node.key
         written = _read_block(configuration, node)
         arguments = {name: value for name, value in written.items() if name not in _META}
         problem = _find_problem(configuration, node, arguments)
         name = f"kl_{number}"
-        place = f"{show((module, ''))}:" if module else ""
+        place = f"{show(Node(module))}:" if module else ""
         blocks[name] = ProviderBlock(place + key.removeprefix("provider."), arguments, problem)
         if problem is None:
             for_each = {key: written[key] for key in ("for_each",) if key in written}
@@ -54,17 +53,17 @@ def add_resources(configuration: Configuration) -> dict[str, ProviderBlock]:
 
 def _read_block(configuration: Configuration, node: Node) -> dict[str, Json]:
     """Return the arguments of a block. Override files replace them one by one."""
-    folder = configuration.module(node[0])
+    folder = configuration.module(node.module)
     arguments: dict[str, Json] = {}
-    for file in folder.files_of(node[1]):
+    for file in folder.files_of(node.key):
         source = folder.sources[file.name]
         for item in file.items("provider"):
-            if item.key == node[1] and file.is_json:
+            if item.key == node.key and file.is_json:
                 (block,) = (
                     each for each in JsonFile(source).elements() if each.start == item.start
                 )
                 arguments |= msgspec.json.decode(block.json)
-            elif item.key == node[1]:
+            elif item.key == node.key:
                 arguments |= read_arguments(*NativeFile(source[item.start : item.end]).elements())
     return arguments
 
@@ -75,6 +74,6 @@ def _find_problem(
     if b'"dynamic":' in msgspec.json.encode(arguments):
         return "it has a dynamic block"
     for needed in configuration.closure([node]):
-        if kind_of(needed[1]) == "ephemeral" or configuration.fact(needed, "ephemeral") == "true":
+        if needed.kind == "ephemeral" or configuration.fact(needed, "ephemeral") == "true":
             return f"it needs {show(needed)}, which is ephemeral"
     return None

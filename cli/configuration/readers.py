@@ -3,10 +3,10 @@
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
-from cli.configuration.addresses import Node, child, covers, enclosing, parent
+from cli.configuration.addresses import Node, covers, enclosing, parent
 from cli.configuration.folder import File
 from cli.configuration.graph import ORDER, Configuration, Edge
-from cli.configuration.items import STATEMENTS, kind_of
+from cli.configuration.items import STATEMENTS
 
 
 class Readers:
@@ -24,7 +24,7 @@ class Readers:
         for module, file in self._candidates(node):
             if (module, file.name) not in self._reversed:
                 self._reversed.add((module, file.name))
-                for reader in ((module, key) for key in file.all_keys):
+                for reader in (Node(module, key) for key in file.all_keys):
                     for other, attribute in self.configuration.edges(reader):
                         if other != reader:
                             self._edges[other].append((reader, attribute))
@@ -39,23 +39,21 @@ class Readers:
                 if attribute != ORDER and reader not in found:
                     found.add(reader)
                     yield reader
-                    kind = kind_of(reader[1])
+                    kind = reader.kind
                     if kind not in STATEMENTS and (through_resources or kind != "resource"):
                         todo.append(reader)
 
     def _candidates(self, node: Node) -> Iterator[tuple[str, File]]:
-        configuration, (module, key) = self.configuration, node
-        kind = kind_of(key)
-        for place, name in (node, *map(parent, enclosing(module))):
-            yield from (
-                (place, file) for file in configuration.module(place).mentions.get(name, ())
-            )
+        configuration, module = self.configuration, node.module
+        for named in (node, *map(parent, enclosing(module))):
+            files = configuration.module(named.module).mentions.get(named.key, ())
+            yield from ((named.module, file) for file in files)
         inside: list[str] = []
-        if kind in ("module", "argument"):
-            inside = [child(module, key.partition("(")[0])]
-        elif kind in ("provider", "required", "meta", "passed"):
+        if node.kind in ("module", "argument"):
+            inside = [node.called_module]
+        elif node.kind in ("provider", "required", "meta", "passed"):
             inside = [
-                m for m in configuration.modules if not module or covers((module, ""), (m, ""))
+                m for m in configuration.modules if not module or covers(Node(module), Node(m))
             ]
         for place in inside:
             yield from ((place, file) for file in configuration.module(place).files)

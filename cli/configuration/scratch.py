@@ -12,12 +12,12 @@ from typing import Final
 
 import msgspec
 
-from cli.configuration.addresses import Node, child, show
+from cli.configuration.addresses import Node, show
 from cli.configuration.cut import Cut
 from cli.configuration.data_files import matches
 from cli.configuration.folder import File
 from cli.configuration.graph import Configuration
-from cli.configuration.items import FallbackError, kind_of
+from cli.configuration.items import FallbackError
 from cli.configuration.json_syntax import JsonFile
 from cli.configuration.mirror import Mirror
 from cli.configuration.syntax import Edit, blank, edited
@@ -41,14 +41,14 @@ class Scratch:
         self.redirected = {
             node
             for node in cut.keep
-            if node[1].startswith("data.external.")
+            if node.key.startswith("data.external.")
             and configuration.fact(node, "working_dir") is None
         }
         self._kept: dict[str, set[str]] = {"": set()}
-        for module, key in cut.keep:
-            self._kept.setdefault(module, set()).add(key)
-            if kind_of(key) == "module":
-                self._kept.setdefault(child(module, key), set())
+        for node in cut.keep:
+            self._kept.setdefault(node.module, set()).add(node.key)
+            if node.kind == "module":
+                self._kept.setdefault(node.called_module, set())
         for module in self._kept:
             self._copy_of(module).mkdir(parents=True, exist_ok=True)
             for file in configuration.module(module).files:
@@ -110,26 +110,25 @@ class Scratch:
         configuration = self._configuration
         texts: dict[tuple[str, str], list[str]] = {}
         for node in sorted(create_first | held | self.redirected):
-            kind, name = node[1].split(".")[-2:]
             lines = ["create_before_destroy = true"] if node in create_first else []
             lines += ["ignore_changes = all"] if node in held else []
             lines = ["lifecycle {", *lines, "}"]
             if node in self.redirected:
                 lines = [f"working_dir = {_quoted(str(configuration.folder)).decode()}"]
-            block = [f'{kind_of(node[1])} "{kind}" "{name}" {{', *lines, "}"]
-            texts.setdefault((node[0], _OVERRIDE), []).extend(block)
+            block = [f'{node.kind} "{node.type}" "{node.name}" {{', *lines, "}"]
+            texts.setdefault((node.module, _OVERRIDE), []).extend(block)
         # A module that is cut away still limits which release may write the state.
         limits = {
             version: module
             for module in configuration.modules
             if module not in self._kept
-            for item in configuration.items((module, "terraform.required_version"))
+            for item in configuration.items(Node(module, "terraform.required_version"))
             if (version := item.fact("version"))
         }
         files = configuration.module("").files
         plain = [file.name for file in files if not file.is_json and "override" not in file.name]
         for version, module in limits.items():
-            line = f'terraform {{ required_version = "{version}" }} # in {show((module, ""))}'
+            line = f'terraform {{ required_version = "{version}" }} # in {show(Node(module))}'
             texts.setdefault(("", max(plain, default=_VERSIONS)), []).append(line)
         for (module, name), lines in texts.items():
             if not module and name not in plain:
@@ -143,7 +142,7 @@ class Scratch:
         for node in self._keep:
             for function, pattern in (use for i in configuration.items(node) for use in i.files):
                 if function == "fileset" and matches(
-                    configuration, node[0], pattern, configuration.folder / name
+                    configuration, node.module, pattern, configuration.folder / name
                 ):
                     raise FallbackError(f"{show(node)} may list the files of the root module")
 

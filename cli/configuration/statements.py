@@ -21,7 +21,9 @@ class Statements:
             ends = self.ends[statement] = {}
             for side in ("from", "to"):
                 if text := configuration.fact(statement, side):
-                    ends[side] = node_of(text.removeprefix("${").removesuffix("}"), statement[0])
+                    ends[side] = node_of(
+                        text.removeprefix("${").removesuffix("}"), statement.module
+                    )
                     self._naming.setdefault(ends[side], []).append((statement, side))
 
     def earlier(self, nodes: Iterable[Node]) -> set[Node]:
@@ -44,17 +46,18 @@ class Statements:
         found = set(nodes)
         todo = list(found) if self.ends else []
         while todo:
-            module, key = node = todo.pop()
+            node = todo.pop()
             for statement, side in self._covering(node):
                 ends = self.ends[statement]
                 if there := ends.get(sides.get(side, "")):
-                    if not there[1]:
-                        there = (there[0] + module.removeprefix(ends[side][0]), key)
-                    if there not in found and there[0].count(".") < _DEEPEST:
+                    if not there.key:
+                        inner = node.module.removeprefix(ends[side].module)
+                        there = Node(there.module + inner, node.key)
+                    if there not in found and there.module.count(".") < _DEEPEST:
                         found.add(there)
                         todo.append(there)
         return found
 
     def _covering(self, node: Node) -> Iterator[tuple[Node, str]]:
-        for address in (node, *((module, "") for module in enclosing(node[0]))):
+        for address in (node, *map(Node, enclosing(node.module))):
             yield from self._naming.get(address, ())

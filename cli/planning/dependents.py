@@ -4,9 +4,8 @@ from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass
 
-from cli.configuration.addresses import Node, child, show
+from cli.configuration.addresses import Node, show
 from cli.configuration.graph import ALL, ORDER
-from cli.configuration.items import kind_of
 from cli.configuration.readers import Readers
 from cli.terraform.plan_file import Change
 
@@ -36,11 +35,11 @@ def find_hits(
     hits: dict[Node, Hit] = {}
 
     def passes(node: Node) -> bool:
-        return kind_of(node[1]) != "data" or node not in evaluated
+        return node.kind != "data" or node not in evaluated
 
     for source, attributes in (dict(refreshed or {}) | changed).items():
         wanted = attributes | (refreshed or {}).get(source, set())
-        is_pending = source in changed and kind_of(source[1]) == "resource"
+        is_pending = source in changed and source.kind == "resource"
         for reader, attribute in readers.of(source) if wanted or is_pending else ():
             if attribute != ORDER and (ALL in wanted or attribute in (ALL, *wanted)):
                 name = show(source) + ("" if attribute == ALL else f".{attribute}")
@@ -72,17 +71,17 @@ def find_broken(readers: Readers, changes: Iterable[Change]) -> dict[Node, Hit]:
                 and (ALL in change.attributes or attribute in (ALL, *change.attributes))
                 for item in configuration.items(reader)
                 for trigger in item.triggers
-                for other, attribute in configuration.resolve(reader[0], trigger)
+                for other, attribute in configuration.resolve(reader.module, trigger)
             ):
                 hits[reader] = Hit(f"has replace_triggered_by on {name}", breaks=True)
-    return {node: hit for node, hit in hits.items() if kind_of(node[1]) == "resource"}
+    return {node: hit for node, hit in hits.items() if node.kind == "resource"}
 
 
 def _deferred(readers: Readers, reader: Node, attribute: str) -> list[Node]:
     """Return the data sources that wait because of one edge."""
-    if kind_of(reader[1]) == "module" and attribute == ORDER:
-        return readers.configuration.nodes("data", below=child(*reader))
-    return [reader] if kind_of(reader[1]) == "data" else []
+    if reader.kind == "module" and attribute == ORDER:
+        return readers.configuration.nodes("data", below=reader.called_module)
+    return [reader] if reader.kind == "data" else []
 
 
 def _spread(
@@ -93,5 +92,5 @@ def _spread(
         node = todo.pop()
         if node not in hits:
             hits[node] = hit
-            if kind_of(node[1]) != "resource" and passes(node):
+            if node.kind != "resource" and passes(node):
                 todo += [other for other, use in readers.of(node) if hit.breaks or use != ORDER]

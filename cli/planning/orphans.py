@@ -7,7 +7,7 @@ import msgspec
 from msgspec import Struct
 
 from cli.configuration.addresses import Node, node_of, show
-from cli.configuration.items import FallbackError, kind_of
+from cli.configuration.items import FallbackError
 from cli.planning.project import Project
 from pyengine.errors import KilolockError
 
@@ -50,7 +50,7 @@ class Orphans:
         if self.unknown:
             return set()
         stored = self._project.call("state_outline", slice=self._project.slice_name)["outputs"]
-        return {("", address) for address in stored}.difference(self._configuration.root("output"))
+        return {Node("", key) for key in stored}.difference(self._configuration.root("output"))
 
     def destinations(self, node: Node) -> set[Node]:
         """Return the blocks to which the objects at an address move."""
@@ -59,7 +59,7 @@ class Orphans:
     def is_announced(self, node: Node) -> bool:
         """Tell whether a `removed` block says what happens to it."""
         about = self._statements.about(self._statements.later([node]))
-        return any(kind_of(key) == "removed" for _, key in about)
+        return any(statement.kind == "removed" for statement in about)
 
     def dependents(self, nodes: Iterable[Node], *, created_first: bool = False) -> set[Node]:
         """Return what used some orphans when it was last applied, by its present address.

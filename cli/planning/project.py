@@ -3,7 +3,6 @@
 import os
 import shutil
 import uuid
-from collections.abc import Iterable
 from contextlib import suppress
 from functools import cached_property
 from typing import Any, BinaryIO, Final
@@ -12,7 +11,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import msgspec
 
 from cli import client
-from cli.configuration.addresses import Node, show
+from cli.configuration.addresses import addresses
 from cli.configuration.cut import Cut
 from cli.configuration.graph import Configuration
 from cli.configuration.readers import Readers
@@ -200,11 +199,6 @@ class Project:
         if unfinished_runs(self.program.data):
             recover = kl_command("recover")
             print_notice(f"an earlier apply in this directory did not finish; run: {recover}")
-
-
-def addresses(nodes: Iterable[Node]) -> list[str]:
-    """Return nodes as the server names them."""
-    return sorted(map(show, nodes))
 
 
 def slice_in(address: str) -> str:

@@ -110,7 +110,7 @@ def _ask_for_missing(project: Project, variables: Variables, prompt: Prompt) -> 
     """Ask once for what Terraform would ask in every round."""
     configuration = project.configuration
     for node in sorted(configuration.root("var")):
-        name = node[1].removeprefix("var.")
+        name = node.name
         if name not in variables.texts and configuration.fact(node, "default") is None:
             is_secret = configuration.fact(node, "sensitive") == "true"
             value = prompt(name, configuration.fact(node, "description") or "", is_secret)

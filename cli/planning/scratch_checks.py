@@ -34,7 +34,7 @@ def before_plan(configuration: Configuration, cut: Cut, scratch: Scratch) -> Non
     is_linked = logical not in ("", real) and os.path.realpath(logical) == real
     checked: set[tuple[str, str]] = set()
     for node in sorted(cut.keep):
-        if node[1].startswith(_RUN_PROGRAMS):
+        if node.key.startswith(_RUN_PROGRAMS):
             raise FallbackError(f"{show(node)} runs a program, which could notice the copy")
         if is_linked and configuration.fact(node, "location") is not None:
             raise FallbackError(f"{show(node)} uses an absolute path, and {logical} has a symlink")
@@ -51,11 +51,11 @@ def _check_templates(
 ) -> None:
     """We cannot rewrite the paths in a template as we do in the configuration."""
     for function, pattern in (use for item in configuration.items(node) for use in item.files):
-        place = (configuration.directory(node[0]), pattern)
+        place = (configuration.directory(node.module), pattern)
         if function != "templatefile" or place in checked:
             continue
         checked.add(place)
-        found = templates(configuration, node[0], pattern)
+        found = templates(configuration, node.module, pattern)
         if found is None:
             raise FallbackError(f"the template of {show(node)} has a path that cannot be resolved")
         for code in map(template_code, found):
@@ -80,7 +80,7 @@ def after_plan(cut: Cut, scratch: Scratch, plan: Plan) -> None:
 
 
 def _check_values(scratch: Scratch, node: Node, values: Any) -> None:  # noqa: ANN401 - any value
-    key, place = node[1], scratch.data.parent.name
+    key, place = node.key, scratch.data.parent.name
     for name, text in _strings("", values):
         if place in text:
             raise FallbackError(f"{show(node)} computes an absolute path")

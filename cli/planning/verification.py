@@ -67,7 +67,7 @@ def verify_named(named: NamedScope, last: Round) -> bool:
         if each.change.is_managed and not named.scope.has(each.change.address)
     }
     # A deleted block defers the data sources that wait for its module.
-    modules = {module for module, _ in outside & named.orphans.all if module}
+    modules = {node.module for node in outside & named.orphans.all if node.module}
     outside.update(node for module in modules for node in map(parent, enclosing(module)))
 
     def is_wrong(change: Change) -> bool:
@@ -75,7 +75,9 @@ def verify_named(named: NamedScope, last: Round) -> bool:
         if not is_planned and (is_root_output(change.node) or not named.scope.has(change.address)):
             return False
         needs = project.configuration.closure([change.node], order=True)
-        return outside.isdisjoint(needs - {change.node, *map(parent, enclosing(change.node[0]))})
+        return outside.isdisjoint(
+            needs - {change.node, *map(parent, enclosing(change.node.module))}
+        )
 
     wrong = [is_wrong(each.change) for each in differences]
     print_differences("left out", (d for d, bad in zip(differences, wrong, strict=True) if not bad))
@@ -93,4 +95,4 @@ def print_differences(label: str, differences: Iterable[Difference]) -> None:
 
 
 def _is_in_check(project: Project, node: Node) -> bool:
-    return node[1].startswith("data.") and node not in project.configuration
+    return node.kind == "data" and node not in project.configuration

@@ -66,7 +66,7 @@ class Change:
     @property
     def is_managed(self) -> bool:
         """Tell whether it is a resource, and neither a data source nor an output."""
-        return not self.node[1].startswith(("data.", "output.", "ephemeral."))
+        return self.node.kind not in ("data", "output", "ephemeral")
 
     @property
     def action(self) -> str:

@@ -60,7 +60,7 @@ class PriorState:
                     sensitive_attributes=[each.get("sensitive_values")],
                 )
         drifted = {node_of(each["address"]) for each in shown.get("resource_drift", ())}
-        same = [node for node in fresh.keys() - drifted if not node[1].startswith("data.")]
+        same = [node for node in fresh.keys() - drifted if node.kind != "data"]
         return cls(fresh, {node: fresh[node] for node in same}, has_types=False)
 
     def is_new(self, node: Node) -> bool:
@@ -111,7 +111,7 @@ def _blocks(document: bytes) -> _Blocks:
     found: _Blocks = {}
     for each in msgspec.json.decode(document, type=_Document).resources:
         prefix = "" if each.mode == "managed" else f"{each.mode}."
-        node = (each.module and node_of(each.module)[0], f"{prefix}{each.type}.{each.name}")
+        node = Node(each.module and node_of(each.module).module, f"{prefix}{each.type}.{each.name}")
         for instance in each.instances:
             key = repr((each.module, instance.index_key, instance.deposed))
             found.setdefault(node, {})[key] = instance

@@ -12,12 +12,11 @@ from typing import Any, Final
 
 import msgspec
 
-from cli.configuration.addresses import Node, is_root_output, show
+from cli.configuration.addresses import Node, addresses, is_root_output, show
 from cli.configuration.fingerprints import Fingerprint, Fingerprints, Surroundings, with_values
 from cli.configuration.graph import without_default_host
-from cli.configuration.items import kind_of
 from cli.configuration.variables import Variables
-from cli.planning.project import Project, addresses
+from cli.planning.project import Project
 from cli.terraform.prior_state import PriorState
 from pyengine.provider.cli_config import read_cli_config
 from pyengine.provider.lockfile import read_lock_file
@@ -52,7 +51,7 @@ class Receipts:
                 self.volatile[node] = found.volatile
                 continue
             self.digests[node] = found.digest
-            if any(key.startswith("data.") for (_, key), _ in found.reads):
+            if any(other.kind == "data" for other, _ in found.reads):
                 self._data_readers[node] = found
 
     def missing(self) -> dict[Node, str]:
@@ -78,12 +77,12 @@ class Receipts:
     def _describe(self, units: Iterable[Node], state: PriorState) -> Iterator[dict[str, Any]]:
         with_data = self._with_data(state)
         for node in filter(self.digests.__contains__, units):
-            is_stored = kind_of(node[1]) == "resource" or is_root_output(node)
+            is_stored = node.kind == "resource" or is_root_output(node)
             own = addresses(self._project.statements.connected([node])) if is_stored else []
             reads = [f"{address} " for address in own] + [
                 f"{show(other)} {attribute}"
                 for other, attribute in self.fingerprints.of(node).reads
-                if not other[1].startswith("data.")
+                if other.kind != "data"
             ]
             for digest in filter(None, (self.digests[node], with_data.get(node))):
                 yield {"address": show(node), "digest": digest.hex(), "reads": reads}
@@ -93,7 +92,7 @@ class Receipts:
         return {
             node: with_values(
                 found.digest,
-                (value(*read) for read in found.reads if read[0][1].startswith("data.")),
+                (value(other, name) for other, name in found.reads if other.kind == "data"),
             )
             for node, found in self._data_readers.items()
         }
@@ -112,7 +111,7 @@ def find_doubt(project: Project, variables: Variables) -> str | None:
     if variables.unreadable:
         return f"{next(iter(variables.unreadable.values()))} cannot be read"
     has_providers = any(
-        not key.startswith("terraform_") for _, key in project.configuration.objects
+        not node.key.startswith("terraform_") for node in project.configuration.objects
     )
     if os.environ.get("TF_REATTACH_PROVIDERS") or (
         has_providers and read_cli_config(os.environ, str(Path.home())).overrides

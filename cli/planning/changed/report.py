@@ -2,13 +2,11 @@
 
 from collections.abc import Iterator
 
-from cli.configuration.addresses import Node, is_root_output, show
-from cli.configuration.items import is_object
+from cli.configuration.addresses import Node, addresses, is_root_output, show
 from cli.output import count, kl_command, shorten
 from cli.planning import git
 from cli.planning.changed.strategy import DOWNSTREAM, ChangedScope
 from cli.planning.hints import names, print_notice
-from cli.planning.project import addresses
 from cli.planning.rounds import Round
 from cli.planning.verification import compare, print_differences
 from pyengine.errors import KilolockError
@@ -18,7 +16,7 @@ def notices(changed: ChangedScope, last: Round, *, explain: bool) -> Iterator[st
     """Yield the summary and the warnings. explain: also why each block was planned."""
     project, deleted = changed.project, changed.orphans.deleted
     objects = project.configuration.objects
-    planned = sum(is_object(key) for _, key in last.cut.keep) if last.cut else len(objects)
+    planned = sum(node.is_object for node in last.cut.keep) if last.cut else len(objects)
     if explain and last.cut:
         yield from _explain(changed, last.cut.keep)
     yield (
@@ -43,14 +41,14 @@ def _explain(changed: ChangedScope, kept: set[Node]) -> Iterator[str]:
     reasons = changed.reasons | dict.fromkeys(changed.orphans.deleted, "its block was deleted")
     others: dict[tuple[str, str], list[str]] = {}
     for node in sorted(kept | changed.orphans.deleted):
-        if is_object(node[1]) or is_root_output(node):
+        if node.is_object or is_root_output(node):
             reason = reasons.get(node, "a planned block needs it")
             if node not in reasons or reason.startswith(("always", DOWNSTREAM)):
-                others.setdefault((reason, node[0]), []).append(node[1])
+                others.setdefault((reason, node.module), []).append(node.key)
             else:
                 yield f"  {show(node)}: {reason}"
     for (reason, module), keys in sorted(others.items()):
-        place = f"in {show((module, ''))}, " if module else ""
+        place = f"in {show(Node(module))}, " if module else ""
         yield f"  {place}{', '.join(keys)}: {reason}"
 
 

@@ -9,15 +9,15 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from cli.configuration.addresses import Node, is_root_output, parse_target, show
+from cli.configuration.addresses import Node, addresses, is_root_output, parse_target, show
 from cli.configuration.cut import Cut, Scope, cut
-from cli.configuration.items import FallbackError, is_object, kind_of
+from cli.configuration.items import FallbackError
 from cli.configuration.variables import Variables
 from cli.planning.changed.receipts import Receipts, find_doubt
 from cli.planning.dependents import find_hits
 from cli.planning.hints import print_notice
 from cli.planning.orphans import Orphans
-from cli.planning.project import Project, addresses
+from cli.planning.project import Project
 from cli.planning.rounds import Round
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
@@ -80,29 +80,29 @@ class ChangedScope:
         start = [
             n
             for n in self.reasons
-            if n in missing or kind_of(n[1]) != "data" or n[1].startswith(_READ_CODE)
+            if n in missing or n.kind != "data" or n.key.startswith(_READ_CODE)
         ]
         cone, cost = [], 0
         for node in self.project.readers.reach(start, through_resources=True):
             cone.append(node)
-            cost += self.outline.instances.get(show(node), 1) if is_object(node[1]) else 0
+            cost += self.outline.instances.get(show(node), 1) if node.is_object else 0
             if cost > _CHEAP:
                 nearest = self.project.readers.reach(start)
-                cone = [node for node in nearest if not is_object(node[1])]
+                cone = [node for node in nearest if not node.is_object]
                 break
         self._add(cone, DOWNSTREAM)
 
     def cut(self) -> Cut:
         """Cut to the units that have a reason, and to all that only the state has."""
         configuration, orphans = self.project.configuration, self.orphans
-        size = sum(is_object(key) for _, key in self.reasons)
+        size = sum(node.is_object for node in self.reasons)
         if self._full or not self._receipts:
             raise FallbackError(self._full)
         if size > max(_LARGE, len(configuration.objects) // 2):
             raise FallbackError("most blocks must be planned")
         if self._rounds >= _MOST_ROUNDS:
             raise FallbackError("the scope keeps changing")
-        outputs = {("", address) for address in self.outline.outputs}
+        outputs = {Node("", address) for address in self.outline.outputs}
         removed = orphans.all | outputs.difference(configuration.root("output"))
         # What used a deleted resource decides the order of its destruction.
         users = {node for node in orphans.dependents(orphans.deleted) if node in configuration}
@@ -168,10 +168,10 @@ class ChangedScope:
         """Return the units whose receipts say nothing about this plan."""
         readers = self.project.readers
         # Readers have receipts for the values of these data sources, but not of computing ones.
-        read = {node for node in receipts.volatile if kind_of(node[1]) == "data"}
+        read = {node for node in receipts.volatile if node.kind == "data"}
         hits = find_hits(readers, last.plan.changes, read)
         found = {node: f"it {hit.reason}" for node, hit in hits.items()}
-        for node in [node for node in found if node[1].startswith("import.")]:
+        for node in [node for node in found if node.kind == "import"]:
             found[self.project.statements.ends[node]["to"]] = found[node]
         written = receipts.fingerprints.readers_of_written_files()
         for node in (*written, *readers.reach(written)):
@@ -184,7 +184,7 @@ class ChangedScope:
         writes = statements.connected(change.node for change in last.plan.changes)
         blocks = [node for node in writes if node in configuration and not is_root_output(node)]
         needed = configuration.closure([*blocks, *self.orphans.providers(writes)])
-        reads = {node for node in needed if is_object(node[1])}
+        reads = {node for node in needed if node.is_object}
         writes.update(filter(last.plan.state.is_new, reads))
         # An output that this plan does not change may change together with a colleague's apply.
         writes |= {

@@ -3,9 +3,8 @@
 from collections.abc import Iterator
 from typing import Final
 
-from cli.configuration.addresses import Node, enclosing, parent, show
+from cli.configuration.addresses import Node, enclosing, is_root_output, parent, show
 from cli.configuration.graph import Configuration
-from cli.configuration.items import is_object
 from cli.output import count, shorten
 from cli.planning.hints import as_targets, names
 from cli.planning.named.strategy import NamedScope
@@ -17,7 +16,7 @@ _MOST_GROUPS: Final = 40
 def notices(named: NamedScope, last: Round, *, of_files: bool) -> Iterator[str]:
     """Yield the summary, the dependents and, for files, the resources without a block."""
     project, scope = named.project, named.scope
-    planned = sum(is_object(key) for _, key in scope.nodes) + len(scope.removed)
+    planned = sum(node.is_object for node in scope.nodes) + len(scope.removed)
     total = len(project.configuration.objects) + len(scope.removed)
     summary = f"{project.program.name} planned {planned} of {total} blocks ({last.lane})"
     if last.cut and (held := named.held & last.cut.keep):
@@ -34,7 +33,7 @@ def notices(named: NamedScope, last: Round, *, of_files: bool) -> Iterator[str]:
 
 
 def _is_skipped_by_target(node: Node) -> bool:
-    return node[1].startswith("check.") or show(node).startswith("output.")
+    return node.kind == "check" or is_root_output(node)
 
 
 def find_objection(named: NamedScope, last: Round, *, allow_incomplete: bool) -> str | None:
@@ -68,7 +67,7 @@ def _list_dependents(named: NamedScope, last: Round) -> Iterator[str]:
     configuration = named.project.configuration
     if configuration.unreadable:
         yield (f"dependents are unknown: cannot read {shorten(configuration.unreadable)}")
-    later = {("", f"output.{name}") for name in (last.cut.skipped_outputs if last.cut else ())}
+    later = set(map(Node.root_output, last.cut.skipped_outputs if last.cut else ()))
     groups: dict[tuple[bool, str, str], list[Node]] = {}
     for node, hit in named.dependents.items():
         if node not in later:
@@ -90,7 +89,7 @@ def _list_dependents(named: NamedScope, last: Round) -> Iterator[str]:
 
 def _file_of(configuration: Configuration, node: Node) -> str:
     """Return the file of the root module that declares a block, or calls its module."""
-    _, key = next(map(parent, enclosing(node[0])), node)
+    key = next(map(parent, enclosing(node.module)), node).key
     return configuration.module("").files_of(key)[0].name
 
 
@@ -98,13 +97,15 @@ def _list_orphans(named: NamedScope, last: Round, *, of_files: bool) -> Iterator
     left = named.orphans.deleted - named.scope.removed
     announced = set(filter(named.orphans.is_announced, left))
     created = {
-        change.node[1].partition(".")[0]: change.node
+        change.node.type: change.node
         for change in last.plan.managed
         if change.actions == ("create",)
     }
-    renamed = {node for node in left - announced if node[1].partition(".")[0] in created}
+    renamed = {
+        node for node in left - announced if node.kind == "resource" and node.type in created
+    }
     for node in sorted(renamed)[:_MOST_GROUPS]:
-        new = created[node[1].partition(".")[0]]
+        new = created[node.type]
         yield (
             f"left alone: {show(node)} has no block, and this plan creates {show(new)}. If that is"
             " a rename, add a moved block before you apply: destroying the old address later could"

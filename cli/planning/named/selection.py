@@ -20,7 +20,7 @@ from cli.configuration.cut import Scope
 from cli.configuration.data_files import file_readers
 from cli.configuration.expressions import CONFIGURATION
 from cli.configuration.folder import File, read_file
-from cli.configuration.items import OBJECTS, STATEMENTS, is_object, kind_of
+from cli.configuration.items import OBJECTS, STATEMENTS, kind_of
 from cli.configuration.variables import Variables
 from cli.planning import git
 from cli.planning.hints import as_targets, names, print_notice
@@ -56,7 +56,7 @@ class Selection:
         chosen = self._nodes | self._instances
         removed = chosen & self._orphans.all
         # A module can pass a value from its variables straight to its outputs.
-        self.inputs.update(node for node in chosen if kind_of(node[1]) == "var")
+        self.inputs.update(node for node in chosen if node.kind == "var")
         if not chosen and not self._targets:
             message = self._orphans.unknown or "nothing in the configuration reads it"
             if self._orphans.deleted:
@@ -124,9 +124,9 @@ class Selection:
     def _add_declared(self, name: str, module: str, file: File) -> None:
         if file.bad_line:
             raise _invalid(f"cannot read {name}:{file.bad_line}; check it with terraform validate")
-        nodes = {(module, key) for key in file.all_keys}
+        nodes = {Node(module, key) for key in file.all_keys}
         self._add_nodes(nodes)
-        inputs = {node for node in nodes if kind_of(node[1]) in (*_INPUTS, "ephemeral")}
+        inputs = {node for node in nodes if node.kind in (*_INPUTS, "ephemeral")}
         if file.keys.keys() & {*OBJECTS, "module"}:
             self.inputs |= inputs
         else:
@@ -134,9 +134,9 @@ class Selection:
 
     def _add_nodes(self, nodes: Iterable[Node]) -> None:
         for node in nodes:
-            kind = kind_of(node[1])
+            kind = node.kind
             if kind == "module":
-                self._nodes |= self._below((child(*node), ""))
+                self._nodes |= self._below(Node(node.called_module))
                 if self._configuration.unreadable:
                     self._targets.append(parse_target(show(node)))
             elif kind in STATEMENTS:
@@ -162,13 +162,13 @@ class Selection:
         if path in self._variables.unreadable:
             raise _invalid(f"cannot read {self._variables.unreadable[path]}")
         declared = self._configuration.root("var")
-        self._add_readers({node for node in declared if node[1][4:] in self._variables.files[path]})
+        self._add_readers({node for node in declared if node.name in self._variables.files[path]})
         # A line that was deleted from the file leaves no trace.
         files = list(self._variables.files)
         later = {
             name for file in files[files.index(path) :] for name in self._variables.files[file]
         }
-        self.inputs.update(node for node in declared if node[1][4:] not in later)
+        self.inputs.update(node for node in declared if node.name not in later)
         if not self._variables.files[path]:
             print_notice(f"{name} sets no variables")
 
@@ -190,7 +190,7 @@ class Selection:
         elif not path.exists():
             print_notice(f"{name} does not exist; planning the blocks that would read it")
         self._add_nodes(found)
-        self._add_readers({node for node in found if kind_of(node[1]) != "resource"})
+        self._add_readers({node for node in found if node.kind != "resource"})
 
     def _add_readers(self, inputs: set[Node]) -> None:
         self._add_nodes(self._project.readers.reach(inputs))
@@ -202,17 +202,15 @@ class Selection:
         if content is not None:
             keys = read_file(path.name, content).all_keys
             had = [
-                (child(module, key), "") if kind_of(key) == "module" else (module, key)
+                Node(child(module, key)) if kind_of(key) == "module" else Node(module, key)
                 for module in self._configuration.modules
                 if self._configuration.module(module).path == path.parent.resolve()
                 for key in keys
             ]
             gone = {node for node in gone if any(covers(address, node) for address in had)}
             # An override file leaves its blocks behind.
-            self._add_nodes(
-                node for node in had if is_object(node[1]) and node in self._configuration
-            )
-            self.inputs.update(node for node in had if node[1] and node in self._configuration)
+            self._add_nodes(node for node in had if node.is_object and node in self._configuration)
+            self.inputs.update(node for node in had if node.key and node in self._configuration)
             if left := gone - self._nodes:
                 raise _invalid(
                     f"{name} was deleted; to destroy what it had, add {as_targets(left)}"
@@ -225,14 +223,14 @@ class Selection:
         configuration = self._configuration
         if address not in configuration:
             return set()
-        if address[1]:
+        if address.key:
             return {address}
-        above, call = parent(address[0])
-        arguments = configuration.module(above).keys("argument")
+        call = parent(address.module)
+        arguments = configuration.module(call.module).keys("argument")
         return {
-            *configuration.everything(address[0]),
-            *configuration.nodes("check", "argument", below=address[0]),
-            *((above, key) for key in arguments if key.startswith(f"{call}(")),
+            *configuration.everything(address.module),
+            *configuration.nodes("check", "argument", below=address.module),
+            *(Node(call.module, key) for key in arguments if key.startswith(f"{call.key}(")),
         }
 
 

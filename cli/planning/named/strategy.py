@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from cli.configuration.addresses import Node, enclosing, is_root_output, parent, parse_target, show
 from cli.configuration.cut import Cut, Scope, cut
-from cli.configuration.items import FallbackError, is_object, kind_of
+from cli.configuration.items import FallbackError
 from cli.planning.dependents import Hit, find_broken, find_hits
 from cli.planning.hints import as_targets, names
 from cli.planning.orphans import Orphans
@@ -69,7 +69,7 @@ class NamedScope:
             return []
         # Terraform updates an output if all that it reads is targeted.
         nodes = scope.nodes | configuration.closure(filter(is_root_output, scope.nodes))
-        blocks = {node for node in nodes | scope.removed if is_object(node[1])} - scope.partial
+        blocks = {node for node in nodes | scope.removed if node.is_object} - scope.partial
         found = {self._targetable(node) for node in self.project.statements.connected(blocks)}
         if not found and not scope.targets:
             raise KilolockError(
@@ -81,7 +81,7 @@ class NamedScope:
     def _targetable(self, node: Node) -> str:
         """Terraform finds a block in a repeated module only by a key, or with the whole module."""
         configuration = self.project.configuration
-        for call in map(parent, enclosing(node[0])):
+        for call in map(parent, enclosing(node.module)):
             if call not in configuration or configuration.repetition(call):
                 return show(call)
         return show(node)
@@ -123,10 +123,8 @@ class NamedScope:
         """Say what to add. A module is added whole, since half of a new instance is of no use."""
         configuration = self.project.configuration
         wanted = [
-            (module.partition(".")[0], "")
-            if module and (module, key) in configuration
-            else (module, key)
-            for module, key in nodes
+            Node(node.module.partition(".")[0]) if node.module and node in configuration else node
+            for node in nodes
         ]
         return f"the scope needs a change of {names(nodes)}, too; add {as_targets(wanted)}"
 
@@ -152,7 +150,7 @@ class NamedScope:
         # Inside one instance of a module, a reference never leads to another instance.
         is_one = len(scope.targets) == 1 and scope.nodes <= scope.partial
         inside = (
-            scope.nodes if is_one and not scope.targets[0].node[1] else scope.nodes - scope.partial
+            scope.nodes if is_one and not scope.targets[0].node.key else scope.nodes - scope.partial
         )
         return {
             node: hit
@@ -162,7 +160,7 @@ class NamedScope:
 
 
 def _is_block(node: Node) -> bool:
-    return is_object(node[1]) or is_root_output(node) or kind_of(node[1]) == "check"
+    return node.is_object or is_root_output(node) or node.kind == "check"
 
 
 def _can_be_held(change: Change) -> bool:
