@@ -64,8 +64,8 @@ format: setup ## rewrite files into the house format
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 
-proto: setup ## generate the provider protocol's messages again
-	$(BIN)/python -m grpc_tools.protoc -I . --python_out=. --pyi_out=. pyengine/provider/proto/*.proto
+proto: setup ## generate the protobuf messages again
+	$(BIN)/python -m grpc_tools.protoc -I . --python_out=. --pyi_out=. pyengine/provider/proto/*.proto cli/terraform/*.proto
 
 verify: lint test ## run everything that a merge needs
 

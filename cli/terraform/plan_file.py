@@ -1,13 +1,12 @@
 """Read the changes in a plan file.
 
-The file is a zip whose entry `tfplan` is protobuf. Reading it takes a millisecond, while
-`terraform show -json` starts every provider again. The format is internal, so that command is the
-way for a release that is not tested, an unknown action, and an encrypted plan.
+The file is a zip whose entry `tfplan` is protobuf (see tfplan.proto). Reading it takes a
+millisecond, while `terraform show -json` starts every provider again. The format is internal, so
+that command reads the plan of an untested release, one with an unknown action, or an encrypted one.
 """
 
 import zipfile
-from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import cached_property
@@ -16,28 +15,28 @@ from typing import Any, Final
 
 import msgpack
 import msgspec
+from google.protobuf.message import DecodeError
 
 from cli.configuration.addresses import Node, node_of
 from cli.configuration.graph import ALL
+from cli.terraform import tfplan_pb2 as proto
 from cli.terraform.prior_state import PriorState
 
 Json = Any
-Message = defaultdict[int, list[Any]]  # the values of each field
 
 # The first and the last minor release of 1.x that tests compare with `show -json`.
 _TESTED: Final = {"terraform": (5, 15), "tofu": (9, 11)}
 _FORMAT: Final = 3
 _ACTIONS: Final = {
-    0: ("no-op",),
-    1: ("create",),
-    2: ("read",),
-    3: ("update",),
-    5: ("delete",),
-    6: ("delete", "create"),
-    7: ("create", "delete"),
-    8: ("forget",),
+    proto.Change.NO_OP: ("no-op",),
+    proto.Change.CREATE: ("create",),
+    proto.Change.READ: ("read",),
+    proto.Change.UPDATE: ("update",),
+    proto.Change.DELETE: ("delete",),
+    proto.Change.DELETE_THEN_CREATE: ("delete", "create"),
+    proto.Change.CREATE_THEN_DELETE: ("create", "delete"),
+    proto.Change.FORGET: ("forget",),
 }
-_BECAUSE_TAINTED: Final = 1
 
 
 @dataclass(frozen=True)
@@ -101,72 +100,60 @@ def read_plan(path: Path, show: Callable[[], bytes], *, tofu: bool) -> Plan:
         with zipfile.ZipFile(path) as parts:
             state = PriorState.from_documents(parts.read("tfstate"), parts.read("tfstate-prev"))
             return _read_protobuf(parts.read("tfplan"), state, "tofu" if tofu else "terraform")
-    except (zipfile.BadZipFile, LookupError, ValueError, TypeError):
+    except (zipfile.BadZipFile, DecodeError, LookupError, ValueError, TypeError):
         return read_shown(show(), state)
 
 
 def _read_protobuf(data: bytes, state: PriorState, binary: str) -> Plan:
-    plan = _fields(data)
-    major, minor, _ = map(int, plan[14][0].split(b"."))
-    if plan[1] != [_FORMAT] or major != 1 or not _TESTED[binary][0] <= minor <= _TESTED[binary][1]:
+    plan = proto.Plan.FromString(data)
+    major, minor, _ = map(int, plan.binary_version.split("."))
+    oldest, newest = _TESTED[binary]
+    if plan.format_version != _FORMAT or major != 1 or not oldest <= minor <= newest:
         raise ValueError("untested format")
-    entries = [(entry[13][0].decode(), entry, entry[9]) for entry in map(_fields, plan[3])]
-    outputs = map(_fields, plan[4])
-    entries += [(f"output.{output[1][0].decode()}", _fields(b""), output[2]) for output in outputs]
-    changes = []
-    for address, entry, (encoded,) in entries:
-        change = _fields(encoded)
-        actions = _ACTIONS[sum(change[1])]
-        previous = b"".join(entry[14]).decode()
-        moved_from = previous if previous not in ("", address) else None
-        if actions == ("no-op",) and not moved_from and not change[5]:
-            continue
-        packed = [_fields(value)[1][0] for value in change[2]]
-        values = [msgpack.unpackb(value) for value in packed]
-        attributes = {ALL}
-        if actions == ("update",) and entry[13] and not moved_from and not change[5]:
-            attributes = _differing(values[0], values[1], msgpack.packb)
-            for path in set(change[3]) ^ set(change[4]):
-                steps = _fields(path)[1]
-                attributes.add(_fields(steps[0])[1][0].decode() if steps else ALL)
-        changes.append(
-            Change(
-                address,
-                b"".join(entry[7]).decode(),
-                actions,
-                moved_from,
-                bool(change[5]),
-                entry[12] == [_BECAUSE_TAINTED],
-                frozenset(attributes),
-                values[-1],
-                (packed, set(change[4])),
-            )
-        )
-    return Plan(changes, {node_of(address) for address, _, _ in entries}, state)
+    entries = [*plan.resource_changes] + [
+        proto.ResourceChange(address=f"output.{output.name}", change=output.change)
+        for output in plan.output_changes
+    ]
+    changes = [change for change in map(_read_change, entries) if change]
+    return Plan(changes, {node_of(entry.address) for entry in entries}, state)
 
 
-def _fields(data: bytes) -> Message:
-    """Split a protobuf message that has only integers, strings and other messages."""
-    found: Message = defaultdict(list)
-    position = 0
-    while position < len(data):
-        tag, position = _integer(data, position)
-        number, position = _integer(data, position)
-        if tag & 7 == 0:
-            found[tag >> 3].append(number)
-        elif tag & 7 == 2:
-            found[tag >> 3].append(data[position : position + number])
-            position += number
-        else:
-            raise ValueError("unknown wire type")
-    return found
+def _read_change(entry: proto.ResourceChange) -> Change | None:
+    """Return None for a no-op. Raises LookupError and ValueError for what we do not know."""
+    if not entry.address or not entry.HasField("change"):
+        raise ValueError("incomplete change")
+    change = entry.change
+    actions, is_import = _ACTIONS[change.action], change.HasField("importing")
+    moved_from = entry.previous_address if entry.previous_address != entry.address else ""
+    if actions == ("no-op",) and not moved_from and not is_import:
+        return None
+    packed = [value.msgpack for value in change.values]
+    values = [msgpack.unpackb(value) for value in packed]
+    before, after = map(_marked_attributes, (change.sensitive_before, change.sensitive_after))
+    attributes = {ALL}
+    is_output = entry.address.startswith("output.")
+    if actions == ("update",) and not (is_output or moved_from or is_import):
+        attributes = _differing(values[0], values[1], msgpack.packb)
+        attributes.update(name for _, name in before ^ after)
+    return Change(
+        entry.address,
+        entry.deposed_key,
+        actions,
+        moved_from or None,
+        is_import,
+        entry.reason == entry.TAINTED,
+        frozenset(attributes),
+        values[-1],
+        (packed, after),
+    )
 
 
-def _integer(data: bytes, position: int) -> tuple[int, int]:
-    value = shift = 0
-    while (byte := data[position]) > 127:
-        value, shift, position = value | (byte & 127) << shift, shift + 7, position + 1
-    return value | byte << shift, position + 1
+def _marked_attributes(paths: Iterable[proto.Path]) -> set[tuple[bytes, str]]:
+    """Return each encoded path with the attribute in which it starts, or ALL."""
+    return {
+        (path.SerializeToString(), (path.steps and path.steps[0].attribute) or ALL)
+        for path in paths
+    }
 
 
 def read_shown(text: bytes, state: PriorState | None = None) -> Plan:
