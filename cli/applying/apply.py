@@ -31,24 +31,24 @@ def apply_saved(project: Project, name: str, manifest: Manifest, flags: Sequence
         raise KilolockError(
             "invalid_request", f"{name} was planned for another backend than this directory's"
         )
-    project.lock_folder()
+    project.lock_directory()
     if is_native and not project.call("list_slices", slice=manifest.slice):
         raise KilolockError(
             "invalid_request", f"{name} was applied already, or is over 30 days old; plan again"
         )
-    place = project.program.data / "kl" / manifest.slice
+    place = project.binary.data / "kl" / manifest.slice
     require_saved(project)
     run = project.start_run(Run(place)) if is_native else project.new_run()
-    return apply_plan(project, run, project.program.folder / name, manifest, flags)
+    return apply_plan(project, run, project.binary.directory / name, manifest, flags)
 
 
 def apply_plan(
     project: Project, run: Run, plan: Path, manifest: Manifest, flags: Sequence[str]
 ) -> int:
     """Apply a plan file as a row of kl.apply_runs. Return the exit code."""
-    project.lock_folder()
+    project.lock_directory()
     require_saved(project)
-    is_saved, name = plan != run.plan, project.program.name
+    is_saved, name = plan != run.plan, project.binary.name
     locks = terraform_flags.is_on(flags, "-lock", default=True)
     try:
         apply_id = apply_run.begin(
@@ -93,7 +93,7 @@ def apply_plan(
 
 def require_saved(project: Project) -> None:
     """Raise if an earlier apply has left something that is not in the state."""
-    if (project.program.folder / ERRORED).exists():
+    if (project.binary.directory / ERRORED).exists():
         raise KilolockError(
             "invalid_request",
             f"{ERRORED} has what an earlier apply could not save; first run:"
@@ -109,18 +109,18 @@ def _run(
     **options: Any,  # noqa: ANN401
 ) -> int:
     """Run `terraform apply`. If `kl` is killed, the directory stays locked until that ends."""
-    words = terraform_flags.of_apply(flags, variables=manifest.needs_variables)
-    return project.program.run(
-        ["apply", *words, str(plan)],
+    args = terraform_flags.of_apply(flags, variables=manifest.needs_variables)
+    return project.binary.run(
+        ["apply", *args, str(plan)],
         variables={"TF_HTTP_RETRY_MAX": os.environ.get("TF_HTTP_RETRY_MAX", str(RETRIES))},
-        pass_fds=[project.lock_folder()],
+        pass_fds=[project.lock_directory()],
         **options,
     )
 
 
 def _is_unsaved(project: Project, run: Run) -> bool:
     """Leave the run to `kl recover` if Terraform could not save."""
-    if not (project.program.folder / ERRORED).exists():
+    if not (project.binary.directory / ERRORED).exists():
         return False
     project.abandon(run)
     recover = kl_command("recover")

@@ -68,7 +68,7 @@ def finish(project: Project, apply_id: str, status: str, error: str | None = Non
 def watching(
     project: Project, apply_id: str
 ) -> Iterator[Callable[[subprocess.Popen[bytes]], None]]:
-    """Yield a function for `Program.run` that interrupts Terraform once if the run is aborted."""
+    """Yield a `watch` function that interrupts Terraform once if the run is aborted."""
     done = threading.Event()
     reasons: list[str] = []
 

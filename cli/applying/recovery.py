@@ -17,9 +17,9 @@ from pyengine.errors import KilolockError
 
 def recover(project: Project) -> None:
     """Finish the runs of this directory that no process works on any more."""
-    project.lock_folder()
-    errored = project.program.folder / ERRORED
-    unfinished = unfinished_runs(project.program.data)
+    project.lock_directory()
+    errored = project.binary.directory / ERRORED
+    unfinished = unfinished_runs(project.binary.data)
     # The ID of each apply, with its outcome if kl lived to see it.
     outcomes = dict(
         run.apply_id.read_text("ascii").partition(" ")[::2]
@@ -66,11 +66,11 @@ def _save(project: Project, document: bytes, apply_ids: set[str]) -> None:
             else f"{ERRORED} belongs to another state than {project.state}, or was saved already",
         )
     if found[0]["outdated"]:
-        path = shlex.quote(f"-state={project.program.folder / ERRORED}")
+        path = shlex.quote(f"-state={project.binary.directory / ERRORED}")
         raise KilolockError(
             "state_serial_conflict",
             f"another run has changed this scope since your apply lost its lock, so {ERRORED} was"
-            f" not saved; to see what it has, run: {project.program.name} state list {path};"
+            f" not saved; to see what it has, run: {project.binary.name} state list {path};"
             " import what the state lacks, and delete the file",
         )
     _write(project, document, found[0]["slice"], next(iter(found[0]["lock_ids"]), ""))

@@ -49,13 +49,13 @@ def describe(project: Project, last: Round, reason: str | None) -> Manifest:
         last.run.name if last.cut else project.slice_name,
         project.state,
         reason,
-        git.current_commit(project.program.folder),
+        git.current_commit(project.binary.directory),
         len(last.plan.managed),
         addresses({c.node for c in last.plan.changes if c.is_managed or is_root_output(c.node)}),
         last.cut.skipped_outputs if last.cut else [],
         None,
         # OpenTofu evaluates the backend, encryption and module sources before it opens the plan.
-        project.program.is_tofu
+        project.binary.is_tofu
         or any(
             configuration.fact(node, name) == "true"
             for node in configuration.root("var")
@@ -69,7 +69,7 @@ def inputs_of_outputs(
 ) -> dict[str, str]:
     """Hash the texts, files and variables from which Terraform computes some root outputs."""
     configuration = project.configuration
-    variables = Variables(project.program.folder, flags)
+    variables = Variables(project.binary.directory, flags)
     prints = Fingerprints(
         configuration, project.statements, variables, Surroundings((), (), {}, ())
     )

@@ -11,8 +11,8 @@ from cli.applying import saved_plan
 from cli.commands.terraform_options import (
     F,
     TerraformCommand,
+    binary_of,
     flags_of,
-    program_of,
     project_of,
     refuse_other_state,
     terraform_flags,
@@ -164,20 +164,18 @@ def plan(
     return CHANGES if detailed_exitcode and planned.last.has_changes else 0
 
 
-def _save(
-    project: Project, last: Round, reason: str | None, words: Sequence[str], out: str
-) -> None:
-    saved_plan.save(project, last, saved_plan.describe(project, last, reason), words, Path(out))
+def _save(project: Project, last: Round, reason: str | None, args: Sequence[str], out: str) -> None:
+    saved_plan.save(project, last, saved_plan.describe(project, last, reason), args, Path(out))
     project.end_run(last.run, keep_slice=True)
     apply = kl_command("apply", f"./{out}" if out.startswith("-") else out)
     print_notice(f"saved the plan; to apply exactly that, run: {apply}")
 
 
-def run_plain(ctx: click.Context, name: str, *words: str) -> int:
+def run_plain(ctx: click.Context, name: str, *args: str) -> int:
     """Run Terraform's own command for the whole configuration."""
-    program = program_of(ctx)
-    print_notice(f"running {program.name} {name}")
-    return program.run([name, *flags_of(ctx), *words])
+    binary = binary_of(ctx)
+    print_notice(f"running {binary.name} {name}")
+    return binary.run([name, *flags_of(ctx), *args])
 
 
 @click.command(cls=TerraformCommand)
@@ -188,7 +186,7 @@ def run_plain(ctx: click.Context, name: str, *words: str) -> int:
 def show(ctx: click.Context, file: str, *, as_json: bool, no_color: bool) -> int:
     """Show a saved plan."""
     flags = {"-json": as_json, "-no-color": no_color}
-    return program_of(ctx).run(["show", *(name for name in flags if flags[name]), file])
+    return binary_of(ctx).run(["show", *(name for name in flags if flags[name]), file])
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (plan, show)

@@ -127,13 +127,13 @@ def status(ctx: click.Context, name: str | None) -> None:
 
 
 def _tell_unfinished() -> None:
-    """Say whether a `kl plan` or `kl apply` in this folder was cut off."""
+    """Say whether a `kl plan` or `kl apply` in this directory was cut off."""
     from cli.planning.hints import print_notice
     from cli.planning.runs import ERRORED, is_applying, unfinished_runs
-    from cli.terraform.binary import data_folder
+    from cli.terraform.binary import data_directory
 
-    folder, data = Path.cwd(), data_folder(Path.cwd())
-    if not is_applying(data) and ((folder / ERRORED).exists() or unfinished_runs(data)):
+    directory, data = Path.cwd(), data_directory(Path.cwd())
+    if not is_applying(data) and ((directory / ERRORED).exists() or unfinished_runs(data)):
         print_notice("an apply in this directory did not finish; run: kl recover")
 
 

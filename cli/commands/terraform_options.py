@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import click
 
 from cli.options import Command, actor_option, settings_of
-from cli.terraform.binary import Program, find_program
+from cli.terraform.binary import TerraformBinary, find_binary
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, split_state_url
 
@@ -83,25 +83,25 @@ def flags_of(ctx: click.Context) -> list[str]:
     return flags
 
 
-def program_of(ctx: click.Context) -> Program:
+def binary_of(ctx: click.Context) -> TerraformBinary:
     """Return the binary of the current directory, with KL_TOKEN if its server is trusted."""
-    program = find_program(Path(ctx.ensure_object(dict).get("started_in", Path.cwd())))
+    binary = find_binary(Path(ctx.ensure_object(dict).get("started_in", Path.cwd())))
     settings = _backend_settings(ctx)
     # Terraform keeps a credential of its own, and OpenTofu refuses a password beside this header.
     has_own = os.environ.get("TF_HTTP_PASSWORD") or "authorization" in map(
         str.lower, settings.headers
     )
     if settings.token and settings.token_is_trusted and not has_own:
-        program.variables["TF_HTTP_PASSWORD"] = settings.token
-        program.variables["TF_HTTP_USERNAME"] = settings.username or "kl"
-    return program
+        binary.variables["TF_HTTP_PASSWORD"] = settings.token
+        binary.variables["TF_HTTP_USERNAME"] = settings.username or "kl"
+    return binary
 
 
 def project_of(ctx: click.Context) -> "Project":
     """Return the root module in the current directory. Its runs end with the command."""
     from cli.planning.project import Project
 
-    project = Project(program_of(ctx), _backend_settings(ctx))
+    project = Project(binary_of(ctx), _backend_settings(ctx))
     ctx.call_on_close(project.close)
     return project
 

@@ -31,7 +31,7 @@ _STRING: Final = re.compile(rb'(?:([\w-]+)"?\s*[=:]\s*)?(%s)' % PATH)
 
 def file_readers(configuration: Configuration, variables: Variables, path: Path) -> set[Node]:
     """Return the items that may read a file, or that name it or a directory around it."""
-    around = [path, *(p for p in path.parents if not configuration.folder.is_relative_to(p))]
+    around = [path, *(p for p in path.parents if not configuration.directory.is_relative_to(p))]
     found = set()
     for node, text, calls in _items(configuration, variables):
         module = node.module
@@ -50,10 +50,10 @@ def file_readers(configuration: Configuration, variables: Variables, path: Path)
 
 def literal_path(configuration: Configuration, module: str, pattern: str) -> Path:
     """Return the absolute form of a pattern."""
-    text = pattern.replace(MODULE, configuration.directory(module))
+    text = pattern.replace(MODULE, configuration.module_path(module))
     if text.startswith("~/"):
         text = f"{Path.home()}{text[1:]}"
-    return Path(os.path.normpath(configuration.folder / text))
+    return Path(os.path.normpath(configuration.directory / text))
 
 
 def matches(configuration: Configuration, module: str, pattern: str, path: Path) -> bool:
@@ -75,10 +75,10 @@ def _items(
     configuration: Configuration, variables: Variables
 ) -> Iterator[tuple[Node, bytes, tuple[tuple[str, str], ...]]]:
     for module in configuration.modules:
-        folder = configuration.module(module)
-        for file in folder.files:
+        directory = configuration.module(module)
+        for file in directory.files:
             for item in file.items():
-                text = folder.sources[file.name][item.start : item.end]
+                text = directory.sources[file.name][item.start : item.end]
                 # The text of a call has its source and its arguments.
                 node = Node(module, item.key)
                 yield node, b"" if node.kind == "module" else text, item.files
@@ -91,7 +91,7 @@ def templates(configuration: Configuration, module: str, pattern: str) -> list[b
     """Return the templates in the repository that a pattern can mean. None: they are unknown."""
     paths = [literal_path(configuration, module, pattern)]
     if ANY in pattern:
-        root, head = configuration.folder, pattern.partition(ANY)[0].rpartition("/")[0]
+        root, head = configuration.directory, pattern.partition(ANY)[0].rpartition("/")[0]
         repository = next((p for p in (root, *root.parents) if (p / ".git").exists()), None)
         start = literal_path(configuration, module, head or MODULE)
         places = {start} if head.strip(f"./{MODULE}") else {start, repository or root}

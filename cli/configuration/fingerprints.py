@@ -17,8 +17,8 @@ from msgspec import Struct
 
 from cli.configuration.addresses import Node, enclosing, parent, show
 from cli.configuration.data_files import literal_path
+from cli.configuration.directory import stamp
 from cli.configuration.expressions import ANY, FILE_CALL, IMPURE_CALL, LOCATION
-from cli.configuration.folder import stamp
 from cli.configuration.graph import ORDER, Configuration, Edge
 from cli.configuration.items import STATEMENTS, Item
 from cli.configuration.statements import Statements

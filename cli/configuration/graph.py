@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from cli.configuration.addresses import Node, child, covers, parent, show
-from cli.configuration.folder import Folder
+from cli.configuration.directory import ModuleDirectory
 from cli.configuration.items import OBJECTS, Item, Reference
 from pyengine.errors import KilolockError
 
@@ -38,23 +38,23 @@ class _Installed(Struct, frozen=True, rename="pascal"):
 
 
 class Configuration:
-    """The configuration in a folder with all its modules. Files are read when somebody asks."""
+    """The configuration in a directory with all its modules. Files are read on first use."""
 
-    def __init__(self, folder: Path, data: Path, *, tofu: bool) -> None:
-        """Find the modules. data: the folder `.terraform`."""
-        self.folder, self.data, self._tofu = folder, data, tofu
+    def __init__(self, directory: Path, data: Path, *, tofu: bool) -> None:
+        """Find the modules. data: the directory `.terraform`."""
+        self.directory, self.data, self._tofu = directory, data, tofu
         modules: list[InstalledModule] = []
         manifest = data / "modules" / "modules.json"
         if manifest.exists():
             modules = msgspec.json.decode(manifest.read_bytes(), type=_Installed).modules
         self.installed = {module.key: module for module in modules}
-        self._folders: dict[str, Folder] = {}
-        self._modules: dict[str, Folder] = {}
+        self._directories: dict[str, ModuleDirectory] = {}
+        self._modules: dict[str, ModuleDirectory] = {}
         self._providers: dict[tuple[str, str], list[Edge]] = {}
         self._sources: dict[tuple[str, str], str] = {}
 
-    def directory(self, module: str) -> str:
-        """Return the folder of a module as Terraform names it in `path.module`."""
+    def module_path(self, module: str) -> str:
+        """Return the directory of a module as Terraform names it in `path.module`."""
         if not module:
             return "."
         if module not in self.installed:
@@ -64,16 +64,16 @@ class Configuration:
             )
         return self.installed[module].dir
 
-    def module(self, module: str) -> Folder:
+    def module(self, module: str) -> ModuleDirectory:
         """Return the items of a module. Modules with the same source share them."""
         if module not in self._modules:
-            directory = self.directory(module)
-            if directory not in self._folders:
-                path = (self.folder / directory).resolve()
-                name = hashlib.sha256(os.fsencode(directory)).hexdigest()[:16]
+            relative = self.module_path(module)
+            if relative not in self._directories:
+                path = (self.directory / relative).resolve()
+                name = hashlib.sha256(os.fsencode(relative)).hexdigest()[:16]
                 cache = self.data / "kl" / "cache" / name
-                self._folders[directory] = Folder(path, cache, tofu=self._tofu)
-            self._modules[module] = self._folders[directory]
+                self._directories[relative] = ModuleDirectory(path, cache, tofu=self._tofu)
+            self._modules[module] = self._directories[relative]
         return self._modules[module]
 
     @cached_property
@@ -88,7 +88,7 @@ class Configuration:
     def unreadable(self) -> list[str]:
         """Return file and line of everything that we cannot read."""
         places = (
-            f"{Path(self.directory(module), file.name)}:{file.bad_line}"
+            f"{Path(self.module_path(module), file.name)}:{file.bad_line}"
             for module in self.modules
             for file in self.module(module).files
             if file.bad_line
@@ -263,5 +263,5 @@ class Configuration:
 
 
 def without_default_host(source: str) -> str:
-    """Return a provider's source. The registries of both programs count as one."""
+    """Return a provider's source. The registries of both binaries count as one."""
     return _DEFAULT_HOSTS.sub("", source)

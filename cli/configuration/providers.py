@@ -53,10 +53,10 @@ def add_resources(configuration: Configuration) -> dict[str, ProviderBlock]:
 
 def _read_block(configuration: Configuration, node: Node) -> dict[str, Json]:
     """Return the arguments of a block. Override files replace them one by one."""
-    folder = configuration.module(node.module)
+    directory = configuration.module(node.module)
     arguments: dict[str, Json] = {}
-    for file in folder.files_of(node.key):
-        source = folder.sources[file.name]
+    for file in directory.files_of(node.key):
+        source = directory.sources[file.name]
         for item in file.items("provider"):
             if item.key == node.key and file.is_json:
                 (block,) = (

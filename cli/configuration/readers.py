@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from cli.configuration.addresses import Node, covers, enclosing, parent
-from cli.configuration.folder import File
+from cli.configuration.directory import File
 from cli.configuration.graph import ORDER, Configuration, Edge
 from cli.configuration.items import STATEMENTS
 

@@ -15,7 +15,7 @@ import msgspec
 from cli.configuration.addresses import Node, show
 from cli.configuration.cut import Cut
 from cli.configuration.data_files import matches
-from cli.configuration.folder import File
+from cli.configuration.directory import File
 from cli.configuration.graph import Configuration
 from cli.configuration.items import FallbackError
 from cli.configuration.json_syntax import JsonFile
@@ -36,7 +36,9 @@ class Scratch:
         """Write it below `place`. held: resources that must not change. Raises FallbackError."""
         self._configuration, self._keep = configuration, cut.keep
         self.data, self._modules = place / "data", place / "modules"
-        self.mirror = Mirror(configuration.folder, place / "root", configuration.module("").sources)
+        self.mirror = Mirror(
+            configuration.directory, place / "root", configuration.module("").sources
+        )
         # A program can tell a link from a directory, so it runs in the real directory.
         self.redirected = {
             node
@@ -93,7 +95,7 @@ class Scratch:
 
     def _path_edits(self, module: str, file: File) -> Iterator[Edit]:
         """Let paths mean what they mean in the real directory."""
-        real = _quoted(str(self._configuration.folder).replace("$", "$$") + "/$0")
+        real = _quoted(str(self._configuration.directory).replace("$", "$$") + "/$0")
         # In file(abspath(x)) both end at the same byte, and abspath closes first.
         for kind, start, end in sorted(file.path_uses):
             if kind != "module":
@@ -103,7 +105,7 @@ class Scratch:
             elif kind == "file":  # a computed path may name a file that we have cut
                 yield end, end, b", %s, %s)" % (_RELATIVE_CONFIGURATION, real)
             elif module:
-                text = _quoted(self._configuration.directory(module))
+                text = _quoted(self._configuration.module_path(module))
                 yield start, end, msgspec.json.encode(text.decode())[1:-1] if file.is_json else text
 
     def _write_overrides(self, create_first: AbstractSet[Node], held: AbstractSet[Node]) -> None:
@@ -114,7 +116,7 @@ class Scratch:
             lines += ["ignore_changes = all"] if node in held else []
             lines = ["lifecycle {", *lines, "}"]
             if node in self.redirected:
-                lines = [f"working_dir = {_quoted(str(configuration.folder)).decode()}"]
+                lines = [f"working_dir = {_quoted(str(configuration.directory)).decode()}"]
             block = [f'{node.kind} "{node.type}" "{node.name}" {{', *lines, "}"]
             texts.setdefault((node.module, _OVERRIDE), []).extend(block)
         # A module that is cut away still limits which release may write the state.
@@ -142,7 +144,7 @@ class Scratch:
         for node in self._keep:
             for function, pattern in (use for i in configuration.items(node) for use in i.files):
                 if function == "fileset" and matches(
-                    configuration, node.module, pattern, configuration.folder / name
+                    configuration, node.module, pattern, configuration.directory / name
                 ):
                     raise FallbackError(f"{show(node)} may list the files of the root module")
 

@@ -4,7 +4,7 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from cli.configuration.folder import stamp
+from cli.configuration.directory import stamp
 from cli.configuration.items import UnreadableError
 from cli.configuration.json_syntax import JsonFile
 from cli.configuration.syntax import NativeFile
@@ -13,9 +13,9 @@ from cli.configuration.syntax import NativeFile
 class Variables:
     """The environment, the variable files and the flags, in Terraform's order."""
 
-    def __init__(self, folder: Path, flags: Sequence[str]) -> None:
+    def __init__(self, directory: Path, flags: Sequence[str]) -> None:
         """Read them. flags: for Terraform, as -name=value."""
-        self._folder = folder
+        self._directory = directory
         self.texts: dict[str, list[bytes]] = {}  # by variable
         self.files: dict[Path, list[str]] = {}  # the variables that each one sets
         self.unreadable: dict[Path, str] = {}  # with file and line
@@ -29,7 +29,7 @@ class Variables:
             if flag == "-var":
                 self.assign(*value.partition("=")[::2])
             elif flag == "-var-file":
-                self._read(folder / value)
+                self._read(directory / value)
 
     def assign(self, name: str, value: str) -> None:
         """Note a value that no file gives."""
@@ -41,10 +41,10 @@ class Variables:
         return any(stamp(path) != self._stamps.get(path) for path in paths)
 
     def _automatic(self) -> list[Path]:
-        names = sorted(entry.name for entry in os.scandir(self._folder))
+        names = sorted(entry.name for entry in os.scandir(self._directory))
         first = [name for name in names if name in ("terraform.tfvars", "terraform.tfvars.json")]
         later = [name for name in names if name.endswith((".auto.tfvars", ".auto.tfvars.json"))]
-        return [self._folder / name for name in first + later]
+        return [self._directory / name for name in first + later]
 
     def _read(self, path: Path) -> None:
         self._stamps[path] = stamp(path)

@@ -11,19 +11,19 @@ from cli.terraform.plan_file import Change
 
 
 @dataclass(frozen=True)
-class Hit:
+class Impact:
     """Why a node is affected. breaks: leaving it out can leave it broken, or lose a trigger."""
 
     reason: str
     breaks: bool = False
 
 
-def find_hits(
+def find_impacts(
     readers: Readers,
     changes: Iterable[Change],
     evaluated: Container[Node],
     refreshed: Mapping[Node, set[str]] | None = None,
-) -> dict[Node, Hit]:
+) -> dict[Node, Impact]:
     """Return the items whose values a plan may change, as far as the nearest resources.
 
     evaluated: what the plan has. It says by itself whether those data sources are deferred.
@@ -32,7 +32,7 @@ def find_hits(
     changed: defaultdict[Node, set[str]] = defaultdict(set)
     for change in changes:
         changed[change.node] |= change.attributes
-    hits: dict[Node, Hit] = {}
+    impacts: dict[Node, Impact] = {}
 
     def passes(node: Node) -> bool:
         return node.kind != "data" or node not in evaluated
@@ -43,19 +43,19 @@ def find_hits(
         for reader, attribute in readers.of(source) if wanted or is_pending else ():
             if attribute != ORDER and (ALL in wanted or attribute in (ALL, *wanted)):
                 name = show(source) + ("" if attribute == ALL else f".{attribute}")
-                _spread(readers, hits, reader, Hit(f"reads {name}, which changes"), passes)
+                _spread(readers, impacts, reader, Impact(f"reads {name}, which changes"), passes)
             elif is_pending:
                 # Terraform defers a data source while something that it names has any change.
-                hit = Hit(f"needs a data source that waits for {show(source)}")
+                impact = Impact(f"needs a data source that waits for {show(source)}")
                 for data in _deferred(readers, reader, attribute):
-                    _spread(readers, hits, data, hit, passes)
-    return hits
+                    _spread(readers, impacts, data, impact, passes)
+    return impacts
 
 
-def find_broken(readers: Readers, changes: Iterable[Change]) -> dict[Node, Hit]:
+def find_broken(readers: Readers, changes: Iterable[Change]) -> dict[Node, Impact]:
     """Return the resources that need what a plan destroys, or whose replacement it triggers."""
     configuration = readers.configuration
-    hits: dict[Node, Hit] = {}
+    impacts: dict[Node, Impact] = {}
     kinds = {
         (c.node, c.actions, c.attributes): c for c in changes if c.is_managed and not c.deposed
     }
@@ -64,8 +64,8 @@ def find_broken(readers: Readers, changes: Iterable[Change]) -> dict[Node, Hit]:
         for reader, _ in readers.of(source):
             if change.destroys:
                 fate = "replaced" if len(change.actions) > 1 else "destroyed"
-                hit = Hit(f"depends on {name}, which is {fate}", breaks=True)
-                _spread(readers, hits, reader, hit, lambda _: True)
+                impact = Impact(f"depends on {name}, which is {fate}", breaks=True)
+                _spread(readers, impacts, reader, impact, lambda _: True)
             elif change.actions == ("update",) and any(
                 other == source
                 and (ALL in change.attributes or attribute in (ALL, *change.attributes))
@@ -73,8 +73,8 @@ def find_broken(readers: Readers, changes: Iterable[Change]) -> dict[Node, Hit]:
                 for trigger in item.triggers
                 for other, attribute in configuration.resolve(reader.module, trigger)
             ):
-                hits[reader] = Hit(f"has replace_triggered_by on {name}", breaks=True)
-    return {node: hit for node, hit in hits.items() if node.kind == "resource"}
+                impacts[reader] = Impact(f"has replace_triggered_by on {name}", breaks=True)
+    return {node: impact for node, impact in impacts.items() if node.kind == "resource"}
 
 
 def _deferred(readers: Readers, reader: Node, attribute: str) -> list[Node]:
@@ -85,12 +85,16 @@ def _deferred(readers: Readers, reader: Node, attribute: str) -> list[Node]:
 
 
 def _spread(
-    readers: Readers, hits: dict[Node, Hit], start: Node, hit: Hit, passes: Callable[[Node], bool]
+    readers: Readers,
+    impacts: dict[Node, Impact],
+    start: Node,
+    impact: Impact,
+    passes: Callable[[Node], bool],
 ) -> None:
     todo = [start]
     while todo:
         node = todo.pop()
-        if node not in hits:
-            hits[node] = hit
+        if node not in impacts:
+            impacts[node] = impact
             if node.kind != "resource" and passes(node):
-                todo += [other for other, use in readers.of(node) if hit.breaks or use != ORDER]
+                todo += [other for other, use in readers.of(node) if impact.breaks or use != ORDER]

@@ -6,16 +6,16 @@ import subprocess
 from pathlib import Path
 
 
-def current_commit(folder: Path) -> str | None:
+def current_commit(directory: Path) -> str | None:
     """Return the commit that is checked out."""
-    found = _git(folder, "rev-parse", "--verify", "HEAD")
+    found = _git(directory, "rev-parse", "--verify", "HEAD")
     return found.decode().strip() if found else None
 
 
-def contains(folder: Path, commit: str) -> bool:
+def contains(directory: Path, commit: str) -> bool:
     """Tell whether a commit is in the history of the checkout."""
     return bool(re.fullmatch(r"[0-9a-f]{7,64}", commit)) and (
-        _git(folder, "merge-base", "--is-ancestor", commit, "HEAD") is not None
+        _git(directory, "merge-base", "--is-ancestor", commit, "HEAD") is not None
     )
 
 
@@ -28,11 +28,11 @@ def last_content(path: Path) -> bytes | None:
     return None
 
 
-def _git(folder: Path, *words: str) -> bytes | None:
+def _git(directory: Path, *args: str) -> bytes | None:
     binary = shutil.which("git")
     if binary is None:
         return None
     done = subprocess.run(
-        [binary, "-C", folder, *words], check=False, capture_output=True, stdin=subprocess.DEVNULL
+        [binary, "-C", directory, *args], check=False, capture_output=True, stdin=subprocess.DEVNULL
     )
     return None if done.returncode else done.stdout

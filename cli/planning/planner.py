@@ -78,10 +78,10 @@ class Planner:
             except FallbackError as reason:
                 self.fallback = str(reason)
         strategy.held.clear()  # the real files stay as they are
-        words = flags(native=False)
-        what = "planning with -target" if words != strategy.flags else "running a full plan"
+        args = flags(native=False)
+        what = "planning with -target" if args != strategy.flags else "running a full plan"
         self._announce(f"{FALLBACK}: {what}, because {self.fallback}")
-        return plan_directory(self._project, words, progress)
+        return plan_directory(self._project, args, progress)
 
     def _announce(self, message: str) -> None:
         if not self._quiet:
@@ -105,6 +105,6 @@ def _find_obstacle(project: Project) -> str | None:
         return f"{setting} is http"
     if project.slice_name not in ("", "rest") or project.has_slice_token:
         return f"the backend address is the slice {project.slice_name}"
-    if project.program.is_tofu and re.search(r"\bstate\b", os.environ.get("TF_ENCRYPTION", "")):
+    if project.binary.is_tofu and re.search(r"\bstate\b", os.environ.get("TF_ENCRYPTION", "")):
         return "TF_ENCRYPTION encrypts the state"
     return None

@@ -22,7 +22,7 @@ from cli.output import age, kl_command, name_part
 from cli.planning.hints import print_notice
 from cli.planning.runs import APPLY_LOCK, Run, is_applying, locked, unfinished_runs
 from cli.terraform import flags
-from cli.terraform.binary import Program
+from cli.terraform.binary import TerraformBinary
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, split_state_url
 
@@ -39,30 +39,30 @@ _ADDRESSES: Final = {
 class Project:
     """The configuration in the current directory, with the state that `terraform init` recorded."""
 
-    def __init__(self, program: Program, settings: Settings) -> None:
+    def __init__(self, binary: TerraformBinary, settings: Settings) -> None:
         """Read the record. Raises `invalid_configuration` if the state is not in Kilolock."""
-        self.program, self.settings = program, settings
+        self.binary, self.settings = binary, settings
         self._runs: dict[Run, BinaryIO] = {}  # with their lock files
-        self._folder_lock: BinaryIO | None = None
-        if settings.state_url is None and (program.folder / "terragrunt.hcl").exists():
+        self._directory_lock: BinaryIO | None = None
+        if settings.state_url is None and (binary.directory / "terragrunt.hcl").exists():
             raise KilolockError("invalid_configuration", TERRAGRUNT_HINT)
         if settings.state_url is None:
             raise KilolockError(
                 "invalid_configuration",
                 "the backend of this directory is not Kilolock"
-                if (program.data / "terraform.tfstate").exists()
-                else f"run this in the root module, after: {program.name} init",
+                if (binary.data / "terraform.tfstate").exists()
+                else f"run this in the root module, after: {binary.name} init",
             )
         self.state = split_state_url(settings.state_url)[1]
         self.slice_name = slice_in(settings.state_url)
-        self._record = msgspec.json.decode((program.data / "terraform.tfstate").read_bytes())
-        program.variables.update(dict.fromkeys(flags.VARIABLES))  # flags.collect reads them
+        self._record = msgspec.json.decode((binary.data / "terraform.tfstate").read_bytes())
+        binary.variables.update(dict.fromkeys(flags.VARIABLES))  # flags.collect reads them
 
     @cached_property
     def configuration(self) -> Configuration:
         """Return the configuration as the binary reads it."""
-        program = self.program
-        return Configuration(program.folder, program.data, tofu=program.is_tofu)
+        binary = self.binary
+        return Configuration(binary.directory, binary.data, tofu=binary.is_tofu)
 
     @cached_property
     def statements(self) -> Statements:
@@ -90,7 +90,7 @@ class Project:
 
     def new_run(self, cut: Cut | None = None) -> Run:
         """Make a directory, and the slice for a cut. Both last until `end_run` or `close`."""
-        run = Run(self.program.data / "kl" / f"run-{uuid.uuid4()}")
+        run = Run(self.binary.data / "kl" / f"run-{uuid.uuid4()}")
         if cut is not None:
             self.call(
                 "create_slice",
@@ -104,8 +104,8 @@ class Project:
 
     def start_run(self, run: Run) -> Run:
         """Make the directory of a run, and lock it."""
-        run.folder.mkdir(parents=True, exist_ok=True)
-        run.folder.chmod(0o700)  # plans have secrets
+        run.directory.mkdir(parents=True, exist_ok=True)
+        run.directory.chmod(0o700)  # plans have secrets
         self._runs[run] = locked(run.lock)
         return run
 
@@ -117,7 +117,7 @@ class Project:
         self.abandon(run)
         if not keep_slice and not self.has_slice_token:
             self.delete_slice(run.name)
-        shutil.rmtree(run.folder, ignore_errors=True)
+        shutil.rmtree(run.directory, ignore_errors=True)
 
     def abandon(self, run: Run) -> None:
         """Leave a run to `kl recover`."""
@@ -137,22 +137,22 @@ class Project:
         for run in list(self._runs):
             with suppress(KilolockError):  # the server is unreachable: `kl recover` does it later
                 self.end_run(run)
-        if self._folder_lock:
-            self._folder_lock.close()
+        if self._directory_lock:
+            self._directory_lock.close()
 
     def lock_of(self, run: Run) -> int:
         """Return a file descriptor. A Terraform that inherits it keeps the run alive without kl."""
         return self._runs[run].fileno()
 
-    def lock_folder(self) -> int:
+    def lock_directory(self) -> int:
         """Wait for another apply in this directory, since both could leave an errored.tfstate."""
-        if self._folder_lock is None:
-            if is_applying(self.program.data):
+        if self._directory_lock is None:
+            if is_applying(self.binary.data):
                 print_notice(
                     "waiting for another kl apply in this directory, or for what it left running"
                 )
-            self._folder_lock = locked(self.program.data / APPLY_LOCK)
-        return self._folder_lock.fileno()
+            self._directory_lock = locked(self.binary.data / APPLY_LOCK)
+        return self._directory_lock.fileno()
 
     def backend_address(self, name: str) -> str | None:
         """Return "address", "lock_address" or "unlock_address" of the backend."""
@@ -196,7 +196,7 @@ class Project:
             print_notice(
                 f"{other['who']} asked for {scope}, and goes first for {other['seconds_left']}s"
             )
-        if unfinished_runs(self.program.data):
+        if unfinished_runs(self.binary.data):
             recover = kl_command("recover")
             print_notice(f"an earlier apply in this directory did not finish; run: {recover}")
 

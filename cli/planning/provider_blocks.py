@@ -1,7 +1,7 @@
 """Take the arguments of provider blocks from a configuration, for refreshes.
 
 1. Cut the configuration to the provider blocks and what they need.
-2. Let the real program plan a resource with the same arguments for each block. The plan has their
+2. Let the real binary plan a resource with the same arguments for each block. The plan has their
    values, and says which of them are secret.
 3. Ask the provider's schema for more secrets, and put variables of the environment in their place.
 """
@@ -47,7 +47,7 @@ def store_blocks(
     flags: Sequence[str],
     search: SearchPath,
 ) -> dict[str, str | None]:
-    """Store the provider blocks of the current folder, also those in modules.
+    """Store the provider blocks of the current directory, also those in modules.
 
     use: runs a coroutine function with a client of the state. flags: variables for Terraform.
     Returns the address of each block, with the reason if it cannot be stored. Raises
@@ -176,7 +176,7 @@ def _plan(project: Project, flags: Sequence[str]) -> tuple[_Plan, dict[str, Prov
     try:
         chosen = cut(configuration, project.statements, scope)
         with scratch_workplace(project, chosen, set(), flags) as (workplace, scratch):
-            copy = Configuration(scratch.mirror.root, scratch.data, tofu=project.program.is_tofu)
+            copy = Configuration(scratch.mirror.root, scratch.data, tofu=project.binary.is_tofu)
             blocks = add_resources(copy)
             workplace.plan()
             return msgspec.json.decode(workplace.show(), type=_Plan), blocks

@@ -50,7 +50,7 @@ class Planned:
 
 def plan_request(project: Project, planner: Planner, request: Request, prompt: Prompt) -> Planned:
     """Plan, and print the result. Raises PlanFailedError after printing Terraform's errors."""
-    variables = Variables(project.program.folder, request.flags)
+    variables = Variables(project.binary.directory, request.flags)
     if terraform_flags.allows_input(request.flags) and not variables.unreadable:
         _ask_for_missing(project, variables, prompt)
     if request.changed:
@@ -117,4 +117,4 @@ def _ask_for_missing(project: Project, variables: Variables, prompt: Prompt) -> 
             if value is None:
                 return
             variables.assign(name, value)
-            project.program.variables[f"TF_VAR_{name}"] = value
+            project.binary.variables[f"TF_VAR_{name}"] = value

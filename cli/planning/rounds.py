@@ -116,7 +116,7 @@ class Workplace:
 
     def plan(self, progress: Progress = None) -> tuple[bytes, bool]:
         """Run `terraform plan`. Return what it printed, and whether there are changes."""
-        words = [
+        args = [
             "plan",
             f"-out={self.run.plan}",
             *self._flags,
@@ -124,16 +124,16 @@ class Workplace:
             "-detailed-exitcode",
         ]
         # Not a pipe: if kl is killed, Terraform must still be able to release its lock.
-        printed = self.run.folder / "output"
+        printed = self.run.directory / "output"
         with printed.open("wb") as file, printed.open("rb") as unread:
-            code = self._project.program.run(
-                words,
+            code = self._project.binary.run(
+                args,
                 self._root,
                 self._variables,
                 progress and (lambda _: _pass_progress(unread, progress)),
                 stdin=subprocess.DEVNULL,
                 stdout=file,
-                stderr=None if terraform_flags.is_on(words, "-json") else subprocess.STDOUT,
+                stderr=None if terraform_flags.is_on(args, "-json") else subprocess.STDOUT,
                 pass_fds=[self._project.lock_of(self.run)],
             )
             output = (
@@ -145,15 +145,15 @@ class Workplace:
 
     def read(self) -> Plan:
         """Return the changes of the plan."""
-        return read_plan(self.run.plan, self.show, tofu=self._project.program.is_tofu)
+        return read_plan(self.run.plan, self.show, tofu=self._project.binary.is_tofu)
 
     def show(self) -> bytes:
         """Return the plan as `terraform show -json` describes it."""
-        program = self._project.program
+        binary = self._project.binary
         # OpenTofu reads the configuration once more, and Terraform refuses variables here.
-        variables = [flag for flag in self._flags if program.is_tofu and flag.startswith("-var")]
-        words = ["show", "-json", *variables, str(self.run.plan)]
-        return program.output(words, self._root, self._variables)
+        variables = [flag for flag in self._flags if binary.is_tofu and flag.startswith("-var")]
+        args = ["show", "-json", *variables, str(self.run.plan)]
+        return binary.output(args, self._root, self._variables)
 
 
 def _pass_progress(unread: BinaryIO, progress: Callable[[bytes], None]) -> None:

@@ -14,27 +14,27 @@ ERRORED: Final = "errored.tfstate"
 class Run:
     """One plan or apply. It has a directory and, in the native lane, a slice with the same name."""
 
-    folder: Path
+    directory: Path
 
     @property
     def name(self) -> str:
         """Return the name of the slice."""
-        return self.folder.name
+        return self.directory.name
 
     @property
     def plan(self) -> Path:
         """Return Terraform's plan file."""
-        return self.folder / "plan"
+        return self.directory / "plan"
 
     @property
     def lock(self) -> Path:
         """Return the file that is locked while `kl` or Terraform works on the run."""
-        return self.folder / "lock"
+        return self.directory / "lock"
 
     @property
     def apply_id(self) -> Path:
         """Return the file with the ID of its unfinished row in kl.apply_runs."""
-        return self.folder / "apply_id"
+        return self.directory / "apply_id"
 
 
 def unfinished_runs(data: Path) -> list[Run]:

@@ -30,7 +30,7 @@ _FOLLOW_LINKS: Final = ("data.archive_file.", "archive_file.", "data.external.")
 def before_plan(configuration: Configuration, cut: Cut, scratch: Scratch) -> None:
     """Raise FallbackError for what the text of the kept items shows."""
     # Go takes the working directory from PWD, so abspath() keeps the links in it.
-    logical, real = os.environ.get("PWD", ""), str(configuration.folder)
+    logical, real = os.environ.get("PWD", ""), str(configuration.directory)
     is_linked = logical not in ("", real) and os.path.realpath(logical) == real
     checked: set[tuple[str, str]] = set()
     for node in sorted(cut.keep):
@@ -51,7 +51,7 @@ def _check_templates(
 ) -> None:
     """We cannot rewrite the paths in a template as we do in the configuration."""
     for function, pattern in (use for item in configuration.items(node) for use in item.files):
-        place = (configuration.directory(node.module), pattern)
+        place = (configuration.module_path(node.module), pattern)
         if function != "templatefile" or place in checked:
             continue
         checked.add(place)

@@ -68,9 +68,9 @@ def allows_input(flags: Sequence[str]) -> bool:
 
 def _read(variable: str) -> Iterator[str]:
     try:
-        words = iter(shlex.split(os.environ.get(variable, "")))
+        args = iter(shlex.split(os.environ.get(variable, "")))
     except ValueError as exc:
         raise KilolockError("invalid_configuration", f"cannot read {variable}: {exc}") from exc
-    for word in words:
-        flag = word[1:] if word.startswith("--") else word
-        yield f"{flag}={next(words, '')}" if flag in _WITH_VALUE else flag
+    for arg in args:
+        flag = arg[1:] if arg.startswith("--") else arg
+        yield f"{flag}={next(args, '')}" if flag in _WITH_VALUE else flag

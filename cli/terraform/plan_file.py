@@ -70,8 +70,8 @@ class Change:
     @property
     def action(self) -> str:
         """Return what happens in words, such as "move and update"."""
-        words = ["move"] * bool(self.moved_from) + ["import"] * self.is_import
-        return " and ".join(words + [action for action in self.actions if action != "no-op"])
+        verbs = ["move"] * bool(self.moved_from) + ["import"] * self.is_import
+        return " and ".join(verbs + [action for action in self.actions if action != "no-op"])
 
     @property
     def destroys(self) -> bool:

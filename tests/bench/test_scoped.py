@@ -38,9 +38,9 @@ from cli.configuration.variables import Variables
 from cli.terraform.prior_state import PriorState
 from cli.planning.project import Project
 from cli.planning.changed.receipts import Receipts
-from cli.terraform.binary import find_program
+from cli.terraform.binary import find_binary
 from pyengine.settings import load
-receipts = Receipts(Project(find_program(Path.cwd()), load(of_folder=True)), Variables(Path(), []))
+receipts = Receipts(Project(find_binary(Path.cwd()), load(of_folder=True)), Variables(Path(), []))
 receipts.record(receipts.digests, PriorState.from_shown({}), 1)
 """
 

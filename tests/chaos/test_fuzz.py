@@ -14,7 +14,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from cli.configuration.folder import read_file
+from cli.configuration.directory import read_file
 from pyengine import statefile
 from pyengine.codec import Codec, CodecError, DynamicValue
 from pyengine.errors import KilolockError

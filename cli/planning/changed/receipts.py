@@ -106,7 +106,7 @@ class Receipts:
         return found
 
 
-def find_doubt(project: Project, variables: Variables) -> str | None:
+def find_full_plan_reason(project: Project, variables: Variables) -> str | None:
     """Return why receipts could prove nothing here."""
     if variables.unreadable:
         return f"{next(iter(variables.unreadable.values()))} cannot be read"
@@ -121,17 +121,17 @@ def find_doubt(project: Project, variables: Variables) -> str | None:
 
 
 def _surroundings(project: Project) -> Surroundings:
-    program = project.program
-    shown = program.output(["version", "-json"])
+    binary = project.binary
+    shown = binary.output(["version", "-json"])
     version = msgspec.json.decode(shown)["terraform_version"]
     environment = sorted(item for item in os.environ.items() if _ENVIRONMENT.match(item[0]))
     providers: dict[str, list[object]] = {}
-    for source, locked in sorted((read_lock_file(program.folder) or {}).items()):
+    for source, locked in sorted((read_lock_file(binary.directory) or {}).items()):
         pin = (source, locked.version, sorted(locked.hashes))
         providers.setdefault(without_default_host(source), []).append(pin)
     return Surroundings(
-        (_RULES, program.is_tofu, version, project.slice_name, environment),
-        (str(program.folder), str(program.started_in), os.environ.get("PWD"), str(Path.home())),
+        (_RULES, binary.is_tofu, version, project.slice_name, environment),
+        (str(binary.directory), str(binary.started_in), os.environ.get("PWD"), str(Path.home())),
         providers,
         project.settings.always_plan,
     )

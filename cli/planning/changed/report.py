@@ -20,7 +20,7 @@ def notices(changed: ChangedScope, last: Round, *, explain: bool) -> Iterator[st
     if explain and last.cut:
         yield from _explain(changed, last.cut.keep)
     yield (
-        f"{project.program.name} planned {planned + len(deleted)} of {len(objects) + len(deleted)}"
+        f"{project.binary.name} planned {planned + len(deleted)} of {len(objects) + len(deleted)}"
         f" blocks ({last.lane})"
     )
     if last.cut and (checks := project.configuration.nodes("check")):
@@ -94,12 +94,12 @@ def verify(changed: ChangedScope, last: Round) -> bool:
 
 
 def _warn_of_reverts(changed: ChangedScope, last: Round) -> Iterator[str]:
-    folder = changed.project.program.folder
+    directory = changed.project.binary.directory
     blocks = addresses({change.node for change in last.plan.changes})
     if not blocks or not changed.outline.version_no or changed.project.has_slice_token:
         return
     for run in changed.project.call("last_applies", blocks=blocks):
-        if not git.contains(folder, run["git_commit"]):
+        if not git.contains(directory, run["git_commit"]):
             yield (
                 f"warning: {run['actor']} last applied {shorten(run['blocks'])} from commit"
                 f" {run['git_commit'][:12]}, which this checkout does not contain; this plan may"

@@ -13,8 +13,8 @@ from cli.configuration.addresses import Node, addresses, is_root_output, parse_t
 from cli.configuration.cut import Cut, Scope, cut
 from cli.configuration.items import FallbackError
 from cli.configuration.variables import Variables
-from cli.planning.changed.receipts import Receipts, find_doubt
-from cli.planning.dependents import find_hits
+from cli.planning.changed.receipts import Receipts, find_full_plan_reason
+from cli.planning.dependents import find_impacts
 from cli.planning.hints import print_notice
 from cli.planning.orphans import Orphans
 from cli.planning.project import Project
@@ -61,7 +61,7 @@ class ChangedScope:
         self._rounds = 0
         if not self.outline.may_write:
             self.flags.insert(0, "-lock=false")  # a lock needs state:write
-        self._full = self.orphans.unknown or find_doubt(project, variables)
+        self._full = self.orphans.unknown or find_full_plan_reason(project, variables)
         if project.has_slice_token:
             self._full = "the token is limited to a slice"
         self._receipts = None if self._full else Receipts(project, variables)
@@ -151,8 +151,8 @@ class ChangedScope:
         receipts, configuration = self._receipts, self.project.configuration
         if not (receipts and self.outline.may_write and self.outline.version_no):
             return
-        folders = {configuration.module(module) for module in configuration.modules}
-        if self._variables.was_edited() or any(folder.was_edited() for folder in folders):
+        directories = {configuration.module(module) for module in configuration.modules}
+        if self._variables.was_edited() or any(directory.was_edited() for directory in directories):
             print_notice("no receipts were stored, because a file changed during the plan")
             return
         unsettled = self.project.statements.connected(change.node for change in last.plan.changes)
@@ -169,8 +169,8 @@ class ChangedScope:
         readers = self.project.readers
         # Readers have receipts for the values of these data sources, but not of computing ones.
         read = {node for node in receipts.volatile if node.kind == "data"}
-        hits = find_hits(readers, last.plan.changes, read)
-        found = {node: f"it {hit.reason}" for node, hit in hits.items()}
+        impacts = find_impacts(readers, last.plan.changes, read)
+        found = {node: f"it {impact.reason}" for node, impact in impacts.items()}
         for node in [node for node in found if node.kind == "import"]:
             found[self.project.statements.ends[node]["to"]] = found[node]
         written = receipts.fingerprints.readers_of_written_files()

@@ -18,7 +18,7 @@ def notices(named: NamedScope, last: Round, *, of_files: bool) -> Iterator[str]:
     project, scope = named.project, named.scope
     planned = sum(node.is_object for node in scope.nodes) + len(scope.removed)
     total = len(project.configuration.objects) + len(scope.removed)
-    summary = f"{project.program.name} planned {planned} of {total} blocks ({last.lane})"
+    summary = f"{project.binary.name} planned {planned} of {total} blocks ({last.lane})"
     if last.cut and (held := named.held & last.cut.keep):
         summary += f"; not changed, although a change is pending: {names(held)}"
     if last.cut and last.cut.skipped_outputs:
@@ -42,7 +42,7 @@ def find_objection(named: NamedScope, last: Round, *, allow_incomplete: bool) ->
         return named.needs_change({change.node for change in named.outside})
     if allow_incomplete:
         return None
-    if broken := [node for node, hit in named.dependents.items() if hit.breaks]:
+    if broken := [node for node, impact in named.dependents.items() if impact.breaks]:
         return (
             f"this plan would leave dependents behind: {names(broken)}; add -with-dependents to"
             " plan them, or -allow-incomplete to go on without them"
@@ -69,9 +69,9 @@ def _list_dependents(named: NamedScope, last: Round) -> Iterator[str]:
         yield (f"dependents are unknown: cannot read {shorten(configuration.unreadable)}")
     later = set(map(Node.root_output, last.cut.skipped_outputs if last.cut else ()))
     groups: dict[tuple[bool, str, str], list[Node]] = {}
-    for node, hit in named.dependents.items():
+    for node, impact in named.dependents.items():
         if node not in later:
-            key = (not hit.breaks, _file_of(configuration, node), hit.reason)
+            key = (not impact.breaks, _file_of(configuration, node), impact.reason)
             groups.setdefault(key, []).append(node)
     if not groups:
         return

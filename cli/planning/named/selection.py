@@ -18,8 +18,8 @@ from cli.configuration.addresses import (
 )
 from cli.configuration.cut import Scope
 from cli.configuration.data_files import file_readers
+from cli.configuration.directory import File, read_file
 from cli.configuration.expressions import CONFIGURATION
-from cli.configuration.folder import File, read_file
 from cli.configuration.items import OBJECTS, STATEMENTS, kind_of
 from cli.configuration.variables import Variables
 from cli.planning import git
@@ -94,13 +94,13 @@ class Selection:
     def _add_file(self, name: str) -> bool:
         """Add what a file declares or feeds. False: it is a configuration file that is gone."""
         configuration = self._configuration
-        path = Path(os.path.abspath(configuration.folder / name))  # noqa: PTH100 - it may be a link
+        path = Path(os.path.abspath(configuration.directory / name))  # noqa: PTH100 - it may be a link
         if path.is_dir():
             raise _invalid(f"{name!r} is a directory; -f takes files")
         if declared := self._declarations(path):
             for module, file in declared:
                 self._add_declared(name, module, file)
-        elif path.name == ".terraform.lock.hcl" and path.parent == configuration.folder:
+        elif path.name == ".terraform.lock.hcl" and path.parent == configuration.directory:
             self._nodes.update(configuration.objects)
         elif path.resolve() in self._variables.files | self._variables.unreadable:
             self._add_variables(name, path.resolve())
@@ -114,9 +114,9 @@ class Selection:
         """Return a configuration file in each module that has it, also under a link's name."""
         real, found = path.resolve(), []
         for module in self._configuration.modules:
-            folder = self._configuration.module(module)
-            for file in folder.files:
-                own = folder.path / file.name
+            directory = self._configuration.module(module)
+            for file in directory.files:
+                own = directory.path / file.name
                 if own == real or (own.is_symlink() and own.resolve() == real):
                     found.append((module, file))
         return found
@@ -197,7 +197,7 @@ class Selection:
 
     def _require_named(self, name: str) -> None:
         """Raise with the flags that destroy what a deleted file had, unless they were given."""
-        path, gone = self._configuration.folder / name, self._orphans.deleted
+        path, gone = self._configuration.directory / name, self._orphans.deleted
         content = git.last_content(path)
         if content is not None:
             keys = read_file(path.name, content).all_keys

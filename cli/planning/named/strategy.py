@@ -6,7 +6,7 @@ from dataclasses import replace
 from cli.configuration.addresses import Node, enclosing, is_root_output, parent, parse_target, show
 from cli.configuration.cut import Cut, Scope, cut
 from cli.configuration.items import FallbackError
-from cli.planning.dependents import Hit, find_broken, find_hits
+from cli.planning.dependents import Impact, find_broken, find_impacts
 from cli.planning.hints import as_targets, names
 from cli.planning.orphans import Orphans
 from cli.planning.project import Project
@@ -39,12 +39,12 @@ class NamedScope:
         self._with_dependents = with_dependents
         self.held: set[Node] = set()
         self.stuck: set[Node] = set()
-        self.dependents: dict[Node, Hit] = {}
+        self.dependents: dict[Node, Impact] = {}
         self.outside: list[Change] = []
-        self._input_readers: dict[Node, Hit] = {}
+        self._input_readers: dict[Node, Impact] = {}
         for source in sorted(inputs):
-            hit = Hit(f"reads {show(source)}, which may have been edited")
-            self._input_readers |= dict.fromkeys(project.readers.reach([source]), hit)
+            impact = Impact(f"reads {show(source)}, which may have been edited")
+            self._input_readers |= dict.fromkeys(project.readers.reach([source]), impact)
         if with_dependents:
             self.scope = scope.plus(set(filter(_is_block, self._input_readers)))
         for address in terraform_flags.values(flags, "-replace"):
@@ -133,28 +133,28 @@ class NamedScope:
         found = self.orphans.dependents(self.scope.removed, created_first=True)
         return {node for node in found if node in self.project.configuration}
 
-    def _find_dependents(self, last: Round) -> dict[Node, Hit]:
+    def _find_dependents(self, last: Round) -> dict[Node, Impact]:
         readers, plan, scope = self.project.readers, last.plan, self.scope
         changes = [each for each in plan.changes if not each.is_managed or self._may_change(each)]
         evaluated = last.cut.keep if last.cut and not scope.partial else plan.evaluated
         refreshed = {node: plan.state.refreshed(node) for node in scope.nodes}
-        hits = self._input_readers | find_hits(readers, changes, evaluated, refreshed)
+        impacts = self._input_readers | find_impacts(readers, changes, evaluated, refreshed)
         # Terraform has planned these, and found nothing to do.
         settled = evaluated - self.held - scope.partial - {change.node for change in self.outside}
-        hits = {node: hit for node, hit in hits.items() if node not in settled}
-        hits |= find_broken(readers, changes)
+        impacts = {node: impact for node, impact in impacts.items() if node not in settled}
+        impacts |= find_broken(readers, changes)
         for node in {change.node for change in changes if change.destroys}:
-            hit = Hit(f"still uses {show(node)}, which is destroyed", breaks=True)
+            impact = Impact(f"still uses {show(node)}, which is destroyed", breaks=True)
             before = self.project.statements.earlier([node]) & scope.removed
-            hits |= dict.fromkeys(self.orphans.dependents(before), hit)
+            impacts |= dict.fromkeys(self.orphans.dependents(before), impact)
         # Inside one instance of a module, a reference never leads to another instance.
         is_one = len(scope.targets) == 1 and scope.nodes <= scope.partial
         inside = (
             scope.nodes if is_one and not scope.targets[0].node.key else scope.nodes - scope.partial
         )
         return {
-            node: hit
-            for node, hit in hits.items()
+            node: impact
+            for node, impact in impacts.items()
             if _is_block(node) and node not in inside and node in readers.configuration
         }
 

@@ -61,7 +61,7 @@ class File(Struct, frozen=True, array_like=True):
                 yield from _ITEMS.decode(self.content[kind])
 
 
-class Folder:
+class ModuleDirectory:
     """The items of a directory by key. A block and what overrides it have the same key."""
 
     def __init__(self, path: Path, cache: Path, *, tofu: bool) -> None:
