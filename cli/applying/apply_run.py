@@ -16,20 +16,19 @@ from typing import Final
 from cli import client
 from cli.applying.saved_plan import Manifest
 from cli.http_client import open_http
-from cli.output import kl_command
 from cli.planning.hints import print_notice
-from cli.planning.project import Project
+from cli.planning.root_module import RootModule
 from pyengine.errors import KilolockError
 
 _POLL_SECONDS: Final = 1
 
 
-def begin(project: Project, manifest: Manifest, *, locks: bool = True) -> str:
+def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:
     """Record an apply, and return its ID. locks: whether Terraform will lock the state."""
-    apply_id, settings = str(uuid.uuid4()), project.settings
+    apply_id, settings = str(uuid.uuid4()), root.settings
     ci_run = os.environ.get("GITHUB_RUN_ID") or os.environ.get("CI_JOB_ID")
     info = {"fallback_reason": manifest.reason, "ci_run": ci_run}
-    project.call(
+    root.state.call(
         "begin_scoped_apply",
         apply_id=apply_id,
         lane=manifest.lane,
@@ -44,36 +43,32 @@ def begin(project: Project, manifest: Manifest, *, locks: bool = True) -> str:
     return apply_id
 
 
-def has_written(project: Project, apply_id: str) -> bool:
+def has_written(root: RootModule, apply_id: str) -> bool:
     """Tell whether an apply has saved a version of the state."""
-
-    async def work() -> bytes:
-        async with open_http(project.settings) as server:
-            return await server.call("apply_run_status", {"apply_id": apply_id})
-
-    return client.decode(client.run(work))["to_version_id"] is not None
+    status = root.state.call_server("apply_run_status", apply_id=apply_id)
+    return status["to_version_id"] is not None
 
 
-def finish(project: Project, apply_id: str, status: str, error: str | None = None) -> None:
+def finish(root: RootModule, apply_id: str, status: str, error: str | None = None) -> None:
     """Record the outcome."""
-    left = project.call("finish_scoped_apply", apply_id=apply_id, status=status, error=error)
+    left = root.state.call("finish_scoped_apply", apply_id=apply_id, status=status, error=error)
     if left:  # only its name ties it to the run, which is no proof that its holder is dead
         print_notice(
             f"the state is still locked by {_who()}; if no other Terraform runs under that name,"
-            f" run: {kl_command('unlock', left)}"
+            f" run: {root.command('unlock', left)}"
         )
 
 
 @contextmanager
 def watching(
-    project: Project, apply_id: str
+    root: RootModule, apply_id: str
 ) -> Iterator[Callable[[subprocess.Popen[bytes]], None]]:
     """Yield a `watch` function that interrupts Terraform once if the run is aborted."""
     done = threading.Event()
     reasons: list[str] = []
 
     async def poll() -> None:
-        async with open_http(replace(project.settings, retry_max=0)) as server:
+        async with open_http(replace(root.settings, retry_max=0)) as server:
             while not done.wait(_POLL_SECONDS):
                 with suppress(KilolockError):  # Terraform outlives an outage, too
                     text = await server.call("apply_run_status", {"apply_id": apply_id})

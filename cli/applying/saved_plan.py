@@ -15,7 +15,7 @@ from cli.configuration.addresses import Node, addresses, is_root_output
 from cli.configuration.fingerprints import Fingerprints, Surroundings, with_values
 from cli.configuration.variables import Variables
 from cli.planning import git
-from cli.planning.project import Project
+from cli.planning.root_module import RootModule
 from cli.planning.rounds import NATIVE, Round
 
 _ENTRY: Final = "kilolock.json"
@@ -41,21 +41,21 @@ class Manifest(Struct, frozen=True):
     needs_variables: bool = True
 
 
-def describe(project: Project, last: Round, reason: str | None) -> Manifest:
+def describe(root: RootModule, last: Round, reason: str | None) -> Manifest:
     """Return the manifest of a final round. reason: of the fallback."""
-    configuration = project.configuration
+    configuration = root.configuration
     return Manifest(
         last.lane,
-        last.run.name if last.cut else project.slice_name,
-        project.state,
+        last.run.name if last.cut else root.state.slice_name,
+        root.state.name,
         reason,
-        git.current_commit(project.binary.directory),
+        git.current_commit(root.directory),
         len(last.plan.managed),
         addresses({c.node for c in last.plan.changes if c.is_managed or is_root_output(c.node)}),
         last.cut.skipped_outputs if last.cut else [],
         None,
         # OpenTofu evaluates the backend, encryption and module sources before it opens the plan.
-        project.binary.is_tofu
+        root.binary.is_tofu
         or any(
             configuration.fact(node, name) == "true"
             for node in configuration.root("var")
@@ -65,14 +65,12 @@ def describe(project: Project, last: Round, reason: str | None) -> Manifest:
 
 
 def inputs_of_outputs(
-    project: Project, names: Iterable[str], flags: Sequence[str]
+    root: RootModule, names: Iterable[str], flags: Sequence[str]
 ) -> dict[str, str]:
     """Hash the texts, files and variables from which Terraform computes some root outputs."""
-    configuration = project.configuration
-    variables = Variables(project.binary.directory, flags)
-    prints = Fingerprints(
-        configuration, project.statements, variables, Surroundings((), (), {}, ())
-    )
+    configuration = root.configuration
+    variables = Variables(root.directory, flags)
+    prints = Fingerprints(configuration, root.statements, variables, Surroundings((), (), {}, ()))
     found = {}
     for name in names:
         output = Node.root_output(name)
@@ -82,12 +80,12 @@ def inputs_of_outputs(
 
 
 def save(
-    project: Project, last: Round, manifest: Manifest, flags: Sequence[str], destination: Path
+    root: RootModule, last: Round, manifest: Manifest, flags: Sequence[str], destination: Path
 ) -> None:
     """Move a plan file to where the user wants it."""
     plan, written = last.run.plan, last.cut.writes if last.cut else ()
     names = [node.name for node in filter(is_root_output, written)]
-    inputs = inputs_of_outputs(project, [*names, *manifest.outputs], flags)
+    inputs = inputs_of_outputs(root, [*names, *manifest.outputs], flags)
     manifest = msgspec.structs.replace(manifest, output_inputs=inputs)
     if zipfile.is_zipfile(plan):
         with zipfile.ZipFile(plan, "a") as parts:

@@ -14,7 +14,7 @@ from cli.planning.hints import names, print_notice
 from cli.planning.named.strategy import NamedScope
 from cli.planning.orphans import Orphans
 from cli.planning.planner import Planner
-from cli.planning.project import Project
+from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Round
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
@@ -27,8 +27,8 @@ _DIFF: Final = re.compile(r"^Changes to Outputs:\n((?:(?: .*)?\n)*)", re.MULTILI
 class WithheldOutputs:
     """The outputs of one apply that are still to be written."""
 
-    def __init__(self, project: Project) -> None:
-        self._project = project
+    def __init__(self, root: RootModule) -> None:
+        self._root = root
         self._pending: set[Node] = set()
         self._superseded: set[Node] = set()
         self._changed: set[Node] = set()  # the resources that made the superseded outputs pending
@@ -37,7 +37,7 @@ class WithheldOutputs:
     def read(self, slice_name: str) -> None:
         """Ask the server which outputs it left out of the last write to a slice."""
         try:
-            slices = self._project.call("list_slices", slice=slice_name)
+            slices = self._root.state.call("list_slices", slice=slice_name)
         except KilolockError as exc:
             if exc.code != "state_not_found":
                 raise
@@ -59,7 +59,7 @@ class WithheldOutputs:
         if self._pending and manifest.output_inputs is not None:
             # Other files or variables would give values that nobody reviewed.
             pending = [node.name for node in self._pending]
-            inputs = inputs_of_outputs(self._project, pending, flags)
+            inputs = inputs_of_outputs(self._root, pending, flags)
             other = _nodes(name for name, _ in inputs.items() - manifest.output_inputs.items())
             self._give_up(other, "its files or variables may differ from the saved plan's")
         flags = ["-no-color", *terraform_flags.without(flags, "-json", "-no-color")]
@@ -83,16 +83,16 @@ class WithheldOutputs:
 
     def _plan(self, flags: Sequence[str]) -> Round | None:
         """Plan the pending outputs, or else give up at least one of them."""
-        project, nodes = self._project, frozenset(self._pending)
+        root, nodes = self._root, frozenset(self._pending)
         last = named = None
         try:
-            gone = nodes.difference(project.configuration.root("output"))
-            named = NamedScope(project, Orphans(project), Scope(nodes - gone, gone), flags)
-            last = Planner(project, quiet=True).plan(named)
+            gone = nodes.difference(root.configuration.root("output"))
+            named = NamedScope(root, Orphans(root), Scope(nodes - gone, gone), flags)
+            last = Planner(root, quiet=True).plan(named)
         except (KilolockError, PlanFailedError):
-            stuck = project.statements.connected(named.stuck) if named else set()
+            stuck = root.statements.connected(named.stuck) if named else set()
             for node in sorted(nodes - gone) if stuck else ():
-                if reads := project.configuration.closure([node]) & stuck:
+                if reads := root.configuration.closure([node]) & stuck:
                     self._give_up({node}, f"this checkout would also change {names(reads)}")
         if last and last.cut:
             self._give_up(self._exposed(last), "it is sensitive only in the state")
@@ -102,7 +102,7 @@ class WithheldOutputs:
 
     def _edited(self) -> set[Node]:
         """Return the outputs that a colleague changed, although no resource that they read has."""
-        configuration = self._project.configuration
+        configuration = self._root.configuration
         return {
             node
             for node in self._superseded & self._pending
@@ -111,10 +111,10 @@ class WithheldOutputs:
 
     def _exposed(self, last: Round) -> set[Node]:
         """Return the outputs that would lose `sensitive`, which needs a reviewed plan."""
-        configuration = self._project.configuration
-        stored = self._project.call("read_outputs", slice=last.run.name)
+        configuration = self._root.configuration
+        stored = self._root.state.call("read_outputs", slice=last.run.name)
         sensitive = [name for name in stored if stored[name]["sensitive"]]
-        for found in self._project.call("list_slices", slice=last.run.name):
+        for found in self._root.state.call("list_slices", slice=last.run.name):
             sensitive += found.get("removed_sensitive", ())  # since 0.3.1
         return {
             node

@@ -14,8 +14,8 @@ from cli.commands.plan import ask_variable, request_of, run_plain, scope_options
 from cli.commands.terraform_options import (
     TerraformCommand,
     flags_of,
-    project_of,
     refuse_other_state,
+    root_module_of,
     terraform_flags,
 )
 from cli.configuration.expressions import CONFIGURATION
@@ -67,19 +67,19 @@ def apply(
 
 
 def _apply_scope(ctx: click.Context, request: Request, *, auto_approve: bool) -> int:
-    project = project_of(ctx)
-    applying.require_saved(project)
-    planner, manifest = Planner(project), None
+    root = root_module_of(ctx)
+    applying.require_saved(root)
+    planner, manifest = Planner(root), None
 
     def end_unapplied(status: str, error: str | None) -> int:
-        lane, commit = FALLBACK if planner.fallback else NATIVE, git.current_commit(Path.cwd())
+        lane, commit = FALLBACK if planner.fallback else NATIVE, git.current_commit(root.directory)
         described = manifest or saved_plan.Manifest(lane, "unplanned", commit=commit)
         with suppress(KilolockError):  # nothing has changed, and the first error matters more
-            apply_run.finish(project, apply_run.begin(project, described), status, error)
+            apply_run.finish(root, apply_run.begin(root, described), status, error)
         return EXIT_FAILED if error else 0
 
     try:
-        planned = plan_request(project, planner, request, ask_variable)
+        planned = plan_request(root, planner, request, ask_variable)
     except PlanFailedError:
         return end_unapplied("failed", "the plan failed")
     except KilolockError as exc:
@@ -87,7 +87,7 @@ def _apply_scope(ctx: click.Context, request: Request, *, auto_approve: bool) ->
             end_unapplied("failed", exc.message)
         raise
     last = planned.last
-    manifest = saved_plan.describe(project, last, planner.fallback)
+    manifest = saved_plan.describe(root, last, planner.fallback)
     if planned.objection and (auto_approve or not request.changed):
         end_unapplied("failed", planned.objection)
         raise KilolockError("invalid_request", planned.objection)
@@ -98,7 +98,7 @@ def _apply_scope(ctx: click.Context, request: Request, *, auto_approve: bool) ->
     if not auto_approve and not _is_approved():
         print_notice("nothing was applied")
         return end_unapplied("aborted", "the plan was not approved")
-    return applying.apply_plan(project, last.run, last.run.plan, manifest, request.flags)
+    return applying.apply_plan(root, last.run, last.run.plan, manifest, request.flags)
 
 
 def _is_approved() -> bool:
@@ -121,13 +121,13 @@ def _apply_saved(ctx: click.Context, name: str) -> int:
     manifest = saved_plan.read_manifest(Path(name))
     if manifest is None:
         return run_plain(ctx, "apply", name)
-    project = project_of(ctx)
-    if Planner(project).fallback and manifest.lane == NATIVE:
+    root = root_module_of(ctx)
+    if Planner(root).fallback and manifest.lane == NATIVE:
         raise KilolockError(
             "invalid_request",
-            f"{name} uses the {NATIVE} lane, but {Planner(project).fallback}; plan again",
+            f"{name} uses the {NATIVE} lane, but {Planner(root).fallback}; plan again",
         )
-    return applying.apply_saved(project, name, manifest, flags.collect("apply", flags_of(ctx)))
+    return applying.apply_saved(root, name, manifest, flags.collect("apply", flags_of(ctx)))
 
 
 @click.command(cls=Command)
@@ -156,7 +156,7 @@ def recover(ctx: click.Context) -> None:
     Run this in the root module. An apply that is still running is left alone.
     """
     refuse_other_state(ctx)
-    recovery.recover(project_of(ctx))
+    recovery.recover(root_module_of(ctx))
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (apply, abort, recover)

@@ -13,16 +13,16 @@ from cli.commands.terraform_options import (
     TerraformCommand,
     binary_of,
     flags_of,
-    project_of,
     refuse_other_state,
+    root_module_of,
     terraform_flags,
 )
 from cli.configuration.addresses import parse_target
-from cli.output import escaped, kl_command
+from cli.output import escaped
 from cli.planning.hints import print_notice, print_output
 from cli.planning.planner import Planner
-from cli.planning.project import Project
 from cli.planning.request import Request, plan_request
+from cli.planning.root_module import RootModule
 from cli.planning.rounds import CHANGES, PlanFailedError, Round
 from cli.planning.summary import as_markdown
 from cli.terraform import flags
@@ -140,14 +140,14 @@ def plan(
             raise click.UsageError("-verify and -summary need -changed, -f or -target", ctx)
         own = [f"-out={out}"] * bool(out) + ["-detailed-exitcode"] * detailed_exitcode
         return run_plain(ctx, "plan", *own)
-    project = project_of(ctx)
-    planner, planned = Planner(project), None
+    root = root_module_of(ctx)
+    planner, planned = Planner(root), None
     try:
-        planned = plan_request(project, planner, request, ask_variable)
+        planned = plan_request(root, planner, request, ask_variable)
         if summary:
             notices = [*filter(None, [planned.objection]), *planned.notices]
             Path(summary).write_text(
-                as_markdown(project.state, planned.last, notices), encoding="utf-8"
+                as_markdown(root.state.name, planned.last, notices), encoding="utf-8"
             )
         if verify and not planned.verify():
             return EXIT_FAILED
@@ -159,15 +159,15 @@ def plan(
     if planned.objection:
         print_notice(f"kl apply would stop: {planned.objection}")
     if out:
-        _save(project, planned.last, planner.fallback, request.flags, out)
+        _save(root, planned.last, planner.fallback, request.flags, out)
     detailed_exitcode = detailed_exitcode or flags.is_on(request.flags, "-detailed-exitcode")
     return CHANGES if detailed_exitcode and planned.last.has_changes else 0
 
 
-def _save(project: Project, last: Round, reason: str | None, args: Sequence[str], out: str) -> None:
-    saved_plan.save(project, last, saved_plan.describe(project, last, reason), args, Path(out))
-    project.end_run(last.run, keep_slice=True)
-    apply = kl_command("apply", f"./{out}" if out.startswith("-") else out)
+def _save(root: RootModule, last: Round, reason: str | None, args: Sequence[str], out: str) -> None:
+    saved_plan.save(root, last, saved_plan.describe(root, last, reason), args, Path(out))
+    root.runs.end(last.run, keep_slice=True)
+    apply = root.command("apply", f"./{out}" if out.startswith("-") else out)
     print_notice(f"saved the plan; to apply exactly that, run: {apply}")
 
 

@@ -13,7 +13,12 @@ from msgspec.structs import asdict
 
 from cli.client import Client, call, use
 from cli.commands.refresh import concurrency_option, search_path_option
-from cli.commands.terraform_options import TerraformCommand, flags_of, project_of, variable_flags
+from cli.commands.terraform_options import (
+    TerraformCommand,
+    flags_of,
+    root_module_of,
+    variable_flags,
+)
 from cli.options import TEXT, Group, format_of, shared_options
 from cli.output import cell, kl_command, print_json, print_table
 from cli.state_options import state_argument, state_of, state_option
@@ -135,7 +140,7 @@ def _configure_all(ctx: click.Context, search_path: tuple[Path, ...]) -> int:
     state = state_of(ctx)
     try:
         stored = store_blocks(
-            project_of(ctx),
+            root_module_of(ctx),
             lambda work: use(ctx, work),
             state,
             flags_of(ctx),

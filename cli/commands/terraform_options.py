@@ -1,6 +1,5 @@
 """The options that kl hands on to Terraform, and the root module that a command works in."""
 
-import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -8,12 +7,13 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import click
 
 from cli.options import Command, actor_option, settings_of
+from cli.terraform.backend import slice_in
 from cli.terraform.binary import TerraformBinary, find_binary
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, split_state_url
 
 if TYPE_CHECKING:
-    from cli.planning.project import Project
+    from cli.planning.root_module import RootModule
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -84,32 +84,21 @@ def flags_of(ctx: click.Context) -> list[str]:
 
 
 def binary_of(ctx: click.Context) -> TerraformBinary:
-    """Return the binary of the current directory, with KL_TOKEN if its server is trusted."""
-    binary = find_binary(Path(ctx.ensure_object(dict).get("started_in", Path.cwd())))
-    settings = _backend_settings(ctx)
-    # Terraform keeps a credential of its own, and OpenTofu refuses a password beside this header.
-    has_own = os.environ.get("TF_HTTP_PASSWORD") or "authorization" in map(
-        str.lower, settings.headers
-    )
-    if settings.token and settings.token_is_trusted and not has_own:
-        binary.variables["TF_HTTP_PASSWORD"] = settings.token
-        binary.variables["TF_HTTP_USERNAME"] = settings.username or "kl"
-    return binary
+    """Return the binary for the current directory."""
+    return find_binary(Path.cwd(), _started_in(ctx), _backend_settings(ctx))
 
 
-def project_of(ctx: click.Context) -> "Project":
+def root_module_of(ctx: click.Context) -> "RootModule":
     """Return the root module in the current directory. Its runs end with the command."""
-    from cli.planning.project import Project
+    from cli.planning.root_module import RootModule
 
-    project = Project(binary_of(ctx), _backend_settings(ctx))
-    ctx.call_on_close(project.close)
-    return project
+    root = RootModule.open(Path.cwd(), _started_in(ctx), _options(ctx))
+    ctx.call_on_close(root.runs.close)
+    return root
 
 
 def refuse_other_state(ctx: click.Context) -> None:
     """Raise if -state-url or KL_STATE_URL contradicts the backend, which Terraform would use."""
-    from cli.planning.project import slice_in
-
     named, backend = settings_of(ctx), _backend_settings(ctx).state_url
     setting = {"flag": "-state-url", "env": "KL_STATE_URL"}.get(named.sources.get("state_url", ""))
     if not (setting and named.state_url and backend):
@@ -128,5 +117,13 @@ def refuse_other_state(ctx: click.Context) -> None:
 
 
 def _backend_settings(ctx: click.Context) -> Settings:
+    return load(_options(ctx), of_folder=True)
+
+
+def _options(ctx: click.Context) -> dict[str, object]:
     given = ctx.ensure_object(dict)
-    return load({name: given.get(name) for name in ("state_url", "actor")}, of_folder=True)
+    return {name: given.get(name) for name in ("state_url", "actor")}
+
+
+def _started_in(ctx: click.Context) -> Path:
+    return Path(ctx.ensure_object(dict).get("started_in", Path.cwd()))

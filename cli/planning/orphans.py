@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from cli.configuration.addresses import Node, node_of, show
 from cli.configuration.items import FallbackError
-from cli.planning.project import Project
+from cli.planning.root_module import RootModule
 from pyengine.errors import KilolockError
 
 
@@ -22,17 +22,17 @@ class _Orphan(Struct, frozen=True):
 class Orphans:
     """What kl.unconfigured_resources finds. `unknown` is the reason if it cannot be known."""
 
-    def __init__(self, project: Project) -> None:
+    def __init__(self, root: RootModule) -> None:
         """Ask the server. Raises `state_not_found` if the state was deleted."""
-        self._configuration, self._statements = project.configuration, project.statements
+        self._configuration, self._statements = root.configuration, root.statements
         self.unknown: str | None = None
-        self._project = project
+        self._root = root
         rows = []
         try:
             rows = self._ask(self._configuration.objects)
         except KilolockError as exc:
             if exc.code == "state_not_found":
-                project.call("require_not_deleted")  # a plan would create everything again
+                root.state.call("require_not_deleted")  # a plan would create everything again
             elif exc.code == "unsupported_capability":
                 self.unknown = "the state is encrypted"
             else:
@@ -49,7 +49,9 @@ class Orphans:
         """Return the root outputs that only the state has."""
         if self.unknown:
             return set()
-        stored = self._project.call("state_outline", slice=self._project.slice_name)["outputs"]
+        stored = self._root.state.call("state_outline", slice=self._root.state.slice_name)[
+            "outputs"
+        ]
         return {Node("", key) for key in stored}.difference(self._configuration.root("output"))
 
     def destinations(self, node: Node) -> set[Node]:
@@ -84,10 +86,10 @@ class Orphans:
         return {node_of(address) for row in asked for address in row.dependents} & self.deleted
 
     def _ask(self, known: Iterable[Node]) -> list[_Orphan]:
-        rows = self._project.call(
+        rows = self._root.state.call(
             "unconfigured_resources",
             addresses=list(map(show, known)),
-            slice=self._project.slice_name,
+            slice=self._root.state.slice_name,
         )
         return msgspec.convert(rows, list[_Orphan])
 

@@ -16,7 +16,7 @@ from cli.configuration.addresses import Node
 from cli.configuration.cut import Cut
 from cli.configuration.items import FallbackError
 from cli.planning.hints import print_notice, print_output
-from cli.planning.project import Project
+from cli.planning.root_module import RootModule
 from cli.planning.rounds import FALLBACK, NATIVE, Progress, Round, plan_cut, plan_directory
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
@@ -47,19 +47,19 @@ class Strategy(Protocol):
 class Planner:
     """Runs the rounds of one plan. `fallback` is the reason if it has left the native lane."""
 
-    def __init__(self, project: Project, *, quiet: bool = False) -> None:
+    def __init__(self, root: RootModule, *, quiet: bool = False) -> None:
         """Raise `invalid_configuration` for an unknown protocol."""
-        self._project, self._quiet = project, quiet
+        self._root, self._quiet = root, quiet
         self._has_printed = False
-        self.fallback = _find_obstacle(project)
+        self.fallback = _find_obstacle(root)
 
     def plan(self, strategy: Strategy) -> Round:
         """Return the final round. Raises PlanFailedError."""
         if not self._quiet and terraform_flags.values(strategy.flags, "-lock-timeout"):
-            self._project.print_locks()  # the plan may have to wait for them
+            self._root.print_locks()  # the plan may have to wait for them
         last = self._round(strategy, is_again=False)
         while strategy.revise(last):
-            self._project.end_run(last.run)
+            self._root.runs.end(last.run)
             last = self._round(strategy, is_again=True)
         return last
 
@@ -74,14 +74,14 @@ class Planner:
                 cut = strategy.cut()
                 held = " with pending dependencies held" if strategy.held else " with a wider scope"
                 self._announce(f"{NATIVE}: planning{f' again{held}' if is_again else ''}")
-                return plan_cut(self._project, cut, strategy.held, flags(native=True), progress)
+                return plan_cut(self._root, cut, strategy.held, flags(native=True), progress)
             except FallbackError as reason:
                 self.fallback = str(reason)
         strategy.held.clear()  # the real files stay as they are
         args = flags(native=False)
         what = "planning with -target" if args != strategy.flags else "running a full plan"
         self._announce(f"{FALLBACK}: {what}, because {self.fallback}")
-        return plan_directory(self._project, args, progress)
+        return plan_directory(self._root, args, progress)
 
     def _announce(self, message: str) -> None:
         if not self._quiet:
@@ -93,9 +93,9 @@ class Planner:
         self._has_printed = self._has_printed or bool(lines)
 
 
-def _find_obstacle(project: Project) -> str | None:
+def _find_obstacle(root: RootModule) -> str | None:
     """Return why no scope of this directory can use the native lane."""
-    protocol = project.settings.protocol
+    protocol = root.settings.protocol
     setting = "KL_PROTOCOL" if os.environ.get("KL_PROTOCOL") else "protocol in .kl.toml"
     if protocol not in _PROTOCOLS:
         raise KilolockError(
@@ -103,8 +103,8 @@ def _find_obstacle(project: Project) -> str | None:
         )
     if protocol == "http":
         return f"{setting} is http"
-    if project.slice_name not in ("", "rest") or project.has_slice_token:
-        return f"the backend address is the slice {project.slice_name}"
-    if project.binary.is_tofu and re.search(r"\bstate\b", os.environ.get("TF_ENCRYPTION", "")):
+    if root.state.slice_name not in ("", "rest") or root.state.has_slice_token:
+        return f"the backend address is the slice {root.state.slice_name}"
+    if root.binary.is_tofu and re.search(r"\bstate\b", os.environ.get("TF_ENCRYPTION", "")):
         return "TF_ENCRYPTION encrypts the state"
     return None

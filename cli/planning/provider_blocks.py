@@ -22,7 +22,7 @@ from cli.configuration.cut import Scope, cut
 from cli.configuration.graph import Configuration, without_default_host
 from cli.configuration.items import FallbackError
 from cli.configuration.providers import ProviderBlock, add_resources
-from cli.planning.project import Project
+from cli.planning.root_module import RootModule
 from cli.planning.rounds import scratch_workplace
 from cli.terraform import flags as terraform_flags
 from cli.terraform.plan_file import marked
@@ -41,13 +41,13 @@ _VARIABLE: Final = re.compile(r"\$\{\s*var\s*\.\s*([\w-]+)\s*\}")
 
 
 def store_blocks(
-    project: Project,
+    root: RootModule,
     use: Callable[[Any], Any],
     state: str,
     flags: Sequence[str],
     search: SearchPath,
 ) -> dict[str, str | None]:
-    """Store the provider blocks of the current directory, also those in modules.
+    """Store the provider blocks of a root module, also those in modules.
 
     use: runs a coroutine function with a client of the state. flags: variables for Terraform.
     Returns the address of each block, with the reason if it cannot be stored. Raises
@@ -61,7 +61,7 @@ def store_blocks(
         sources = [source for item in required for source in item.provider.split('"')[1:2]]
         return {without_default_host(source): source for source in sources}
 
-    blocks = _evaluate(project, flags, use(find_sources))
+    blocks = _evaluate(root, flags, use(find_sources))
 
     async def store(client: Client) -> dict[str, str | None]:
         session = Session(client)
@@ -147,12 +147,12 @@ class _Block(Struct, frozen=True):
         return config
 
 
-def _evaluate(project: Project, flags: Sequence[str], sources: Mapping[str, str]) -> list[_Block]:
+def _evaluate(root: RootModule, flags: Sequence[str], sources: Mapping[str, str]) -> list[_Block]:
     """Return the provider blocks with their values.
 
     sources: how the state names providers, by their names without a default registry.
     """
-    plan, written = _plan(project, [*terraform_flags.collect("plan", flags), *_PLAN_FLAGS])
+    plan, written = _plan(root, [*terraform_flags.collect("plan", flags), *_PLAN_FLAGS])
     found = []
     for name, block in written.items():
         provider = plan.configuration.provider_config[block.key]
@@ -169,14 +169,14 @@ def _evaluate(project: Project, flags: Sequence[str], sources: Mapping[str, str]
     return found
 
 
-def _plan(project: Project, flags: Sequence[str]) -> tuple[_Plan, dict[str, ProviderBlock]]:
+def _plan(root: RootModule, flags: Sequence[str]) -> tuple[_Plan, dict[str, ProviderBlock]]:
     """Plan a resource for each provider block. Return the blocks by the names of the resources."""
-    configuration = project.configuration
+    configuration = root.configuration
     scope = Scope(frozenset(), also=frozenset(configuration.nodes("provider")))
     try:
-        chosen = cut(configuration, project.statements, scope)
-        with scratch_workplace(project, chosen, set(), flags) as (workplace, scratch):
-            copy = Configuration(scratch.mirror.root, scratch.data, tofu=project.binary.is_tofu)
+        chosen = cut(configuration, root.statements, scope)
+        with scratch_workplace(root, chosen, set(), flags) as (workplace, scratch):
+            copy = Configuration(scratch.mirror.root, scratch.data, tofu=root.binary.is_tofu)
             blocks = add_resources(copy)
             workplace.plan()
             return msgspec.json.decode(workplace.show(), type=_Plan), blocks

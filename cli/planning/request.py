@@ -13,7 +13,7 @@ from cli.planning.named.selection import Selection
 from cli.planning.named.strategy import NamedScope
 from cli.planning.orphans import Orphans
 from cli.planning.planner import Planner, Strategy
-from cli.planning.project import Project
+from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Round
 from cli.planning.verification import verify_named
 from cli.terraform import flags as terraform_flags
@@ -48,27 +48,27 @@ class Planned:
     verify: Callable[[], bool]
 
 
-def plan_request(project: Project, planner: Planner, request: Request, prompt: Prompt) -> Planned:
+def plan_request(root: RootModule, planner: Planner, request: Request, prompt: Prompt) -> Planned:
     """Plan, and print the result. Raises PlanFailedError after printing Terraform's errors."""
-    variables = Variables(project.binary.directory, request.flags)
+    variables = Variables(root.directory, request.flags)
     if terraform_flags.allows_input(request.flags) and not variables.unreadable:
-        _ask_for_missing(project, variables, prompt)
+        _ask_for_missing(root, variables, prompt)
     if request.changed:
         from cli.planning.changed import report as changed_report
         from cli.planning.changed.strategy import ChangedScope
 
-        changed = ChangedScope(project, variables, request.flags, will_apply=request.will_apply)
-        last = _plan(project, planner, changed)
+        changed = ChangedScope(root, variables, request.flags, will_apply=request.will_apply)
+        last = _plan(root, planner, changed)
         objection = None if request.allow_removed else changed_report.find_objection(changed, last)
         notices = list(changed_report.notices(changed, last, explain=request.explain))
         verify = partial(changed_report.verify, changed, last)
         return _shown(request, Planned(last, notices, objection, verify))
 
-    orphans = Orphans(project)
-    selection = Selection(project, variables, orphans)
+    orphans = Orphans(root)
+    selection = Selection(root, variables, orphans)
     scope = selection.select(request.files, request.targets)
     named = NamedScope(
-        project,
+        root,
         orphans,
         scope,
         request.flags,
@@ -76,7 +76,7 @@ def plan_request(project: Project, planner: Planner, request: Request, prompt: P
         with_dependents=request.with_dependents,
     )
     try:
-        last = _plan(project, planner, named)
+        last = _plan(root, planner, named)
     except PlanFailedError:
         if named.held:
             print_notice(f"the plan fails with dependencies held; {named.needs_change(named.held)}")
@@ -86,12 +86,12 @@ def plan_request(project: Project, planner: Planner, request: Request, prompt: P
     return _shown(request, Planned(last, notices, objection, partial(verify_named, named, last)))
 
 
-def _plan(project: Project, planner: Planner, strategy: Strategy) -> Round:
+def _plan(root: RootModule, planner: Planner, strategy: Strategy) -> Round:
     try:
         last = planner.plan(strategy)
     except PlanFailedError as exc:
         print_output(exc.output)
-        project.print_locks()
+        root.print_locks()
         raise
     return last
 
@@ -106,9 +106,9 @@ def _shown(request: Request, planned: Planned) -> Planned:
     return planned
 
 
-def _ask_for_missing(project: Project, variables: Variables, prompt: Prompt) -> None:
+def _ask_for_missing(root: RootModule, variables: Variables, prompt: Prompt) -> None:
     """Ask once for what Terraform would ask in every round."""
-    configuration = project.configuration
+    configuration = root.configuration
     for node in sorted(configuration.root("var")):
         name = node.name
         if name not in variables.texts and configuration.fact(node, "default") is None:
@@ -117,4 +117,4 @@ def _ask_for_missing(project: Project, variables: Variables, prompt: Prompt) -> 
             if value is None:
                 return
             variables.assign(name, value)
-            project.binary.variables[f"TF_VAR_{name}"] = value
+            root.binary.variables[f"TF_VAR_{name}"] = value

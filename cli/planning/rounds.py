@@ -15,9 +15,10 @@ from cli.configuration.cut import Cut
 from cli.configuration.items import FallbackError
 from cli.configuration.scratch import Scratch
 from cli.planning import scratch_checks
-from cli.planning.project import Project
+from cli.planning.root_module import RootModule
 from cli.planning.runs import Run
 from cli.terraform import flags as terraform_flags
+from cli.terraform.backend import RECORD
 from cli.terraform.plan_file import Plan, read_plan
 
 NATIVE: Final = "native-slice"
@@ -58,18 +59,18 @@ class Round:
         return NATIVE if self.cut else FALLBACK
 
 
-def plan_directory(project: Project, flags: Sequence[str], progress: Progress = None) -> Round:
+def plan_directory(root: RootModule, flags: Sequence[str], progress: Progress = None) -> Round:
     """Plan the real directory against its own backend address. Raises PlanFailedError."""
-    workplace = Workplace(project, project.new_run(), flags)
+    workplace = Workplace(root, root.runs.new(), flags)
     return Round(workplace.run, *workplace.plan(progress), workplace.read())
 
 
 def plan_cut(
-    project: Project, cut: Cut, held: AbstractSet[Node], flags: Sequence[str], progress: Progress
+    root: RootModule, cut: Cut, held: AbstractSet[Node], flags: Sequence[str], progress: Progress
 ) -> Round:
     """Plan a cut configuration over a slice. Raises FallbackError and PlanFailedError."""
-    with scratch_workplace(project, cut, held, flags) as (workplace, scratch):
-        scratch_checks.before_plan(project.configuration, cut, scratch)
+    with scratch_workplace(root, cut, held, flags) as (workplace, scratch):
+        scratch_checks.before_plan(root.configuration, cut, scratch)
         scratch.mirror.seal()
         # A program in the real directory and Terraform in the mirror must see each other's files.
         for _ in range(2):
@@ -90,26 +91,26 @@ def plan_cut(
 
 @contextmanager
 def scratch_workplace(
-    project: Project, cut: Cut, held: AbstractSet[Node], flags: Sequence[str]
+    root: RootModule, cut: Cut, held: AbstractSet[Node], flags: Sequence[str]
 ) -> Iterator[tuple["Workplace", Scratch]]:
     """Write a cut configuration, and make its slice. The files last for the block."""
     # Outside the checkout: whatever walks through that must not find links to everything.
     with tempfile.TemporaryDirectory(prefix="kl-") as place:
-        scratch = Scratch(project.configuration, cut, held & cut.keep, Path(place).resolve())
-        run = project.new_run(cut)
-        (scratch.data / "terraform.tfstate").write_bytes(project.record(run))
-        yield Workplace(project, run, flags, scratch), scratch
+        scratch = Scratch(root.configuration, cut, held & cut.keep, Path(place).resolve())
+        run = root.runs.new(cut)
+        (scratch.data / RECORD).write_bytes(root.backend.for_slice(run.name))
+        yield Workplace(root, run, flags, scratch), scratch
 
 
 class Workplace:
     """Terraform in the real directory or in a scratch one."""
 
     def __init__(
-        self, project: Project, run: Run, flags: Sequence[str], scratch: Scratch | None = None
+        self, root: RootModule, run: Run, flags: Sequence[str], scratch: Scratch | None = None
     ) -> None:
-        self.run, self._project, self._scratch = run, project, scratch
+        self.run, self._root, self._scratch = run, root, scratch
         self._flags = terraform_flags.without(flags, "-auto-approve", "-detailed-exitcode")
-        self._root = scratch.mirror.root if scratch else None
+        self._directory = scratch.mirror.root if scratch else None
         self._variables = {"TF_IN_AUTOMATION": "1"}  # without hints about the plan file
         if scratch:
             self._variables["TF_DATA_DIR"] = str(scratch.data)
@@ -126,15 +127,15 @@ class Workplace:
         # Not a pipe: if kl is killed, Terraform must still be able to release its lock.
         printed = self.run.directory / "output"
         with printed.open("wb") as file, printed.open("rb") as unread:
-            code = self._project.binary.run(
+            code = self._root.binary.run(
                 args,
-                self._root,
+                self._directory,
                 self._variables,
                 progress and (lambda _: _pass_progress(unread, progress)),
                 stdin=subprocess.DEVNULL,
                 stdout=file,
                 stderr=None if terraform_flags.is_on(args, "-json") else subprocess.STDOUT,
-                pass_fds=[self._project.lock_of(self.run)],
+                pass_fds=[self._root.runs.lock_of(self.run)],
             )
             output = (
                 self._scratch.with_real_paths(unread.read()) if self._scratch else unread.read()
@@ -145,15 +146,15 @@ class Workplace:
 
     def read(self) -> Plan:
         """Return the changes of the plan."""
-        return read_plan(self.run.plan, self.show, tofu=self._project.binary.is_tofu)
+        return read_plan(self.run.plan, self.show, tofu=self._root.binary.is_tofu)
 
     def show(self) -> bytes:
         """Return the plan as `terraform show -json` describes it."""
-        binary = self._project.binary
+        binary = self._root.binary
         # OpenTofu reads the configuration once more, and Terraform refuses variables here.
         variables = [flag for flag in self._flags if binary.is_tofu and flag.startswith("-var")]
         args = ["show", "-json", *variables, str(self.run.plan)]
-        return binary.output(args, self._root, self._variables)
+        return binary.output(args, self._directory, self._variables)
 
 
 def _pass_progress(unread: BinaryIO, progress: Callable[[bytes], None]) -> None:

@@ -1,11 +1,22 @@
 """What a plan or an apply keeps in `.terraform/kl`, and the file locks that show it is alive."""
 
 import fcntl
+import shutil
+import uuid
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import TYPE_CHECKING, BinaryIO, Final
 
-APPLY_LOCK: Final = "kl/apply.lock"  # in the directory `.terraform`
+from cli.configuration.addresses import addresses
+from cli.planning.hints import print_notice
+from pyengine.errors import KilolockError
+
+if TYPE_CHECKING:  # `kl status` needs neither
+    from cli.configuration.cut import Cut
+    from cli.planning.remote_state import RemoteState
+
+_APPLY_LOCK: Final = "kl/apply.lock"  # in the directory `.terraform`
 # Where Terraform leaves what it could not save.
 ERRORED: Final = "errored.tfstate"
 
@@ -37,6 +48,75 @@ class Run:
         return self.directory / "apply_id"
 
 
+class Runs:
+    """The runs that this process has started in one root module."""
+
+    def __init__(self, data: Path, state: "RemoteState") -> None:
+        """data: the directory `.terraform`."""
+        self._data, self._state = data, state
+        self._active: dict[Run, BinaryIO] = {}  # with their lock files
+        self._apply_lock: BinaryIO | None = None
+
+    def new(self, cut: "Cut | None" = None) -> Run:
+        """Make a directory, and the slice for a cut. Both last until `end` or `close`."""
+        name = f"run-{uuid.uuid4()}"
+        if cut is not None:
+            self._state.call(
+                "create_slice",
+                slice=name,
+                permanent=False,
+                writes=addresses(cut.writes) or [f"output.{name}"],  # it needs an address
+                reads=addresses(cut.reads),
+                seen=addresses(cut.seen),
+            )
+        return self.start(name)
+
+    def start(self, name: str) -> Run:
+        """Make the directory of a run, and lock it."""
+        run = Run(self._data / "kl" / name)
+        run.directory.mkdir(parents=True, exist_ok=True)
+        run.directory.chmod(0o700)  # plans have secrets
+        self._active[run] = _locked(run.lock)
+        return run
+
+    def end(self, run: Run, *, keep_slice: bool = False) -> None:
+        """Delete a run whose Terraform has ended, with locks that it may have left on its slice.
+
+        keep_slice: for a saved plan, or for a state that is still to be saved.
+        """
+        self.abandon(run)
+        if not keep_slice and not self._state.has_slice_token:
+            self._state.delete_slice(run.name)
+        shutil.rmtree(run.directory, ignore_errors=True)
+
+    def abandon(self, run: Run) -> None:
+        """Leave a run to `kl recover`."""
+        if run in self._active:
+            self._active.pop(run).close()
+
+    def close(self) -> None:
+        """End all runs."""
+        for run in list(self._active):
+            with suppress(KilolockError):  # the server is unreachable: `kl recover` does it later
+                self.end(run)
+        if self._apply_lock:
+            self._apply_lock.close()
+
+    def lock_of(self, run: Run) -> int:
+        """Return a file descriptor. A Terraform that inherits it keeps the run alive without kl."""
+        return self._active[run].fileno()
+
+    def lock_directory(self) -> int:
+        """Wait for another apply in this directory, since both could leave an errored.tfstate."""
+        if self._apply_lock is None:
+            if is_applying(self._data):
+                print_notice(
+                    "waiting for another kl apply in this directory, or for what it left running"
+                )
+            self._apply_lock = _locked(self._data / _APPLY_LOCK)
+        return self._apply_lock.fileno()
+
+
 def unfinished_runs(data: Path) -> list[Run]:
     """Return the runs that were cut off, and left something in the directory `.terraform`."""
     return [run for run in map(Run, (data / "kl").glob("run-*")) if not _is_locked(run.lock)]
@@ -44,10 +124,10 @@ def unfinished_runs(data: Path) -> list[Run]:
 
 def is_applying(data: Path) -> bool:
     """Tell whether a scoped apply runs in the directory that has this `.terraform`."""
-    return _is_locked(data / APPLY_LOCK)
+    return _is_locked(data / _APPLY_LOCK)
 
 
-def locked(path: Path) -> BinaryIO:
+def _locked(path: Path) -> BinaryIO:
     """Open a file and lock it."""
     path.parent.mkdir(parents=True, exist_ok=True)
     file = path.open("wb")

@@ -7,7 +7,7 @@ from cli.configuration.addresses import Node, enclosing, is_root_output, parent
 from cli.output import count
 from cli.planning.hints import print_notice
 from cli.planning.named.strategy import NamedScope
-from cli.planning.project import Project
+from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round, plan_directory
 from cli.terraform.plan_file import Change
 
@@ -34,17 +34,17 @@ class Difference:
         )
 
 
-def compare(project: Project, last: Round, flags: Sequence[str]) -> tuple[Round, list[Difference]]:
+def compare(root: RootModule, last: Round, flags: Sequence[str]) -> tuple[Round, list[Difference]]:
     """Run the full plan, and return it with the differences."""
     print_notice("verify: running the full plan")
-    full = plan_directory(project, flags)
-    configuration = project.configuration
+    full = plan_directory(root, flags)
+    configuration = root.configuration
     # No two plans have the same time.
     timed = [n for n in configuration.nodes() if configuration.fact(n, "impure") == "plantimestamp"]
-    varying = {*timed, *project.readers.reach(timed, through_resources=True)}
+    varying = {*timed, *root.readers.reach(timed, through_resources=True)}
 
     def effect(change: Change | None) -> object:
-        if change is None or (not change.is_managed and _is_in_check(project, change.node)):
+        if change is None or (not change.is_managed and _is_in_check(root, change.node)):
             return None
         values = None if change.node in varying else change.detail
         return change.actions, change.moved_from, change.is_import, values
@@ -59,8 +59,8 @@ def compare(project: Project, last: Round, flags: Sequence[str]) -> tuple[Round,
 
 def verify_named(named: NamedScope, last: Round) -> bool:
     """List what the scope leaves out. Return whether the plans agree inside it."""
-    project = named.project
-    _, differences = compare(project, last, named.flags)
+    root = named.root
+    _, differences = compare(root, last, named.flags)
     outside = {
         each.change.node
         for each in differences
@@ -74,7 +74,7 @@ def verify_named(named: NamedScope, last: Round) -> bool:
         is_planned = is_root_output(change.node) and change.node in last.plan.evaluated
         if not is_planned and (is_root_output(change.node) or not named.scope.has(change.address)):
             return False
-        needs = project.configuration.closure([change.node], order=True)
+        needs = root.configuration.closure([change.node], order=True)
         return outside.isdisjoint(
             needs - {change.node, *map(parent, enclosing(change.node.module))}
         )
@@ -94,5 +94,5 @@ def print_differences(label: str, differences: Iterable[Difference]) -> None:
         print_notice(f"verify: {label}: {difference}")
 
 
-def _is_in_check(project: Project, node: Node) -> bool:
-    return node.kind == "data" and node not in project.configuration
+def _is_in_check(root: RootModule, node: Node) -> bool:
+    return node.kind == "data" and node not in root.configuration

@@ -1,4 +1,4 @@
-"""Run the real terraform or tofu for the configuration in the current directory."""
+"""Run the real terraform or tofu for a root module."""
 
 import os
 import shutil
@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from pyengine.errors import KilolockError
+from pyengine.settings import Settings
 
 _POLL_SECONDS: Final = 0.1
 
@@ -102,9 +103,8 @@ def data_directory(directory: Path) -> Path:
     return directory / (os.environ.get("TF_DATA_DIR") or ".terraform")
 
 
-def find_binary(started_in: Path) -> TerraformBinary:
-    """Return the binary of the current directory: KL_IAC_BIN, tofu or terraform."""
-    directory = Path.cwd()
+def find_binary(directory: Path, started_in: Path, settings: Settings) -> TerraformBinary:
+    """Return the binary for a root module: KL_IAC_BIN, tofu or terraform."""
     lock_file = directory / ".terraform.lock.hcl"
     is_tofu = any(directory.glob("*.tofu")) or any(directory.glob("*.tofu.json"))
     is_tofu = is_tofu or (
@@ -118,4 +118,16 @@ def find_binary(started_in: Path) -> TerraformBinary:
         )
     if os.environ.get("KL_IAC_BIN"):
         is_tofu = "tofu" in Path(path).name
-    return TerraformBinary(os.path.abspath(path), is_tofu, directory, started_in)  # noqa: PTH100 - not a link
+    path = os.path.abspath(path)  # noqa: PTH100 - resolve() would follow a version manager's link
+    return TerraformBinary(path, is_tofu, directory, started_in, _credentials(settings))
+
+
+def _credentials(settings: Settings) -> dict[str, str | None]:
+    """Return the variables that pass KL_TOKEN to the backend, if its server is trusted."""
+    # Terraform keeps a credential of its own, and OpenTofu refuses a password beside this header.
+    has_own = os.environ.get("TF_HTTP_PASSWORD") or "authorization" in map(
+        str.lower, settings.headers
+    )
+    if not (settings.token and settings.token_is_trusted) or has_own:
+        return {}
+    return {"TF_HTTP_PASSWORD": settings.token, "TF_HTTP_USERNAME": settings.username or "kl"}

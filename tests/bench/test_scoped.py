@@ -35,12 +35,10 @@ _EDITED = ('default = "1.0"', 'default = "1.1"')
 _SEED = """
 from pathlib import Path
 from cli.configuration.variables import Variables
-from cli.terraform.prior_state import PriorState
-from cli.planning.project import Project
 from cli.planning.changed.receipts import Receipts
-from cli.terraform.binary import find_binary
-from pyengine.settings import load
-receipts = Receipts(Project(find_binary(Path.cwd()), load(of_folder=True)), Variables(Path(), []))
+from cli.planning.root_module import RootModule
+from cli.terraform.prior_state import PriorState
+receipts = Receipts(RootModule.open(Path(), Path()), Variables(Path(), []))
 receipts.record(receipts.digests, PriorState.from_shown({}), 1)
 """
 

@@ -16,7 +16,7 @@ from cli.configuration.addresses import Node, addresses, is_root_output, show
 from cli.configuration.fingerprints import Fingerprint, Fingerprints, Surroundings, with_values
 from cli.configuration.graph import without_default_host
 from cli.configuration.variables import Variables
-from cli.planning.project import Project
+from cli.planning.root_module import RootModule
 from cli.terraform.prior_state import PriorState
 from pyengine.provider.cli_config import read_cli_config
 from pyengine.provider.lockfile import read_lock_file
@@ -38,10 +38,10 @@ _REASONS: Final = {
 class Receipts:
     """The units of a configuration. `volatile` has the reasons of those without receipts."""
 
-    def __init__(self, project: Project, variables: Variables) -> None:
-        self._project = project
+    def __init__(self, root: RootModule, variables: Variables) -> None:
+        self._root = root
         self.fingerprints = Fingerprints(
-            project.configuration, project.statements, variables, _surroundings(project)
+            root.configuration, root.statements, variables, _surroundings(root)
         )
         self.digests: dict[Node, bytes] = {}
         self.volatile: dict[Node, str] = {}
@@ -69,16 +69,16 @@ class Receipts:
             batch.append(receipt)
             size += 1 + len(receipt["reads"])
             if size >= _BATCH:
-                self._project.call("record_receipts", version_no=version_no, receipts=batch)
+                self._root.state.call("record_receipts", version_no=version_no, receipts=batch)
                 batch, size = [], 0
         if batch:
-            self._project.call("record_receipts", version_no=version_no, receipts=batch)
+            self._root.state.call("record_receipts", version_no=version_no, receipts=batch)
 
     def _describe(self, units: Iterable[Node], state: PriorState) -> Iterator[dict[str, Any]]:
         with_data = self._with_data(state)
         for node in filter(self.digests.__contains__, units):
             is_stored = node.kind == "resource" or is_root_output(node)
-            own = addresses(self._project.statements.connected([node])) if is_stored else []
+            own = addresses(self._root.statements.connected([node])) if is_stored else []
             reads = [f"{address} " for address in own] + [
                 f"{show(other)} {attribute}"
                 for other, attribute in self.fingerprints.of(node).reads
@@ -101,27 +101,33 @@ class Receipts:
         nodes, found = list(digests), {}
         for start in range(0, len(nodes), _BATCH):
             batch = [digests[node].hex() for node in nodes[start : start + _BATCH]]
-            for row in self._project.call("unmatched_receipts", digests=batch):
+            for row in self._root.state.call("unmatched_receipts", digests=batch):
                 found[nodes[start + row["no"] - 1]] = _REASONS[row["reason"]]
         return found
 
 
-def find_full_plan_reason(project: Project, variables: Variables) -> str | None:
+def find_full_plan_reason(root: RootModule, variables: Variables) -> str | None:
     """Return why receipts could prove nothing here."""
     if variables.unreadable:
         return f"{next(iter(variables.unreadable.values()))} cannot be read"
     has_providers = any(
-        not node.key.startswith("terraform_") for node in project.configuration.objects
+        not node.key.startswith("terraform_") for node in root.configuration.objects
     )
-    if os.environ.get("TF_REATTACH_PROVIDERS") or (
-        has_providers and read_cli_config(os.environ, str(Path.home())).overrides
+    # Terraform opens its CLI configuration before it obeys -chdir.
+    environ = os.environ | {
+        name: str(root.binary.started_in / os.environ[name])
+        for name in ("TF_CLI_CONFIG_FILE", "TERRAFORM_CONFIG")
+        if os.environ.get(name)
+    }
+    if environ.get("TF_REATTACH_PROVIDERS") or (
+        has_providers and read_cli_config(environ, str(Path.home())).overrides
     ):
         return "a provider under development has no version"
     return None
 
 
-def _surroundings(project: Project) -> Surroundings:
-    binary = project.binary
+def _surroundings(root: RootModule) -> Surroundings:
+    binary = root.binary
     shown = binary.output(["version", "-json"])
     version = msgspec.json.decode(shown)["terraform_version"]
     environment = sorted(item for item in os.environ.items() if _ENVIRONMENT.match(item[0]))
@@ -130,8 +136,8 @@ def _surroundings(project: Project) -> Surroundings:
         pin = (source, locked.version, sorted(locked.hashes))
         providers.setdefault(without_default_host(source), []).append(pin)
     return Surroundings(
-        (_RULES, binary.is_tofu, version, project.slice_name, environment),
+        (_RULES, binary.is_tofu, version, root.state.slice_name, environment),
         (str(binary.directory), str(binary.started_in), os.environ.get("PWD"), str(Path.home())),
         providers,
-        project.settings.always_plan,
+        root.settings.always_plan,
     )

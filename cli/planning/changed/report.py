@@ -14,16 +14,16 @@ from pyengine.errors import KilolockError
 
 def notices(changed: ChangedScope, last: Round, *, explain: bool) -> Iterator[str]:
     """Yield the summary and the warnings. explain: also why each block was planned."""
-    project, deleted = changed.project, changed.orphans.deleted
-    objects = project.configuration.objects
+    root, deleted = changed.root, changed.orphans.deleted
+    objects = root.configuration.objects
     planned = sum(node.is_object for node in last.cut.keep) if last.cut else len(objects)
     if explain and last.cut:
         yield from _explain(changed, last.cut.keep)
     yield (
-        f"{project.binary.name} planned {planned + len(deleted)} of {len(objects) + len(deleted)}"
+        f"{root.binary.name} planned {planned + len(deleted)} of {len(objects) + len(deleted)}"
         f" blocks ({last.lane})"
     )
-    if last.cut and (checks := project.configuration.nodes("check")):
+    if last.cut and (checks := root.configuration.nodes("check")):
         yield (f"check blocks were not evaluated: {names(checks)}")
     if not changed.outline.may_write:
         yield ("this token cannot write, so the plan took no lock and stored no receipts")
@@ -54,7 +54,7 @@ def _explain(changed: ChangedScope, kept: set[Node]) -> Iterator[str]:
 
 def find_objection(changed: ChangedScope, last: Round) -> str | None:
     """Return why saving or applying a plan needs the user's explicit choice."""
-    configuration = changed.project.configuration
+    configuration = changed.root.configuration
     removed: set[Node] = {
         change.node
         for change in last.plan.managed
@@ -73,8 +73,8 @@ def find_objection(changed: ChangedScope, last: Round) -> str | None:
 
 def verify(changed: ChangedScope, last: Round) -> bool:
     """Compare with the full plan, and drop contradicted receipts. Return whether they agree."""
-    project = changed.project
-    full, differences = compare(project, last, changed.flags) if last.cut else (last, [])
+    root = changed.root
+    full, differences = compare(root, last, changed.flags) if last.cut else (last, [])
     if differences and changed.has_state_changed():
         raise KilolockError("changed_meanwhile", "the state changed between the two plans; retry")
     if full is not last:
@@ -84,7 +84,7 @@ def verify(changed: ChangedScope, last: Round) -> bool:
         return True
     print_differences("MISMATCH", differences)
     if changed.outline.may_write:
-        project.call("drop_receipts", addresses=addresses({d.change.node for d in differences}))
+        root.state.call("drop_receipts", addresses=addresses({d.change.node for d in differences}))
     outcome = "were dropped" if changed.outline.may_write else "stay, since this token cannot write"
     print_notice(
         f"verify: the plans disagree; the contradicted receipts {outcome}. If a resource type reads"
@@ -94,11 +94,11 @@ def verify(changed: ChangedScope, last: Round) -> bool:
 
 
 def _warn_of_reverts(changed: ChangedScope, last: Round) -> Iterator[str]:
-    directory = changed.project.binary.directory
+    directory = changed.root.directory
     blocks = addresses({change.node for change in last.plan.changes})
-    if not blocks or not changed.outline.version_no or changed.project.has_slice_token:
+    if not blocks or not changed.outline.version_no or changed.root.state.has_slice_token:
         return
-    for run in changed.project.call("last_applies", blocks=blocks):
+    for run in changed.root.state.call("last_applies", blocks=blocks):
         if not git.contains(directory, run["git_commit"]):
             yield (
                 f"warning: {run['actor']} last applied {shorten(run['blocks'])} from commit"

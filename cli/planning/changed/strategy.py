@@ -17,7 +17,7 @@ from cli.planning.changed.receipts import Receipts, find_full_plan_reason
 from cli.planning.dependents import find_impacts
 from cli.planning.hints import print_notice
 from cli.planning.orphans import Orphans
-from cli.planning.project import Project
+from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
@@ -45,26 +45,26 @@ class ChangedScope:
     """See `planner.Strategy`. `reasons` says why each unit is in the scope."""
 
     def __init__(
-        self, project: Project, variables: Variables, flags: Sequence[str], *, will_apply: bool
+        self, root: RootModule, variables: Variables, flags: Sequence[str], *, will_apply: bool
     ) -> None:
         """Choose the first scope. will_apply: the final round is saved or applied."""
         if terraform_flags.is_on(flags, "-refresh"):
             raise KilolockError(
                 "invalid_request", "-changed does not refresh; run kl refresh first, or a full plan"
             )
-        self.project, self._variables, self._will_apply = project, variables, will_apply
+        self.root, self._variables, self._will_apply = root, variables, will_apply
         self.flags = [*flags, "-refresh=false"]
         self.held: set[Node] = set()
         self.reasons: dict[Node, str] = {}
         self.outline = self._read_outline()
-        self.orphans = Orphans(project)
+        self.orphans = Orphans(root)
         self._rounds = 0
         if not self.outline.may_write:
             self.flags.insert(0, "-lock=false")  # a lock needs state:write
-        self._full = self.orphans.unknown or find_full_plan_reason(project, variables)
-        if project.has_slice_token:
+        self._full = self.orphans.unknown or find_full_plan_reason(root, variables)
+        if root.state.has_slice_token:
             self._full = "the token is limited to a slice"
-        self._receipts = None if self._full else Receipts(project, variables)
+        self._receipts = None if self._full else Receipts(root, variables)
         if self._receipts:
             self._choose(self._receipts)
 
@@ -83,18 +83,18 @@ class ChangedScope:
             if n in missing or n.kind != "data" or n.key.startswith(_READ_CODE)
         ]
         cone, cost = [], 0
-        for node in self.project.readers.reach(start, through_resources=True):
+        for node in self.root.readers.reach(start, through_resources=True):
             cone.append(node)
             cost += self.outline.instances.get(show(node), 1) if node.is_object else 0
             if cost > _CHEAP:
-                nearest = self.project.readers.reach(start)
+                nearest = self.root.readers.reach(start)
                 cone = [node for node in nearest if not node.is_object]
                 break
         self._add(cone, DOWNSTREAM)
 
     def cut(self) -> Cut:
         """Cut to the units that have a reason, and to all that only the state has."""
-        configuration, orphans = self.project.configuration, self.orphans
+        configuration, orphans = self.root.configuration, self.orphans
         size = sum(node.is_object for node in self.reasons)
         if self._full or not self._receipts:
             raise FallbackError(self._full)
@@ -108,7 +108,7 @@ class ChangedScope:
         users = {node for node in orphans.dependents(orphans.deleted) if node in configuration}
         also = orphans.providers(removed) | users
         scope = Scope(frozenset(self.reasons), frozenset(removed), frozenset(also))
-        return cut(configuration, self.project.statements, scope)
+        return cut(configuration, self.root.statements, scope)
 
     def targets(self, *, native: bool) -> list[str]:  # noqa: ARG002
         """Return none: the fallback is the full plan."""
@@ -130,11 +130,11 @@ class ChangedScope:
             known = self.orphans.all
             if has_moved:
                 more |= receipts.missing()
-                self.orphans = Orphans(self.project)
+                self.orphans = Orphans(self.root)
             self.reasons |= {n: more[n] for n in more if self.reasons.get(n) == DOWNSTREAM}
             more = {node: reason for node, reason in more.items() if node not in last.cut.keep}
             self.reasons |= more
-            cone = self.project.readers.reach(more, through_resources=True)
+            cone = self.root.readers.reach(more, through_resources=True)
             self._add(cone, DOWNSTREAM)
             if more or self.orphans.all - known or self.outline.outputs != before.outputs:
                 return True
@@ -148,14 +148,14 @@ class ChangedScope:
 
     def record(self, last: Round) -> None:
         """Store receipts for the planned units that neither change nor read something that does."""
-        receipts, configuration = self._receipts, self.project.configuration
+        receipts, configuration = self._receipts, self.root.configuration
         if not (receipts and self.outline.may_write and self.outline.version_no):
             return
         directories = {configuration.module(module) for module in configuration.modules}
         if self._variables.was_edited() or any(directory.was_edited() for directory in directories):
             print_notice("no receipts were stored, because a file changed during the plan")
             return
-        unsettled = self.project.statements.connected(change.node for change in last.plan.changes)
+        unsettled = self.root.statements.connected(change.node for change in last.plan.changes)
         unsettled.update(self._affected(receipts, last))
         planned = last.cut.keep if last.cut else receipts.digests.keys()
         receipts.record(planned - unsettled, last.plan.state, self.outline.version_no)
@@ -166,13 +166,13 @@ class ChangedScope:
 
     def _affected(self, receipts: Receipts, last: Round) -> dict[Node, str]:
         """Return the units whose receipts say nothing about this plan."""
-        readers = self.project.readers
+        readers = self.root.readers
         # Readers have receipts for the values of these data sources, but not of computing ones.
         read = {node for node in receipts.volatile if node.kind == "data"}
         impacts = find_impacts(readers, last.plan.changes, read)
         found = {node: f"it {impact.reason}" for node, impact in impacts.items()}
         for node in [node for node in found if node.kind == "import"]:
-            found[self.project.statements.ends[node]["to"]] = found[node]
+            found[self.root.statements.ends[node]["to"]] = found[node]
         written = receipts.fingerprints.readers_of_written_files()
         for node in (*written, *readers.reach(written)):
             found[node] = "a file that it reads was written during the plan"
@@ -180,7 +180,7 @@ class ChangedScope:
 
     def _narrow(self, last: Round, chosen: Cut) -> bool:
         """Let the apply reserve only what changes. False: the slice has changed meanwhile."""
-        configuration, statements = self.project.configuration, self.project.statements
+        configuration, statements = self.root.configuration, self.root.statements
         writes = statements.connected(change.node for change in last.plan.changes)
         blocks = [node for node in writes if node in configuration and not is_root_output(node)]
         needed = configuration.closure([*blocks, *self.orphans.providers(writes)])
@@ -194,7 +194,7 @@ class ChangedScope:
         }
         everything = chosen.writes | chosen.reads | chosen.seen
         return bool(
-            self.project.call(
+            self.root.state.call(
                 "narrow_slice",
                 slice=last.run.name,
                 writes=addresses(writes & everything),
@@ -207,5 +207,5 @@ class ChangedScope:
         self.reasons = {node: reason for node in nodes if node in units} | self.reasons
 
     def _read_outline(self) -> Outline:
-        found = self.project.call("state_outline", slice=self.project.slice_name)
+        found = self.root.state.call("state_outline", slice=self.root.state.slice_name)
         return msgspec.convert(found, Outline)

@@ -15,10 +15,10 @@ _MOST_GROUPS: Final = 40
 
 def notices(named: NamedScope, last: Round, *, of_files: bool) -> Iterator[str]:
     """Yield the summary, the dependents and, for files, the resources without a block."""
-    project, scope = named.project, named.scope
+    root, scope = named.root, named.scope
     planned = sum(node.is_object for node in scope.nodes) + len(scope.removed)
-    total = len(project.configuration.objects) + len(scope.removed)
-    summary = f"{project.binary.name} planned {planned} of {total} blocks ({last.lane})"
+    total = len(root.configuration.objects) + len(scope.removed)
+    summary = f"{root.binary.name} planned {planned} of {total} blocks ({last.lane})"
     if last.cut and (held := named.held & last.cut.keep):
         summary += f"; not changed, although a change is pending: {names(held)}"
     if last.cut and last.cut.skipped_outputs:
@@ -54,7 +54,7 @@ def find_objection(named: NamedScope, last: Round, *, allow_incomplete: bool) ->
             " checkout has not; update the checkout, destroy them with -target, or add"
             " -allow-incomplete"
         )
-    unreadable = named.project.configuration.unreadable
+    unreadable = named.root.configuration.unreadable
     if unreadable and any(change.actions != ("create",) for change in last.plan.managed):
         return (
             f"this plan changes existing objects, whose dependents are unknown because"
@@ -64,7 +64,7 @@ def find_objection(named: NamedScope, last: Round, *, allow_incomplete: bool) ->
 
 
 def _list_dependents(named: NamedScope, last: Round) -> Iterator[str]:
-    configuration = named.project.configuration
+    configuration = named.root.configuration
     if configuration.unreadable:
         yield (f"dependents are unknown: cannot read {shorten(configuration.unreadable)}")
     later = set(map(Node.root_output, last.cut.skipped_outputs if last.cut else ()))

@@ -25,7 +25,7 @@ from cli.configuration.variables import Variables
 from cli.planning import git
 from cli.planning.hints import as_targets, names, print_notice
 from cli.planning.orphans import Orphans
-from cli.planning.project import Project
+from cli.planning.root_module import RootModule
 from pyengine.errors import KilolockError
 
 # Items that give values to others.
@@ -38,8 +38,8 @@ class Selection:
     inputs: what the named files declare beside their resources. Its readers are not in the scope.
     """
 
-    def __init__(self, project: Project, variables: Variables, orphans: Orphans) -> None:
-        self._project, self._configuration = project, project.configuration
+    def __init__(self, root: RootModule, variables: Variables, orphans: Orphans) -> None:
+        self._root, self._configuration = root, root.configuration
         self._variables, self._orphans = variables, orphans
         self._nodes: set[Node] = set()
         self._instances: set[Node] = set()  # blocks of which a target names some instances
@@ -146,7 +146,7 @@ class Selection:
 
     def _add_statement(self, statement: Node) -> None:
         """Add the addresses that a `moved`, `import` or `removed` block names."""
-        statements, orphans = self._project.statements, self._orphans
+        statements, orphans = self._root.statements, self._orphans
         self._nodes.add(statement)
         for end in statements.later(statements.ends[statement].values()):
             self._nodes |= self._below(end)
@@ -193,7 +193,7 @@ class Selection:
         self._add_readers({node for node in found if node.kind != "resource"})
 
     def _add_readers(self, inputs: set[Node]) -> None:
-        self._add_nodes(self._project.readers.reach(inputs))
+        self._add_nodes(self._root.readers.reach(inputs))
 
     def _require_named(self, name: str) -> None:
         """Raise with the flags that destroy what a deleted file had, unless they were given."""

@@ -9,7 +9,7 @@ from cli.configuration.items import FallbackError
 from cli.planning.dependents import Impact, find_broken, find_impacts
 from cli.planning.hints import as_targets, names
 from cli.planning.orphans import Orphans
-from cli.planning.project import Project
+from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.terraform import flags as terraform_flags
 from cli.terraform.plan_file import Change
@@ -26,7 +26,7 @@ class NamedScope:
 
     def __init__(
         self,
-        project: Project,
+        root: RootModule,
         orphans: Orphans,
         scope: Scope,
         flags: Sequence[str],
@@ -35,7 +35,7 @@ class NamedScope:
         with_dependents: bool = False,
     ) -> None:
         """inputs: locals, variables and the like that may have been edited, too."""
-        self.project, self.orphans, self.scope, self.flags = project, orphans, scope, list(flags)
+        self.root, self.orphans, self.scope, self.flags = root, orphans, scope, list(flags)
         self._with_dependents = with_dependents
         self.held: set[Node] = set()
         self.stuck: set[Node] = set()
@@ -44,7 +44,7 @@ class NamedScope:
         self._input_readers: dict[Node, Impact] = {}
         for source in sorted(inputs):
             impact = Impact(f"reads {show(source)}, which may have been edited")
-            self._input_readers |= dict.fromkeys(project.readers.reach([source]), impact)
+            self._input_readers |= dict.fromkeys(root.readers.reach([source]), impact)
         if with_dependents:
             self.scope = scope.plus(set(filter(_is_block, self._input_readers)))
         for address in terraform_flags.values(flags, "-replace"):
@@ -56,21 +56,21 @@ class NamedScope:
         """Cut to the scope, with the outputs that read it."""
         if self.orphans.unknown:
             raise FallbackError(self.orphans.unknown)
-        configuration = self.project.configuration
+        configuration = self.root.configuration
         also = self.orphans.providers(self.scope.removed) | self._updated_first()
         scope = replace(self.scope, also=frozenset(also))
         outputs = configuration.root("output")
-        return cut(configuration, self.project.statements, scope, self.held, outputs)
+        return cut(configuration, self.root.statements, scope, self.held, outputs)
 
     def targets(self, *, native: bool) -> list[str]:
         """Return addresses that cover the scope. A cut needs them only for instances."""
-        scope, configuration = self.scope, self.project.configuration
+        scope, configuration = self.scope, self.root.configuration
         if native and not scope.partial:
             return []
         # Terraform updates an output if all that it reads is targeted.
         nodes = scope.nodes | configuration.closure(filter(is_root_output, scope.nodes))
         blocks = {node for node in nodes | scope.removed if node.is_object} - scope.partial
-        found = {self._targetable(node) for node in self.project.statements.connected(blocks)}
+        found = {self._targetable(node) for node in self.root.statements.connected(blocks)}
         if not found and not scope.targets:
             raise KilolockError(
                 "invalid_request",
@@ -80,7 +80,7 @@ class NamedScope:
 
     def _targetable(self, node: Node) -> str:
         """Terraform finds a block in a repeated module only by a key, or with the whole module."""
-        configuration = self.project.configuration
+        configuration = self.root.configuration
         for call in map(parent, enclosing(node.module)):
             if call not in configuration or configuration.repetition(call):
                 return show(call)
@@ -102,16 +102,16 @@ class NamedScope:
         return bool(more)
 
     def _may_change(self, change: Change) -> bool:
-        moves_orphan = change.moved_from and change.node not in self.project.configuration
+        moves_orphan = change.moved_from and change.node not in self.root.configuration
         return self.scope.has(change.address) or bool(
             moves_orphan and self.scope.has(change.moved_from or "")
         )
 
     def _hold(self, last: Cut, pending: set[Node]) -> None:
         """Raise if `ignore_changes` cannot keep a dependency as it is: another plan is useless."""
-        configuration = self.project.configuration
+        configuration = self.root.configuration
         needed = last.needed | configuration.closure(self.scope.nodes)
-        needed = self.project.statements.connected(needed | self.scope.removed)
+        needed = self.root.statements.connected(needed | self.scope.removed)
         stuck = pending & (self.held | self._updated_first() | self.scope.partial)
         stuck |= {change.node for change in self.outside if not _can_be_held(change)} & needed
         if stuck:
@@ -121,7 +121,7 @@ class NamedScope:
 
     def needs_change(self, nodes: set[Node]) -> str:
         """Say what to add. A module is added whole, since half of a new instance is of no use."""
-        configuration = self.project.configuration
+        configuration = self.root.configuration
         wanted = [
             Node(node.module.partition(".")[0]) if node.module and node in configuration else node
             for node in nodes
@@ -131,10 +131,10 @@ class NamedScope:
     def _updated_first(self) -> set[Node]:
         """Return what must stop using a removed object before that is destroyed."""
         found = self.orphans.dependents(self.scope.removed, created_first=True)
-        return {node for node in found if node in self.project.configuration}
+        return {node for node in found if node in self.root.configuration}
 
     def _find_dependents(self, last: Round) -> dict[Node, Impact]:
-        readers, plan, scope = self.project.readers, last.plan, self.scope
+        readers, plan, scope = self.root.readers, last.plan, self.scope
         changes = [each for each in plan.changes if not each.is_managed or self._may_change(each)]
         evaluated = last.cut.keep if last.cut and not scope.partial else plan.evaluated
         refreshed = {node: plan.state.refreshed(node) for node in scope.nodes}
@@ -145,7 +145,7 @@ class NamedScope:
         impacts |= find_broken(readers, changes)
         for node in {change.node for change in changes if change.destroys}:
             impact = Impact(f"still uses {show(node)}, which is destroyed", breaks=True)
-            before = self.project.statements.earlier([node]) & scope.removed
+            before = self.root.statements.earlier([node]) & scope.removed
             impacts |= dict.fromkeys(self.orphans.dependents(before), impact)
         # Inside one instance of a module, a reference never leads to another instance.
         is_one = len(scope.targets) == 1 and scope.nodes <= scope.partial

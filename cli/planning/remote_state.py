@@ -1,0 +1,80 @@
+"""The state of a root module on its Kilolock server."""
+
+from functools import cached_property
+from typing import Any
+
+from cli import client
+from cli.http_client import open_http
+from cli.output import age, name_part
+from cli.planning.hints import print_notice
+from cli.terraform.backend import slice_in
+from pyengine.errors import KilolockError
+from pyengine.settings import Settings, split_state_url
+
+
+class RemoteState:
+    """A client for one state. slice_name: of the backend address, or "" for the whole state."""
+
+    def __init__(self, settings: Settings) -> None:
+        assert settings.state_url is not None
+        self._settings = settings
+        self.name = split_state_url(settings.state_url)[1]
+        self.slice_name = slice_in(settings.state_url)
+
+    @cached_property
+    def has_slice_token(self) -> bool:
+        """Tell whether the token is limited to this slice: no temporary slices, no receipts."""
+        return bool(self.slice_name and self.call("slice_access", slice=self.slice_name)["limited"])
+
+    def call(self, function: str, **arguments: Any) -> Any:  # noqa: ANN401 - any JSON
+        """Call a function of `kl` for the state."""
+        return self.call_server(function, state=self.name, **arguments)
+
+    def call_server(self, function: str, **arguments: Any) -> Any:  # noqa: ANN401 - any JSON
+        """Call any function of `kl` on the state's server."""
+
+        async def work() -> bytes:
+            async with open_http(self._settings) as server:
+                return await server.call(function, arguments)
+
+        return client.decode(client.run(work))
+
+    def write(self, document: bytes, slice_name: str, lock_id: str) -> None:
+        """Store a document as Terraform would."""
+
+        async def work() -> None:
+            async with open_http(self._settings) as server:
+                await server.write_state(self.name, document, {"slice": slice_name, "ID": lock_id})
+
+        client.run(work)
+
+    def delete_slice(self, name: str) -> None:
+        """Delete a slice with its locks, if it is still there."""
+        try:
+            self.call("delete_slice", slice=name, unlock=True)
+        except KilolockError as exc:
+            if exc.code not in ("slice_not_found", "state_not_found"):
+                raise
+
+    def status(self) -> dict[str, Any]:
+        """Return kl.state_status, or nothing if the state does not exist yet."""
+        if self.has_slice_token:
+            return dict(self.call("slice_access", slice=self.slice_name))  # only its locks
+        try:
+            return dict(self.call("state_status"))
+        except KilolockError as exc:
+            if exc.code != "state_not_found":
+                raise
+        return {}
+
+    def print_locks(self) -> None:
+        """Say who is at work in the state, for how long, and who has asked for it."""
+        status = self.status()
+        for lock in status.get("locks", ()):
+            scope = name_part(lock["addresses"], lock["slice"])
+            print_notice(f"{lock['who']} locked {scope} {age(lock['age_seconds'])} ago")
+        for other in status.get("waiting", ()):
+            scope = name_part(other["addresses"], other["slice"])
+            print_notice(
+                f"{other['who']} asked for {scope}, and goes first for {other['seconds_left']}s"
+            )

@@ -1,0 +1,86 @@
+"""The root module that `kl plan` and `kl apply` work in.
+
+Everything that depends on the directory comes from here, and not from the working directory of the
+process. One process can therefore plan several root modules.
+"""
+
+import os
+import shlex
+from collections.abc import Mapping
+from functools import cached_property
+from pathlib import Path
+from typing import Self
+
+from cli.configuration.graph import Configuration
+from cli.configuration.readers import Readers
+from cli.configuration.statements import Statements
+from cli.options import TERRAGRUNT_HINT
+from cli.output import escaped
+from cli.planning.hints import print_notice
+from cli.planning.remote_state import RemoteState
+from cli.planning.runs import Runs, unfinished_runs
+from cli.terraform import flags
+from cli.terraform.backend import RECORD, BackendRecord
+from cli.terraform.binary import TerraformBinary, find_binary
+from pyengine.errors import KilolockError
+from pyengine.settings import Settings, load
+
+
+class RootModule:
+    """An initialised directory with its binary, backend, state, configuration and runs."""
+
+    def __init__(self, binary: TerraformBinary, settings: Settings) -> None:
+        """Raise `invalid_configuration` if the state is not in Kilolock."""
+        self.binary, self.settings, self.directory = binary, settings, binary.directory
+        if settings.state_url is None and (self.directory / "terragrunt.hcl").exists():
+            raise KilolockError("invalid_configuration", TERRAGRUNT_HINT)
+        if settings.state_url is None:
+            raise KilolockError(
+                "invalid_configuration",
+                "the backend of this directory is not Kilolock"
+                if (binary.data / RECORD).exists()
+                else f"run this in the root module, after: {binary.name} init",
+            )
+        self.state = RemoteState(settings)
+        self.backend = BackendRecord(binary.data)
+        self.runs = Runs(binary.data, self.state)
+        binary.variables.update(dict.fromkeys(flags.VARIABLES))  # flags.collect reads them
+
+    @classmethod
+    def open(
+        cls, directory: Path, started_in: Path, options: Mapping[str, object] | None = None
+    ) -> Self:
+        """Open a root module. The caller ends with `runs.close()`.
+
+        started_in: where the user started `kl`. options: settings from the command line.
+        """
+        directory = directory.resolve()
+        settings = load(options, cwd=directory, of_folder=True)
+        return cls(find_binary(directory, started_in.resolve(), settings), settings)
+
+    @cached_property
+    def configuration(self) -> Configuration:
+        """Return the configuration as the binary reads it."""
+        return Configuration(self.directory, self.binary.data, tofu=self.binary.is_tofu)
+
+    @cached_property
+    def statements(self) -> Statements:
+        """Return its `moved`, `import` and `removed` blocks."""
+        return Statements(self.configuration)
+
+    @cached_property
+    def readers(self) -> Readers:
+        """Return its reversed graph."""
+        return Readers(self.configuration)
+
+    def command(self, *args: str) -> str:
+        """Return a kl command for this root module that can be pasted into the user's shell."""
+        path = os.path.relpath(self.directory, self.binary.started_in)
+        return escaped(shlex.join(["kl", *([] if path == "." else [f"-chdir={path}"]), *args]))
+
+    def print_locks(self) -> None:
+        """Name what may block a plan: locks on the state, and an unfinished apply."""
+        self.state.print_locks()
+        if unfinished_runs(self.binary.data):
+            recover = self.command("recover")
+            print_notice(f"an earlier apply in this directory did not finish; run: {recover}")

@@ -1,0 +1,65 @@
+"""The backend configuration that `terraform init` recorded, and its copy for a slice."""
+
+import os
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import parse_qsl, urlencode, urlsplit
+
+import msgspec
+
+from pyengine.errors import KilolockError
+
+RECORD: Final = "terraform.tfstate"  # in the directory `.terraform`
+# Terraform then waits for over four minutes while the server is unreachable.
+RETRIES: Final = 12
+# The backend takes them from variables if the configuration has none.
+_ADDRESSES: Final = {
+    "address": "TF_HTTP_ADDRESS",
+    "lock_address": "TF_HTTP_LOCK_ADDRESS",
+    "unlock_address": "TF_HTTP_UNLOCK_ADDRESS",
+}
+
+
+class BackendRecord:
+    """The record of an `http` backend."""
+
+    def __init__(self, data: Path) -> None:
+        """Read it. data: the directory `.terraform`."""
+        self._record = msgspec.json.decode((data / RECORD).read_bytes())
+
+    def address(self, name: str) -> str | None:
+        """Return "address", "lock_address" or "unlock_address" of the backend."""
+        return self._record["backend"]["config"].get(name) or os.environ.get(_ADDRESSES[name])
+
+    def for_slice(self, slice_name: str) -> bytes:
+        """Return the record with the addresses of a slice.
+
+        The backend block stays in the configuration. So Terraform itself notices if it was edited
+        since `init`.
+        """
+        config = self._record["backend"]["config"]
+        changed: dict[str, Any] = {
+            name: _with_slice(address, slice_name)
+            for name in _ADDRESSES
+            if (address := self.address(name))
+        }
+        changed["retry_max"] = max(RETRIES, config.get("retry_max") or 0)
+        backend = self._record["backend"] | {"config": config | changed}
+        return msgspec.json.encode(self._record | {"backend": backend})
+
+
+def slice_in(address: str) -> str:
+    """Return the slice that a backend address names, or "" for the whole state."""
+    name = dict(parse_qsl(urlsplit(address).query, keep_blank_values=True)).get("slice")
+    if name == "":
+        raise KilolockError(
+            "invalid_configuration", "the address has an empty ?slice=; name a slice, or remove it"
+        )
+    return name or ""
+
+
+def _with_slice(address: str, name: str) -> str:
+    """Return the address of a slice. Proxies may need the other parameters."""
+    parts = urlsplit(address)
+    parameters = [(key, value) for key, value in parse_qsl(parts.query) if key != "slice"]
+    return parts._replace(query=urlencode([*parameters, ("slice", name)])).geturl()
