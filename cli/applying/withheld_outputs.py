@@ -14,6 +14,7 @@ from cli.planning.hints import names, print_notice
 from cli.planning.named.strategy import NamedScope
 from cli.planning.orphans import Orphans
 from cli.planning.planner import Planner
+from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Round
 from cli.terraform import flags as terraform_flags
@@ -87,7 +88,9 @@ class WithheldOutputs:
         last = named = None
         try:
             gone = nodes.difference(root.configuration.root("output"))
-            named = NamedScope(root, Orphans(root), Scope(nodes - gone, gone), flags)
+            named = NamedScope(
+                root, Orphans(root), Scope(nodes - gone, gone), Request("apply", flags)
+            )
             last = Planner(root, quiet=True).plan(named)
         except (KilolockError, PlanFailedError):
             stuck = root.statements.connected(named.stuck) if named else set()

@@ -7,8 +7,8 @@ from uuid import UUID
 
 import click
 
-from cli.applying import apply as applying
 from cli.applying import apply_run, recovery, saved_plan
+from cli.applying.apply import apply_plan, apply_saved, require_saved
 from cli.client import call
 from cli.commands.plan import ask_variable, request_of, run_plain, scope_options
 from cli.commands.terraform_options import (
@@ -22,9 +22,10 @@ from cli.configuration.expressions import CONFIGURATION
 from cli.options import TEXT, Command, format_of, shared_options
 from cli.output import kl_command, print_json
 from cli.planning import git
+from cli.planning.entry import plan_request
 from cli.planning.hints import print_notice
 from cli.planning.planner import Planner
-from cli.planning.request import Request, plan_request
+from cli.planning.request import Request
 from cli.planning.rounds import FALLBACK, NATIVE, PlanFailedError
 from cli.terraform import flags
 from pyengine.errors import EXIT_FAILED, KilolockError
@@ -68,7 +69,7 @@ def apply(
 
 def _apply_scope(ctx: click.Context, request: Request, *, auto_approve: bool) -> int:
     root = root_module_of(ctx)
-    applying.require_saved(root)
+    require_saved(root)
     planner, manifest = Planner(root), None
 
     def end_unapplied(status: str, error: str | None) -> int:
@@ -79,7 +80,7 @@ def _apply_scope(ctx: click.Context, request: Request, *, auto_approve: bool) ->
         return EXIT_FAILED if error else 0
 
     try:
-        planned = plan_request(root, planner, request, ask_variable)
+        planned = plan_request(planner, request, ask_variable)
     except PlanFailedError:
         return end_unapplied("failed", "the plan failed")
     except KilolockError as exc:
@@ -98,7 +99,7 @@ def _apply_scope(ctx: click.Context, request: Request, *, auto_approve: bool) ->
     if not auto_approve and not _is_approved():
         print_notice("nothing was applied")
         return end_unapplied("aborted", "the plan was not approved")
-    return applying.apply_plan(root, last.run, last.run.plan, manifest, request.flags)
+    return apply_plan(root, last.run, last.run.plan, manifest, request.flags)
 
 
 def _is_approved() -> bool:
@@ -127,7 +128,7 @@ def _apply_saved(ctx: click.Context, name: str) -> int:
             "invalid_request",
             f"{name} uses the {NATIVE} lane, but {Planner(root).fallback}; plan again",
         )
-    return applying.apply_saved(root, name, manifest, flags.collect("apply", flags_of(ctx)))
+    return apply_saved(root, name, manifest, flags.collect("apply", flags_of(ctx)))
 
 
 @click.command(cls=Command)

@@ -19,9 +19,10 @@ from cli.commands.terraform_options import (
 )
 from cli.configuration.addresses import parse_target
 from cli.output import escaped
+from cli.planning.entry import plan_request
 from cli.planning.hints import print_notice, print_output
 from cli.planning.planner import Planner
-from cli.planning.request import Request, plan_request
+from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import CHANGES, PlanFailedError, Round
 from cli.planning.summary import as_markdown
@@ -143,13 +144,13 @@ def plan(
     root = root_module_of(ctx)
     planner, planned = Planner(root), None
     try:
-        planned = plan_request(root, planner, request, ask_variable)
+        planned = plan_request(planner, request, ask_variable)
         if summary:
             notices = [*filter(None, [planned.objection]), *planned.notices]
             Path(summary).write_text(
                 as_markdown(root.state.name, planned.last, notices), encoding="utf-8"
             )
-        if verify and not planned.verify():
+        if verify and not planned.strategy.verify(planned.last):
             return EXIT_FAILED
     except PlanFailedError as exc:
         print_output(exc.output if planned else b"")

@@ -26,7 +26,7 @@ _VERSION_LINE: Final = re.compile(rb'(?m)^\{.*"type":"version".*\n')
 
 
 class Strategy(Protocol):
-    """How a plan chooses its scope, and whether that grows."""
+    """How a plan chooses its scope, whether that grows, and what the user learns about it."""
 
     flags: list[str]  # for Terraform
     held: set[Node]  # dependencies that must not change
@@ -40,7 +40,23 @@ class Strategy(Protocol):
         ...
 
     def revise(self, last: Round) -> bool:
-        """Look at a plan. Return whether another round is needed."""
+        """Adjust the scope to the result of a round. Return whether Terraform must plan again."""
+        ...
+
+    def notices(self, last: Round) -> list[str]:
+        """Return the lines to print after the final plan."""
+        ...
+
+    def failure_notices(self) -> list[str]:
+        """Return the lines to print after Terraform's errors."""
+        ...
+
+    def objection(self, last: Round) -> str | None:
+        """Return why the final plan must not be saved or applied as it is."""
+        ...
+
+    def verify(self, last: Round) -> bool:
+        """Run the full plan and print the differences. Return whether the plans agree."""
         ...
 
 
@@ -49,17 +65,17 @@ class Planner:
 
     def __init__(self, root: RootModule, *, quiet: bool = False) -> None:
         """Raise `invalid_configuration` for an unknown protocol."""
-        self._root, self._quiet = root, quiet
+        self.root, self._quiet = root, quiet
         self._has_printed = False
         self.fallback = _find_obstacle(root)
 
     def plan(self, strategy: Strategy) -> Round:
         """Return the final round. Raises PlanFailedError."""
         if not self._quiet and terraform_flags.values(strategy.flags, "-lock-timeout"):
-            self._root.print_locks()  # the plan may have to wait for them
+            self.root.print_locks()  # the plan may have to wait for them
         last = self._round(strategy, is_again=False)
         while strategy.revise(last):
-            self._root.runs.end(last.run)
+            self.root.runs.end(last.run)
             last = self._round(strategy, is_again=True)
         return last
 
@@ -74,14 +90,14 @@ class Planner:
                 cut = strategy.cut()
                 held = " with pending dependencies held" if strategy.held else " with a wider scope"
                 self._announce(f"{NATIVE}: planning{f' again{held}' if is_again else ''}")
-                return plan_cut(self._root, cut, strategy.held, flags(native=True), progress)
+                return plan_cut(self.root, cut, strategy.held, flags(native=True), progress)
             except FallbackError as reason:
                 self.fallback = str(reason)
         strategy.held.clear()  # the real files stay as they are
         args = flags(native=False)
         what = "planning with -target" if args != strategy.flags else "running a full plan"
         self._announce(f"{FALLBACK}: {what}, because {self.fallback}")
-        return plan_directory(self._root, args, progress)
+        return plan_directory(self.root, args, progress)
 
     def _announce(self, message: str) -> None:
         if not self._quiet:

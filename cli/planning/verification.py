@@ -3,10 +3,8 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from cli.configuration.addresses import Node, enclosing, is_root_output, parent
-from cli.output import count
+from cli.configuration.addresses import Node
 from cli.planning.hints import print_notice
-from cli.planning.named.strategy import NamedScope
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round, plan_directory
 from cli.terraform.plan_file import Change
@@ -55,37 +53,6 @@ def compare(root: RootModule, last: Round, flags: Sequence[str]) -> tuple[Round,
         for key in sorted(wanted | got)
         if effect(wanted.get(key)) != effect(got.get(key))
     ]
-
-
-def verify_named(named: NamedScope, last: Round) -> bool:
-    """List what the scope leaves out. Return whether the plans agree inside it."""
-    root = named.root
-    _, differences = compare(root, last, named.flags)
-    outside = {
-        each.change.node
-        for each in differences
-        if each.change.is_managed and not named.scope.has(each.change.address)
-    }
-    # A deleted block defers the data sources that wait for its module.
-    modules = {node.module for node in outside & named.orphans.all if node.module}
-    outside.update(node for module in modules for node in map(parent, enclosing(module)))
-
-    def is_wrong(change: Change) -> bool:
-        is_planned = is_root_output(change.node) and change.node in last.plan.evaluated
-        if not is_planned and (is_root_output(change.node) or not named.scope.has(change.address)):
-            return False
-        needs = root.configuration.closure([change.node], order=True)
-        return outside.isdisjoint(
-            needs - {change.node, *map(parent, enclosing(change.node.module))}
-        )
-
-    wrong = [is_wrong(each.change) for each in differences]
-    print_differences("left out", (d for d, bad in zip(differences, wrong, strict=True) if not bad))
-    print_differences("MISMATCH", (d for d, bad in zip(differences, wrong, strict=True) if bad))
-    verdict = "disagree" if any(wrong) else "agree"
-    left_out = count(wrong.count(False), "change")
-    print_notice(f"verify: the plans {verdict} inside the scope; it leaves out {left_out}")
-    return not any(wrong)
 
 
 def print_differences(label: str, differences: Iterable[Difference]) -> None:

@@ -16,6 +16,7 @@ from cli.configuration.addresses import Node, addresses, is_root_output, show
 from cli.configuration.fingerprints import Fingerprint, Fingerprints, Surroundings, with_values
 from cli.configuration.graph import without_default_host
 from cli.configuration.variables import Variables
+from cli.planning.changed.reasons import Cause, Reason
 from cli.planning.root_module import RootModule
 from cli.terraform.prior_state import PriorState
 from pyengine.provider.cli_config import read_cli_config
@@ -28,10 +29,10 @@ _ENVIRONMENT: Final = re.compile(
     r"AWS_(DEFAULT_)?(REGION|PROFILE)$|TF_AWS_|(GOOGLE|GCLOUD|CLOUDSDK)_\w*(PROJECT|REGION|ZONE)$"
     r"|ARM_(SUBSCRIPTION_ID|TENANT_ID|ENVIRONMENT)$|KUBE_(CTX|HOST)|GITHUB_OWNER$"
 )
-_REASONS: Final = {
-    "input": "its text or an input changed, or it has no receipt",
-    "state": "its state changed",
-    "reads": "something that it reads changed in the state",
+_CAUSES: Final = {
+    "input": Cause(Reason.INPUT),
+    "state": Cause(Reason.STATE),
+    "reads": Cause(Reason.READS),
 }
 
 
@@ -54,7 +55,7 @@ class Receipts:
             if any(other.kind == "data" for other, _ in found.reads):
                 self._data_readers[node] = found
 
-    def missing(self) -> dict[Node, str]:
+    def missing(self) -> dict[Node, Cause]:
         """Return the units without a receipt for the current state, each with the reason."""
         return self._unmatched(self.digests)
 
@@ -97,12 +98,12 @@ class Receipts:
             for node, found in self._data_readers.items()
         }
 
-    def _unmatched(self, digests: Mapping[Node, bytes]) -> dict[Node, str]:
+    def _unmatched(self, digests: Mapping[Node, bytes]) -> dict[Node, Cause]:
         nodes, found = list(digests), {}
         for start in range(0, len(nodes), _BATCH):
             batch = [digests[node].hex() for node in nodes[start : start + _BATCH]]
             for row in self._root.state.call("unmatched_receipts", digests=batch):
-                found[nodes[start + row["no"] - 1]] = _REASONS[row["reason"]]
+                found[nodes[start + row["no"] - 1]] = _CAUSES[row["reason"]]
         return found
 
 

@@ -1,18 +1,22 @@
 """What `-changed` tells the user beside the plan, and its `-verify`."""
 
 from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
 from cli.configuration.addresses import Node, addresses, is_root_output, show
 from cli.output import count, kl_command, shorten
 from cli.planning import git
-from cli.planning.changed.strategy import DOWNSTREAM, ChangedScope
+from cli.planning.changed.reasons import Cause, Reason
 from cli.planning.hints import names, print_notice
 from cli.planning.rounds import Round
 from cli.planning.verification import compare, print_differences
 from pyengine.errors import KilolockError
 
+if TYPE_CHECKING:
+    from cli.planning.changed.strategy import ChangedScope
 
-def notices(changed: ChangedScope, last: Round, *, explain: bool) -> Iterator[str]:
+
+def notices(changed: "ChangedScope", last: Round, *, explain: bool) -> Iterator[str]:
     """Yield the summary and the warnings. explain: also why each block was planned."""
     root, deleted = changed.root, changed.orphans.deleted
     objects = root.configuration.objects
@@ -36,23 +40,23 @@ def notices(changed: ChangedScope, last: Round, *, explain: bool) -> Iterator[st
     yield from _warn_of_reverts(changed, last)
 
 
-def _explain(changed: ChangedScope, kept: set[Node]) -> Iterator[str]:
+def _explain(changed: "ChangedScope", kept: set[Node]) -> Iterator[str]:
     """Yield the causes first, and then the other blocks with one line for each module."""
-    reasons = changed.reasons | dict.fromkeys(changed.orphans.deleted, "its block was deleted")
+    causes = changed.causes | dict.fromkeys(changed.orphans.deleted, Cause(Reason.DELETED))
     others: dict[tuple[str, str], list[str]] = {}
     for node in sorted(kept | changed.orphans.deleted):
         if node.is_object or is_root_output(node):
-            reason = reasons.get(node, "a planned block needs it")
-            if node not in reasons or reason.startswith(("always", DOWNSTREAM)):
-                others.setdefault((reason, node.module), []).append(node.key)
+            cause = causes.get(node, Cause(Reason.NEEDED))
+            if cause.reason.is_routine:
+                others.setdefault((str(cause), node.module), []).append(node.key)
             else:
-                yield f"  {show(node)}: {reason}"
+                yield f"  {show(node)}: {cause}"
     for (reason, module), keys in sorted(others.items()):
         place = f"in {show(Node(module))}, " if module else ""
         yield f"  {place}{', '.join(keys)}: {reason}"
 
 
-def find_objection(changed: ChangedScope, last: Round) -> str | None:
+def find_objection(changed: "ChangedScope", last: Round) -> str | None:
     """Return why saving or applying a plan needs the user's explicit choice."""
     configuration = changed.root.configuration
     removed: set[Node] = {
@@ -71,7 +75,7 @@ def find_objection(changed: ChangedScope, last: Round) -> str | None:
     )
 
 
-def verify(changed: ChangedScope, last: Round) -> bool:
+def verify(changed: "ChangedScope", last: Round) -> bool:
     """Compare with the full plan, and drop contradicted receipts. Return whether they agree."""
     root = changed.root
     full, differences = compare(root, last, changed.flags) if last.cut else (last, [])
@@ -93,7 +97,7 @@ def verify(changed: ChangedScope, last: Round) -> bool:
     return False
 
 
-def _warn_of_reverts(changed: ChangedScope, last: Round) -> Iterator[str]:
+def _warn_of_reverts(changed: "ChangedScope", last: Round) -> Iterator[str]:
     directory = changed.root.directory
     blocks = addresses({change.node for change in last.plan.changes})
     if not blocks or not changed.outline.version_no or changed.root.state.has_slice_token:

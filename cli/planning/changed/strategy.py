@@ -1,9 +1,9 @@
-"""The strategy of `-changed`: plan the units without a receipt, and what their changes affect.
+"""Choose the scope of `-changed`, and widen it until nothing outside it can change.
 
 The result has the same resource and output changes as `terraform plan -refresh=false`.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Final
 
 import msgspec
@@ -13,10 +13,13 @@ from cli.configuration.addresses import Node, addresses, is_root_output, parse_t
 from cli.configuration.cut import Cut, Scope, cut
 from cli.configuration.items import FallbackError
 from cli.configuration.variables import Variables
+from cli.planning.changed import report
+from cli.planning.changed.reasons import Cause, Reason
 from cli.planning.changed.receipts import Receipts, find_full_plan_reason
 from cli.planning.dependents import find_impacts
 from cli.planning.hints import print_notice
 from cli.planning.orphans import Orphans
+from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.terraform import flags as terraform_flags
@@ -26,7 +29,7 @@ _CHEAP: Final = 300  # instances that cost less than one more round
 _LARGE: Final = 1000  # blocks; beyond that, cutting away less than half is not worth a slice
 # Their values change with every edit of a function.
 _READ_CODE: Final = ("data.archive_file.", "data.external.")
-DOWNSTREAM: Final = "it reads something that may change"
+_DOWNSTREAM: Final = Cause(Reason.DOWNSTREAM)
 _MOST_ROUNDS: Final = 6
 
 
@@ -42,20 +45,18 @@ class Outline(Struct, frozen=True):
 
 
 class ChangedScope:
-    """See `planner.Strategy`. `reasons` says why each unit is in the scope."""
+    """See `planner.Strategy`. `causes` says why each unit is in the scope."""
 
-    def __init__(
-        self, root: RootModule, variables: Variables, flags: Sequence[str], *, will_apply: bool
-    ) -> None:
-        """Choose the first scope. will_apply: the final round is saved or applied."""
-        if terraform_flags.is_on(flags, "-refresh"):
+    def __init__(self, root: RootModule, variables: Variables, request: Request) -> None:
+        """Choose the first scope."""
+        if terraform_flags.is_on(request.flags, "-refresh"):
             raise KilolockError(
                 "invalid_request", "-changed does not refresh; run kl refresh first, or a full plan"
             )
-        self.root, self._variables, self._will_apply = root, variables, will_apply
-        self.flags = [*flags, "-refresh=false"]
+        self.root, self._variables, self._request = root, variables, request
+        self.flags = [*request.flags, "-refresh=false"]
         self.held: set[Node] = set()
-        self.reasons: dict[Node, str] = {}
+        self.causes: dict[Node, Cause] = {}
         self.outline = self._read_outline()
         self.orphans = Orphans(root)
         self._rounds = 0
@@ -69,17 +70,23 @@ class ChangedScope:
             self._choose(self._receipts)
 
     def _choose(self, receipts: Receipts) -> None:
+        """Fill `causes` for the first round, or set the reason for a full plan.
+
+        The scope has the units without a receipt, the volatile ones, and those that -replace names.
+        Their readers, direct or not, join at once if they have few instances, which saves a second
+        round. Otherwise `revise` adds only those readers that the plan turns out to affect.
+        """
         missing = receipts.missing() if self.outline.version_no else None
         if missing is None or (missing and not self.outline.has_receipts):
             self._full = "this is the first plan, or all receipts have expired"
             return
-        self.reasons = missing | {n: f"always planned: {r}" for n, r in receipts.volatile.items()}
+        self.causes = missing | {n: Cause(Reason.VOLATILE, r) for n, r in receipts.volatile.items()}
         for address in terraform_flags.values(self.flags, "-replace"):
-            self._add([parse_target(address, "-replace").node], "-replace names it")
+            self._add([parse_target(address, "-replace").node], Cause(Reason.REPLACE))
         # A reader of a data source has a receipt for its values, so it seldom needs a second round.
         start = [
             n
-            for n in self.reasons
+            for n in self.causes
             if n in missing or n.kind != "data" or n.key.startswith(_READ_CODE)
         ]
         cone, cost = [], 0
@@ -90,12 +97,12 @@ class ChangedScope:
                 nearest = self.root.readers.reach(start)
                 cone = [node for node in nearest if not node.is_object]
                 break
-        self._add(cone, DOWNSTREAM)
+        self._add(cone, _DOWNSTREAM)
 
     def cut(self) -> Cut:
         """Cut to the units that have a reason, and to all that only the state has."""
         configuration, orphans = self.root.configuration, self.orphans
-        size = sum(node.is_object for node in self.reasons)
+        size = sum(node.is_object for node in self.causes)
         if self._full or not self._receipts:
             raise FallbackError(self._full)
         if size > max(_LARGE, len(configuration.objects) // 2):
@@ -107,7 +114,7 @@ class ChangedScope:
         # What used a deleted resource decides the order of its destruction.
         users = {node for node in orphans.dependents(orphans.deleted) if node in configuration}
         also = orphans.providers(removed) | users
-        scope = Scope(frozenset(self.reasons), frozenset(removed), frozenset(also))
+        scope = Scope(frozenset(self.causes), frozenset(removed), frozenset(also))
         return cut(configuration, self.root.statements, scope)
 
     def targets(self, *, native: bool) -> list[str]:  # noqa: ARG002
@@ -115,7 +122,12 @@ class ChangedScope:
         return []
 
     def revise(self, last: Round) -> bool:
-        """Add what the plan affects and did not have. If there is nothing, store the receipts."""
+        """Widen the scope by the blocks that read a value which this plan changes.
+
+        A data source with new values, or a colleague's write during the plan, can widen it, too.
+        Returns whether Terraform must plan again. If not, the plan is final and its receipts are
+        stored.
+        """
         self._rounds += 1
         receipts = self._receipts
         if receipts is None:
@@ -126,25 +138,41 @@ class ChangedScope:
             more = self._affected(receipts, last)
             if self.outline.version_no:
                 unproven = receipts.missing_for_data(last.plan.state)
-                more |= dict.fromkeys(unproven, "a data source that it reads has new values")
+                more |= dict.fromkeys(unproven, Cause(Reason.DATA))
             known = self.orphans.all
             if has_moved:
                 more |= receipts.missing()
                 self.orphans = Orphans(self.root)
-            self.reasons |= {n: more[n] for n in more if self.reasons.get(n) == DOWNSTREAM}
-            more = {node: reason for node, reason in more.items() if node not in last.cut.keep}
-            self.reasons |= more
+            self.causes |= {n: more[n] for n in more if self.causes.get(n) == _DOWNSTREAM}
+            more = {node: cause for node, cause in more.items() if node not in last.cut.keep}
+            self.causes |= more
             cone = self.root.readers.reach(more, through_resources=True)
-            self._add(cone, DOWNSTREAM)
+            self._add(cone, _DOWNSTREAM)
             if more or self.orphans.all - known or self.outline.outputs != before.outputs:
                 return True
-            if self._will_apply and last.has_changes and not self._narrow(last, last.cut):
+            if self._request.will_apply and last.has_changes and not self._narrow(last, last.cut):
                 return True
         if has_moved:
             print_notice("no receipts were stored, because the state changed during the plan")
         else:
             self.record(last)
         return False
+
+    def notices(self, last: Round) -> list[str]:
+        """Return the summary and the warnings, and with -explain why each block was planned."""
+        return list(report.notices(self, last, explain=self._request.explain))
+
+    def failure_notices(self) -> list[str]:
+        """Return none: the full plan would fail in the same way."""
+        return []
+
+    def objection(self, last: Round) -> str | None:
+        """Object to destroying resources whose block is missing, unless the user allows it."""
+        return None if self._request.allow_removed else report.find_objection(self, last)
+
+    def verify(self, last: Round) -> bool:
+        """Return whether the plan equals the full plan, and drop contradicted receipts."""
+        return report.verify(self, last)
 
     def record(self, last: Round) -> None:
         """Store receipts for the planned units that neither change nor read something that does."""
@@ -164,22 +192,27 @@ class ChangedScope:
         """Tell whether the state was written since the last round."""
         return self._read_outline().version_no != self.outline.version_no
 
-    def _affected(self, receipts: Receipts, last: Round) -> dict[Node, str]:
+    def _affected(self, receipts: Receipts, last: Round) -> dict[Node, Cause]:
         """Return the units whose receipts say nothing about this plan."""
         readers = self.root.readers
         # Readers have receipts for the values of these data sources, but not of computing ones.
         read = {node for node in receipts.volatile if node.kind == "data"}
         impacts = find_impacts(readers, last.plan.changes, read)
-        found = {node: f"it {impact.reason}" for node, impact in impacts.items()}
+        found = {node: Cause(Reason.AFFECTED, impact.reason) for node, impact in impacts.items()}
         for node in [node for node in found if node.kind == "import"]:
             found[self.root.statements.ends[node]["to"]] = found[node]
         written = receipts.fingerprints.readers_of_written_files()
         for node in (*written, *readers.reach(written)):
-            found[node] = "a file that it reads was written during the plan"
-        return {node: reason for node, reason in found.items() if node in receipts.digests}
+            found[node] = Cause(Reason.WRITTEN_FILE)
+        return {node: cause for node, cause in found.items() if node in receipts.digests}
 
     def _narrow(self, last: Round, chosen: Cut) -> bool:
-        """Let the apply reserve only what changes. False: the slice has changed meanwhile."""
+        """Shrink the slice of the final plan, so that its apply blocks fewer colleagues.
+
+        The plan needed every block of the cut. The apply reserves for writing only the blocks that
+        change, and for reading only their dependencies. Returns False if a colleague has written to
+        the slice since the plan, which must then be repeated.
+        """
         configuration, statements = self.root.configuration, self.root.statements
         writes = statements.connected(change.node for change in last.plan.changes)
         blocks = [node for node in writes if node in configuration and not is_root_output(node)]
@@ -202,9 +235,9 @@ class ChangedScope:
             )
         )
 
-    def _add(self, nodes: Iterable[Node], reason: str) -> None:
+    def _add(self, nodes: Iterable[Node], cause: Cause) -> None:
         units = self._receipts.digests if self._receipts else {}
-        self.reasons = {node: reason for node in nodes if node in units} | self.reasons
+        self.causes = {node: cause for node in nodes if node in units} | self.causes
 
     def _read_outline(self) -> Outline:
         found = self.root.state.call("state_outline", slice=self.root.state.slice_name)

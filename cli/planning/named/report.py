@@ -1,19 +1,23 @@
-"""Say what a plan of `-f` or `-target` leaves out, and stop where that would do harm."""
+"""What `-f` and `-target` leave out: the notices, the objections, and `-verify`."""
 
 from collections.abc import Iterator
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from cli.configuration.addresses import Node, enclosing, is_root_output, parent, show
 from cli.configuration.graph import Configuration
 from cli.output import count, shorten
-from cli.planning.hints import as_targets, names
-from cli.planning.named.strategy import NamedScope
+from cli.planning.hints import as_targets, names, print_notice
 from cli.planning.rounds import Round
+from cli.planning.verification import compare, print_differences
+from cli.terraform.plan_file import Change
+
+if TYPE_CHECKING:
+    from cli.planning.named.strategy import NamedScope
 
 _MOST_GROUPS: Final = 40
 
 
-def notices(named: NamedScope, last: Round, *, of_files: bool) -> Iterator[str]:
+def notices(named: "NamedScope", last: Round, *, of_files: bool) -> Iterator[str]:
     """Yield the summary, the dependents and, for files, the resources without a block."""
     root, scope = named.root, named.scope
     planned = sum(node.is_object for node in scope.nodes) + len(scope.removed)
@@ -36,7 +40,7 @@ def _is_skipped_by_target(node: Node) -> bool:
     return node.kind == "check" or is_root_output(node)
 
 
-def find_objection(named: NamedScope, last: Round, *, allow_incomplete: bool) -> str | None:
+def find_objection(named: "NamedScope", last: Round, *, allow_incomplete: bool) -> str | None:
     """Return why a plan must be neither saved nor applied."""
     if named.outside:
         return named.needs_change({change.node for change in named.outside})
@@ -63,7 +67,38 @@ def find_objection(named: NamedScope, last: Round, *, allow_incomplete: bool) ->
     return None
 
 
-def _list_dependents(named: NamedScope, last: Round) -> Iterator[str]:
+def verify(named: "NamedScope", last: Round) -> bool:
+    """List what the scope leaves out. Return whether the plans agree inside it."""
+    root = named.root
+    _, differences = compare(root, last, named.flags)
+    outside = {
+        each.change.node
+        for each in differences
+        if each.change.is_managed and not named.scope.has(each.change.address)
+    }
+    # A deleted block defers the data sources that wait for its module.
+    modules = {node.module for node in outside & named.orphans.all if node.module}
+    outside.update(node for module in modules for node in map(parent, enclosing(module)))
+
+    def is_wrong(change: Change) -> bool:
+        is_planned = is_root_output(change.node) and change.node in last.plan.evaluated
+        if not is_planned and (is_root_output(change.node) or not named.scope.has(change.address)):
+            return False
+        needs = root.configuration.closure([change.node], order=True)
+        return outside.isdisjoint(
+            needs - {change.node, *map(parent, enclosing(change.node.module))}
+        )
+
+    wrong = [is_wrong(each.change) for each in differences]
+    print_differences("left out", (d for d, bad in zip(differences, wrong, strict=True) if not bad))
+    print_differences("MISMATCH", (d for d, bad in zip(differences, wrong, strict=True) if bad))
+    verdict = "disagree" if any(wrong) else "agree"
+    left_out = count(wrong.count(False), "change")
+    print_notice(f"verify: the plans {verdict} inside the scope; it leaves out {left_out}")
+    return not any(wrong)
+
+
+def _list_dependents(named: "NamedScope", last: Round) -> Iterator[str]:
     configuration = named.root.configuration
     if configuration.unreadable:
         yield (f"dependents are unknown: cannot read {shorten(configuration.unreadable)}")
@@ -93,7 +128,7 @@ def _file_of(configuration: Configuration, node: Node) -> str:
     return configuration.module("").files_of(key)[0].name
 
 
-def _list_orphans(named: NamedScope, last: Round, *, of_files: bool) -> Iterator[str]:
+def _list_orphans(named: "NamedScope", last: Round, *, of_files: bool) -> Iterator[str]:
     left = named.orphans.deleted - named.scope.removed
     announced = set(filter(named.orphans.is_announced, left))
     created = {

@@ -1,14 +1,19 @@
-"""The strategy of `-f` and `-target`: only what the user named may change."""
+"""Keep a plan inside the scope that the user named: hold dependencies, and find dependents."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import replace
+from typing import Self
 
 from cli.configuration.addresses import Node, enclosing, is_root_output, parent, parse_target, show
 from cli.configuration.cut import Cut, Scope, cut
 from cli.configuration.items import FallbackError
+from cli.configuration.variables import Variables
 from cli.planning.dependents import Impact, find_broken, find_impacts
 from cli.planning.hints import as_targets, names
+from cli.planning.named import report
+from cli.planning.named.selection import Selection
 from cli.planning.orphans import Orphans
+from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.terraform import flags as terraform_flags
@@ -29,14 +34,12 @@ class NamedScope:
         root: RootModule,
         orphans: Orphans,
         scope: Scope,
-        flags: Sequence[str],
+        request: Request,
         inputs: Iterable[Node] = (),
-        *,
-        with_dependents: bool = False,
     ) -> None:
         """inputs: locals, variables and the like that may have been edited, too."""
-        self.root, self.orphans, self.scope, self.flags = root, orphans, scope, list(flags)
-        self._with_dependents = with_dependents
+        self.root, self.orphans, self.scope = root, orphans, scope
+        self._request, self.flags = request, list(request.flags)
         self.held: set[Node] = set()
         self.stuck: set[Node] = set()
         self.dependents: dict[Node, Impact] = {}
@@ -45,12 +48,20 @@ class NamedScope:
         for source in sorted(inputs):
             impact = Impact(f"reads {show(source)}, which may have been edited")
             self._input_readers |= dict.fromkeys(root.readers.reach([source]), impact)
-        if with_dependents:
+        if request.with_dependents:
             self.scope = scope.plus(set(filter(_is_block, self._input_readers)))
-        for address in terraform_flags.values(flags, "-replace"):
+        for address in terraform_flags.values(self.flags, "-replace"):
             if not self.scope.has(parse_target(address, "-replace").text):
                 target = as_targets([parse_target(address).node])
                 raise KilolockError("invalid_request", f"to replace {address}, add {target}")
+
+    @classmethod
+    def select(cls, root: RootModule, variables: Variables, request: Request) -> Self:
+        """Start with the scope that the files and targets of a request mean."""
+        orphans = Orphans(root)
+        selection = Selection(root, variables, orphans)
+        scope = selection.select(request.files, request.targets)
+        return cls(root, orphans, scope, request, selection.inputs)
 
     def cut(self) -> Cut:
         """Cut to the scope, with the outputs that read it."""
@@ -87,11 +98,15 @@ class NamedScope:
         return show(node)
 
     def revise(self, last: Round) -> bool:
-        """Hold dependencies that have a pending change, and add dependents if that is wanted."""
+        """Check that a plan changes only the scope. Return whether Terraform must plan again.
+
+        A dependency that the plan would change is held in the next round. With -with-dependents,
+        the blocks that read a changed value join the scope.
+        """
         self.outside = [change for change in last.plan.managed if not self._may_change(change)]
         self.dependents = self._find_dependents(last)
         pending = {change.node for change in self.outside}
-        more = set(self.dependents) if self._with_dependents else set()
+        more = set(self.dependents) if self._request.with_dependents else set()
         if last.cut and pending:
             more &= pending  # the others may be affected only by what is about to be held
             if not more:
@@ -101,6 +116,24 @@ class NamedScope:
         self.held -= more
         return bool(more)
 
+    def notices(self, last: Round) -> list[str]:
+        """Return the summary, and what the plan leaves out."""
+        return list(report.notices(self, last, of_files=bool(self._request.files)))
+
+    def failure_notices(self) -> list[str]:
+        """Name the held dependencies, whose old values may have caused the error."""
+        if not self.held:
+            return []
+        return [f"the plan fails with dependencies held; {self.needs_change(self.held)}"]
+
+    def objection(self, last: Round) -> str | None:
+        """Object to changes outside the scope, and to leaving dependents broken."""
+        return report.find_objection(self, last, allow_incomplete=self._request.allow_incomplete)
+
+    def verify(self, last: Round) -> bool:
+        """Return whether the plan agrees with the full plan inside the scope."""
+        return report.verify(self, last)
+
     def _may_change(self, change: Change) -> bool:
         moves_orphan = change.moved_from and change.node not in self.root.configuration
         return self.scope.has(change.address) or bool(
@@ -108,7 +141,13 @@ class NamedScope:
         )
 
     def _hold(self, last: Cut, pending: set[Node]) -> None:
-        """Raise if `ignore_changes` cannot keep a dependency as it is: another plan is useless."""
+        """Keep dependencies with a pending change at their stored values in the next round.
+
+        The scratch copy gives each `ignore_changes = all`, and the cut drops those that only an
+        output needs. That cannot stop a creation, a deletion, a move or an import. If the scope
+        needs such a dependency, or one that changes although it is held, this raises
+        `invalid_request` with the targets to add.
+        """
         configuration = self.root.configuration
         needed = last.needed | configuration.closure(self.scope.nodes)
         needed = self.root.statements.connected(needed | self.scope.removed)

@@ -1,0 +1,67 @@
+"""The entry point of planning: choose the strategy for a request, plan, and print the result."""
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from cli.configuration.variables import Variables
+from cli.planning.changed.strategy import ChangedScope
+from cli.planning.hints import print_notice, print_output
+from cli.planning.named.strategy import NamedScope
+from cli.planning.planner import Planner, Strategy
+from cli.planning.request import Request
+from cli.planning.root_module import RootModule
+from cli.planning.rounds import PlanFailedError, Round
+from cli.terraform import flags as terraform_flags
+
+# Asks for the value of a variable: name, description, whether it is secret. None: no input.
+Prompt = Callable[[str, str, bool], str | None]
+
+
+@dataclass(frozen=True)
+class Planned:
+    """A plan that was shown. objection: why it must not be saved or applied as it is."""
+
+    strategy: Strategy
+    last: Round
+    objection: str | None
+    notices: list[str]
+
+
+def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
+    """Plan, and print the result. Raises PlanFailedError after printing Terraform's errors."""
+    root = planner.root
+    variables = Variables(root.directory, request.flags)
+    if terraform_flags.allows_input(request.flags) and not variables.unreadable:
+        _ask_for_missing(root, variables, prompt)
+    strategy = (ChangedScope if request.changed else NamedScope.select)(root, variables, request)
+    try:
+        last = planner.plan(strategy)
+    except PlanFailedError as exc:
+        print_output(exc.output)
+        root.print_locks()
+        for notice in strategy.failure_notices():
+            print_notice(notice)
+        raise
+    planned = Planned(strategy, last, strategy.objection(last), strategy.notices(last))
+    output = last.output
+    if request.command == "apply" and not planned.objection:  # with -json, the apply lists them
+        output = re.sub(rb'(?m)^\{.*"type":"planned_change".*\n', b"", output)
+    print_output(output)
+    for notice in planned.notices:
+        print_notice(notice)
+    return planned
+
+
+def _ask_for_missing(root: RootModule, variables: Variables, prompt: Prompt) -> None:
+    """Ask once for what Terraform would ask in every round."""
+    configuration = root.configuration
+    for node in sorted(configuration.root("var")):
+        name = node.name
+        if name not in variables.texts and configuration.fact(node, "default") is None:
+            is_secret = configuration.fact(node, "sensitive") == "true"
+            value = prompt(name, configuration.fact(node, "description") or "", is_secret)
+            if value is None:
+                return
+            variables.assign(name, value)
+            root.binary.variables[f"TF_VAR_{name}"] = value
