@@ -17,6 +17,7 @@ from tests.support.scoped_plans import (
     effects,
     full_plan,
     inputs,
+    is_native,
     kl,
     run,
     saved_plan,
@@ -58,6 +59,8 @@ MISTAKES = {
     "an import without a block": '{{=>import {\nto = T.a\nid = "x"\n}\n}}',
     "removed, but still there": 'R "a" {}\n{{=>removed {\nfrom = T.a\n}\n}}',
 }
+# Why a random configuration may need the full plan. Such a comparison does not count.
+FALLBACKS = (r"^the scope keeps changing$",)
 TEAM = """
 R "network" {}
 R "a" {
@@ -104,6 +107,7 @@ def test_mistakes_fail_as_in_the_full_plan(terraform, text):
     assert "Error" in run(terraform, "plan -changed", 1).out
 
 
+@pytest.mark.opentofu
 def test_a_fresh_checkout_plans_only_what_changed_and_says_why(terraform):
     text = """
 R "edited" { input = {{1=>2}} }
@@ -139,6 +143,7 @@ def test_readers_of_an_unchanged_id_are_not_planned(terraform):
 
 
 @pytest.mark.slow
+@pytest.mark.opentofu
 def test_versions_and_settings_invalidate_what_they_affect(terraform):
     _with_receipts(terraform, 'resource "time_static" "a" {}')
     lock = terraform.folder / ".terraform.lock.hcl"
@@ -207,6 +212,7 @@ def test_an_old_checkout_is_warned_and_destroys_nothing_unasked(terraform, folde
 
 
 @pytest.mark.slow
+@pytest.mark.opentofu
 def test_a_refresh_shows_in_the_plan(terraform):
     text = 'resource "local_file" "f" {\ncount = 2\nfilename = "f${count.index}"\ncontent = "x"\n}'
     _with_receipts(terraform, text)
@@ -237,8 +243,11 @@ def _damage(backend, chance):
     assert backend.post(json.dumps(state).encode()).status_code == 200
 
 
-def _random_steps(terraform, backend, seed, steps, monkeypatch):
-    """Edit and compare, with applies and accidents in between. kl runs in this process."""
+def _random_steps(terraform, backend, seed, monkeypatch, capfd):
+    """Edit and compare, with applies and accidents in between. kl runs in this process.
+
+    Yield after each comparison of a native plan. End when Terraform refuses the configuration.
+    """
     chance = random.Random(seed)
     made = Configuration(seed, opentofu="tofu" in terraform.program[0], sparse=seed % 3 > 0)
     made.write(terraform.folder)
@@ -249,14 +258,19 @@ def _random_steps(terraform, backend, seed, steps, monkeypatch):
     # Small configurations would always have all readers in their first round.
     monkeypatch.setattr(changed, "_CHEAP", 300 if seed % 4 == 3 else 0)
     assert group.main(["plan", "-changed"], standalone_mode=False) == 0
-    for _ in range(steps):
-        print(*made.edit(), sep="\n")
+    edits = [f"seed {seed}"]
+    for _ in range(10):
+        edits += made.edit()
         made.write(terraform.folder)
         if chance.random() < 0.4:
             _damage(backend, chance)
         full = terraform.attempt("plan", "-refresh=false", "-out=full.plan")
         words = ["plan", "-changed", "-allow-removed", "-out=kl.plan"]
-        assert group.main(words, standalone_mode=False) == full.exit_code, full.err
+        capfd.readouterr()
+        code = group.main(words, standalone_mode=False)
+        output, notices = capfd.readouterr()
+        print(*edits, output, notices, sep="\n")
+        assert code == full.exit_code, full.err
         if full.exit_code:
             return
         assert effects(saved_plan(terraform, "kl.plan")) == effects(
@@ -273,14 +287,34 @@ def _random_steps(terraform, backend, seed, steps, monkeypatch):
                 assert terraform.attempt("apply", "-auto-approve").exit_code == 1
             case "refresh":
                 terraform.attempt("apply", "-refresh-only", "-auto-approve")
+        if is_native(notices, FALLBACKS):
+            yield
 
 
-def test_random_edits(terraform, backend, monkeypatch):
-    _random_steps(terraform, backend, 17, 3, monkeypatch)
+@pytest.fixture
+def compare_randomly(folder, service, monkeypatch, capfd):
+    def compare(seed, wanted):
+        done = 0
+        for number in range(3):  # an edit can make a configuration invalid
+            backend = service.backend()
+            steps = _random_steps(
+                folder(backend), backend, seed + 1200 * number, monkeypatch, capfd
+            )
+            for _ in steps:
+                if (done := done + 1) == wanted:
+                    return
+        pytest.fail(f"only {done} of {wanted} comparisons were completed in the native lane")
+
+    return compare
+
+
+@pytest.mark.opentofu
+def test_random_edits(compare_randomly):
+    compare_randomly(17, 3)
 
 
 @pytest.mark.slow
+@pytest.mark.opentofu
 @pytest.mark.parametrize("seed", range(10, 10 + int(os.environ.get("KL_TEST_CHANGED_SEEDS", "50"))))
-def test_many_random_edits(terraform, backend, seed, monkeypatch):
-    """Five comparisons for each seed and binary."""
-    _random_steps(terraform, backend, seed, 5, monkeypatch)
+def test_many_random_edits(compare_randomly, seed):
+    compare_randomly(seed, 5)

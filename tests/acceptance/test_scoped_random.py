@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from tests.support.configurations import Configuration
-from tests.support.scoped_plans import differences, full_plan, kl, needed, plan_scope
+from tests.support.scoped_plans import differences, full_plan, is_native, kl, needed, plan_scope
 from tests.support.service import Server
 from tests.support.terraform import Folders, Terraform, programs
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.opentofu]
 
 _APPLY = ("-refresh=false", "-auto-approve", "-with-dependents")
 
@@ -52,6 +52,7 @@ def _apply_by_file(terraform: Terraform, seed: int) -> None:
         done = kl(terraform).attempt("apply", "-f", name, *words, *_APPLY)
         waiting = needed(done.err, full.pending() - targets)
         if done.exit_code == 0:
+            assert is_native(done.err)
             again = waiting - full.removed()  # neighbours that were held
         else:
             again = waiting
@@ -66,6 +67,7 @@ def _apply_by_file(terraform: Terraform, seed: int) -> None:
         words = [f"-target={target}" for target in sorted(removed)]
         done = kl(terraform).attempt("apply", *words, *_APPLY)
         assert done.exit_code == 0, done
+        assert is_native(done.err)
     done = terraform.attempt("plan", "-refresh=false", "-detailed-exitcode")
     assert done.exit_code == 0, done.out
 

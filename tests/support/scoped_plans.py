@@ -219,10 +219,23 @@ def needed(text, addresses):
     return named("\n".join(lines), addresses)
 
 
+def is_native(notices, allowed=()):
+    """Tell whether a plan ended in the native lane. A fallback must have an allowed reason.
+
+    The fallback is Terraform's own plan, so comparing it with the full plan proves nothing.
+    """
+    if "(native-slice)" in notices:
+        return True
+    reason = re.search(r"full-trunk-fallback: .*, because (.*)", notices)
+    assert reason, notices
+    assert any(re.search(pattern, reason[1]) for pattern in allowed), f"it fell back: {reason[1]}"
+    return False
+
+
 def plan_scope(terraform: Terraform, full: Plan, *targets: str) -> tuple[set[str], Plan]:
     """Plan a scope with `kl`, and with the neighbours that have a change waiting.
 
-    Return the blocks that are then in the scope, and the plan.
+    Return the blocks that are then in the scope, and the plan. It must be a native one.
     """
     chosen = set(targets)
     while True:
@@ -233,6 +246,7 @@ def plan_scope(terraform: Terraform, full: Plan, *targets: str) -> tuple[set[str
         )
         waiting = needed(done.err, full.pending() - scope)
         if done.exit_code == 0:
+            assert is_native(done.err)
             plan = saved_plan(terraform, "kl.plan")
             assert plan.pending() <= scope, f"{words}: changes outside the scope: {done}"
             if not waiting:
