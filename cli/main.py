@@ -85,6 +85,8 @@ def main(args: Sequence[str] | None = None) -> None:
     atexit.register(gc.freeze)
     # gRPC would print a remark for each program that is started while it works.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
+    # httpx would import rich and pygments for its own command line, a sixth of a short command.
+    sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
     logging.basicConfig(handlers=[logging.NullHandler()])
     try:
         _show_log(os.environ.get("KL_LOG"))
