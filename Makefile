@@ -5,24 +5,26 @@ SHELL := /bin/bash
 
 PYTHON ?= python3
 PYTEST_ARGS ?=
-# Two processes run the tests. Each takes whole files.
-WORKERS ?= 2
+# Each process takes whole files. Tests often wait, so three keep two cores busy.
+WORKERS ?= 3
 BIN := .venv/bin
 # Terraform and its providers spend much of a short run collecting garbage.
 PYTEST := GOGC=400 $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+# Without cached bytecode, each of the thousands of kl processes would compile its source again.
+unexport PYTHONDONTWRITEBYTECODE
 PROGRAMS := .venv/.kilolock-programs
 STAMP := .venv/.kilolock-setup
 
-.PHONY: help setup db serve test test-slow test-lowest test-wheel chaos lint format proto verify demo big-demo drift-demo bench shots docs surface clean
+.PHONY: help setup db serve test test-slow test-matrix test-lowest test-wheel chaos lint lint-python format proto verify demo big-demo drift-demo bench shots docs surface clean
 
 help: ## list the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 12
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 13
 
 setup: $(STAMP) ## make .venv with everything installed, also the tools for tests
 
 $(STAMP): $(PROGRAMS)
 	@echo 'Installing the test tools into .venv'
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[dev]'
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --editable '.[dev]'
 	@.ci/get-postgresql --newest
 	@touch $@
 
@@ -48,17 +50,22 @@ test: setup ## run the tests
 test-slow: setup ## run the long tests
 	$(PYTEST) -m 'slow and not chaos and not bench' $(PYTEST_ARGS)
 
+test-matrix: setup ## run the quick and the long tests, each on Terraform and OpenTofu
+	$(PYTEST) -m 'not chaos and not bench' $(PYTEST_ARGS)
+
 test-lowest: setup ## test with the lowest declared version of each dependency
 	.ci/test-lowest
 
 test-wheel: setup ## run the demo from the wheel, on the oldest and the newest Python
 	.ci/test-wheel
 
-lint: setup ## check format, style, types and SQL
+lint: lint-python ## check format, style, types, SQL and links
+	$(BIN)/python -m pytest -q tests/lint
+
+lint-python: setup ## check only format, style and types
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/mypy
-	$(BIN)/python -m pytest -q tests/lint
 
 format: setup ## rewrite files into the house format
 	$(BIN)/ruff format .

@@ -1,5 +1,6 @@
 """Fixtures that every test may use. SQL tests run on each PostgreSQL found on the machine."""
 
+import gc
 import os
 from collections.abc import Iterator
 
@@ -27,17 +28,26 @@ settings.register_profile(
 settings.load_profile("unhurried")
 
 _VERSION_PARAMS = ("cluster", "bare_cluster", "version")
+# A worker takes whole files. These take minutes, so the run would wait for them if they came last.
+_FIRST = ("test_scoped_company.py", "test_large_states.py", "test_openapi.py")
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Leave what is thorough to the slow tests, but for the newest PostgreSQL."""
+    """Start with the longest files. Thorough tests are slow, except on the newest PostgreSQL."""
+    items.sort(key=lambda item: item.path.name not in _FIRST)
     for item in items:
         if item.get_closest_marker("thorough") and isinstance(item, pytest.Function):
             callspec = getattr(item, "callspec", None)
             params = callspec.params if callspec else {}
             if any(params.get(name, NEWEST) != NEWEST for name in _VERSION_PARAMS):
                 item.add_marker("slow")
+
+
+def pytest_collection_finish():
+    """Keep the garbage collector from scanning all imported modules again and again."""
+    gc.freeze()
+    gc.set_threshold(50_000)
 
 
 @pytest.hookimpl(wrapper=True)

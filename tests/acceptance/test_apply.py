@@ -91,6 +91,7 @@ def locks(backend: Backend) -> int:
     return len(backend.rows(LOCKED))
 
 
+@pytest.mark.opentofu
 def test_two_files_are_applied_side_by_side(
     kl: Terraform, colleague: Terraform, backend: Backend
 ) -> None:
@@ -166,6 +167,7 @@ def test_recover_frees_the_lock_if_both_were_killed(kl: Terraform, backend: Back
     assert "2 added" in kl("apply", "-f", "slow.tf", "-auto-approve")
 
 
+@pytest.mark.opentofu
 def test_what_could_not_be_saved_is_recovered(kl: Terraform, backend: Backend) -> None:
     with working(kl) as run:
         (lock,) = backend.rows(LOCKED)
@@ -239,6 +241,7 @@ def test_the_server_is_away(newest_cluster: Cluster, folder: Folders, outage: st
 
 
 @pytest.mark.slow
+@pytest.mark.opentofu
 def test_the_second_of_two_saved_plans_is_stale(kl: Terraform, backend: Backend) -> None:
     for name in ("a.plan", "b.plan"):
         kl("plan", "-f", "other.tf", f"-out={name}")

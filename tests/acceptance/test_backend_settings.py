@@ -9,7 +9,7 @@ from tests.support.guarded import Guarded
 from tests.support.service import running_server
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.opentofu]
 
 READABLE = [
     None,

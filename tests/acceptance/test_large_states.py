@@ -10,7 +10,13 @@ from tests.support.service import Backend
 from tests.support.terraform import Terraform
 
 
-@pytest.mark.parametrize("instances", [1_000, pytest.param(100_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "instances",
+    [
+        pytest.param(1_000, marks=pytest.mark.opentofu),
+        pytest.param(100_000, marks=pytest.mark.slow),
+    ],
+)
 def test_push_change_and_pull(backend: Backend, terraform: Terraform, instances: int) -> None:
     state = document(instances)
     state["resources"] = state["resources"][2:]  # Terraform would drop their empty dependencies

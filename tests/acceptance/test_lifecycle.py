@@ -9,6 +9,8 @@ from tests.support.proxy import losing_answers
 from tests.support.service import Backend
 from tests.support.terraform import Folders, Terraform
 
+pytestmark = pytest.mark.opentofu
+
 ONE = """
 variable "word" { default = "first" }
 resource "terraform_data" "one" { input = var.word }

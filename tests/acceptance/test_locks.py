@@ -4,9 +4,13 @@ import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+import pytest
+
 from tests.support.service import Backend
 from tests.support.terraform import Folders, Running, Terraform
 from tests.support.waiting import wait_for
+
+pytestmark = pytest.mark.opentofu
 
 # Creates "first", and then works until there is a file "go".
 SLOW = """

@@ -8,6 +8,8 @@ from tests.support.client import Kl
 from tests.support.service import Backend
 from tests.support.terraform import Terraform
 
+pytestmark = pytest.mark.opentofu
+
 OUTPUTS = r"""
 output "text" { value = "a \"b\" ${"$"}{c} <d> ü\ttab" }
 output "lines" { value = "one\n  two\n\nEOT\n" }

@@ -94,6 +94,7 @@ def _versions(database: Database) -> int:
     return int(count)
 
 
+@pytest.mark.opentofu
 def test_terraform_goes_on(
     newest_cluster: Cluster, other_cluster: Cluster, folder: Folders
 ) -> None:

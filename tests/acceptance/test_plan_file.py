@@ -10,6 +10,8 @@ from pyengine.errors import KilolockError
 from tests.support.scoped_plans import applied
 from tests.support.terraform import Terraform, programs
 
+pytestmark = pytest.mark.opentofu
+
 EVERY_ACTION = """
 R "same" {}
 R "updated" { input = {{1=>2}} }

@@ -134,6 +134,7 @@ def _stored(backend: Backend) -> Json:
     return {row["provider"]: row["config"] for row in found}
 
 
+@pytest.mark.opentofu
 def test_blocks_of_all_kinds(terraform: Terraform, backend: Backend, tmp_path: Path) -> None:
     install_stub(tmp_path / "mirror", {"tls": True, "provider_schema": SCHEMA})
     terraform.find_providers_in(tmp_path / "mirror")

@@ -47,6 +47,7 @@ def _compare(seed: int, steps: int, folder: Folders, backend: Backend) -> None:
 
 
 @pytest.mark.parametrize("seed", range(2))
+@pytest.mark.opentofu
 def test_random_workflows(folder: Folders, backend: Backend, seed: int) -> None:
     _compare(seed, 5, folder, backend)
 

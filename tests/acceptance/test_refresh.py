@@ -65,6 +65,7 @@ def cloud(mirror: Path) -> Iterator[str]:
         yield url
 
 
+@pytest.mark.opentofu
 def test_a_saved_plan_outlives_a_refresh(backend: Backend, terraform: Terraform) -> None:
     """Case 67: a refresh that finds no change leaves the serial as it is."""
     terraform.apply('resource "terraform_data" "a" { input = 1 }')

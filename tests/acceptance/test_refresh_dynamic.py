@@ -3,9 +3,12 @@
 import json
 
 import msgpack
+import pytest
 
 from tests.support.documents import instance, state
 from tests.support.refreshing import SOURCE, Refreshing, widget
+
+pytestmark = pytest.mark.opentofu
 
 
 def _dynamic(form, value):

@@ -1,6 +1,10 @@
 """A real terraform_remote_state counts as a reader, whatever Terraform marks in it."""
 
+import pytest
+
 from tests.support.documents import state
+
+pytestmark = pytest.mark.opentofu
 
 _READER = """
 data "terraform_remote_state" "network" {

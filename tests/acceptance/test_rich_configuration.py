@@ -5,9 +5,13 @@ from collections.abc import Iterator
 from decimal import Decimal
 from typing import Any
 
+import pytest
+
 from tests.support.documents import Json
 from tests.support.service import Backend
 from tests.support.terraform import Terraform
+
+pytestmark = pytest.mark.opentofu
 
 MAIN = r"""
 variable "secret" {

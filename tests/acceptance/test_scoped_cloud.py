@@ -3,12 +3,20 @@
 import boto3
 import pytest
 
-from tests.support.cloud import find_mirror, provider_block, running_cloud
+from tests.support.cloud import find_mirror, running_cloud
+from tests.support.company import PROVIDER, cloud_variables
 from tests.support.scoped_plans import kl, write_version
 from tests.support.terraform import Terraform
 
 pytestmark = pytest.mark.slow
 
+REQUIRED = """
+terraform {
+  required_providers {
+    aws = { source = "registry.terraform.io/hashicorp/aws" }
+  }
+}
+"""
 PARAMETERS = """
 resource "aws_ssm_parameter" "a" {
   name  = "/kl/a"
@@ -34,7 +42,8 @@ def test_a_neighbour_that_somebody_changed_by_hand_stays(terraform: Terraform) -
         pytest.skip("hashicorp/aws is not installed; name its folder in KL_TEST_PROVIDER_MIRROR")
     terraform.find_providers_in(mirror)
     with running_cloud() as url:
-        terraform.write(provider_block(url), "provider.tf")
+        terraform.variables.update(cloud_variables(url))
+        terraform.write(REQUIRED + PROVIDER, "provider.tf")
         write_version(terraform, PARAMETERS, 1)
         terraform("init")
         terraform.apply()

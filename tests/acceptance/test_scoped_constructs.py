@@ -12,7 +12,7 @@ from tests.support.scoped_plans import differences, edited, kl, plan_scope
 from tests.support.service import Backend
 from tests.support.terraform import Folders, Terraform, programs
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.opentofu]
 
 
 @pytest.fixture

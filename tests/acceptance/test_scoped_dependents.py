@@ -43,6 +43,7 @@ k: {{1=>2}}
 
 
 @some("text", BREAKS, every=6)
+@pytest.mark.opentofu
 def test_a_broken_dependent_stops_the_apply(terraform, backend, text):
     applied(terraform, text)
     done = run(terraform, "apply -f main.tf -auto-approve", 1)

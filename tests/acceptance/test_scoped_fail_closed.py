@@ -230,6 +230,7 @@ def test_an_empty_target_applies_nothing(terraform, backend):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["versions.tf", "m/versions.tf"])
+@pytest.mark.opentofu
 def test_required_version_holds(terraform, name):
     write_version(terraform, 'R "a" {}\nmodule "m" { source = "./m" }\n-- m/a.tf --\nR "a" {}', 1)
     terraform.write('terraform {\n  required_version = "~> 1.4.0"\n}\n', name)
@@ -237,6 +238,7 @@ def test_required_version_holds(terraform, name):
 
 
 @pytest.mark.slow
+@pytest.mark.opentofu
 def test_validations_and_unknown_blocks_are_not_dropped(terraform):
     text = """
 R "a" {}
@@ -257,6 +259,7 @@ variable "size" {
 
 
 @pytest.mark.slow
+@pytest.mark.opentofu
 def test_checks_are_evaluated_or_named(terraform):
     text = """
 R "a" { input = {{1=>2}} }
@@ -273,6 +276,7 @@ check "small" {
 
 
 @pytest.mark.slow
+@pytest.mark.opentofu
 def test_errors_name_the_real_file_and_line(terraform):
     text = """
 module "m" { source = "./m" }
@@ -330,6 +334,7 @@ def test_a_deleted_state_in_another_database_is_not_made_again(newest_cluster, f
 
 
 @pytest.mark.slow
+@pytest.mark.opentofu
 def test_verify_tells_what_is_left_out_from_what_is_wrong(terraform):
     text = """
 R "b" { input = [T.a.input, {{1=>2}}] }
@@ -347,6 +352,7 @@ R "c" { input = data.external.pid.result }
 
 
 @pytest.mark.slow
+@pytest.mark.opentofu
 def test_a_saved_plan_computes_no_output_from_other_variables(terraform, backend):
     text = """
 R "a" { input = {{1=>2}} }

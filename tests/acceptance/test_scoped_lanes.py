@@ -38,6 +38,7 @@ def _runs(backend, columns):
     return backend.rows(query)
 
 
+@pytest.mark.opentofu
 def test_an_apply_is_a_row(terraform, backend, lane):
     applied(terraform, TWO)
     head, serial = commit(terraform), backend.get().json()["serial"]
@@ -53,6 +54,7 @@ def test_an_apply_is_a_row(terraform, backend, lane):
 
 
 @pytest.mark.slow
+@pytest.mark.opentofu
 def test_an_abort_interrupts_terraform_gracefully(terraform, backend, lane):
     write_version(terraform, WORKING, 1)
     with kl(terraform).running("apply", "-f", "main.tf", "-auto-approve") as running:
@@ -108,6 +110,7 @@ def test_the_fallback_uses_a_permanent_slice(terraform, folder, backend):
 
 
 @pytest.mark.slow
+@pytest.mark.opentofu
 def test_kl_token_is_enough_for_a_trusted_server(newest_cluster, folder):
     with newest_cluster.clone() as database, running_server(database, KL_AUTH="database") as server:
         query = "select token from kl.create_token('ci', %(permissions)s)"
@@ -129,6 +132,7 @@ def test_kl_token_is_enough_for_a_trusted_server(newest_cluster, folder):
         run(terraform, "plan -f main.tf")  # Terraform locks with its own password
 
 
+@pytest.mark.opentofu
 def test_a_plan_is_one_run_of_terraform(terraform):
     applied(terraform, TWO)
     script = terraform.folder / f"counted-{Path(terraform.program[0]).name}"
@@ -149,6 +153,7 @@ def test_progress_appears_while_terraform_plans(terraform):
 
 
 @pytest.mark.slow
+@pytest.mark.opentofu
 def test_json_is_one_stream_with_the_final_plan(terraform):
     applied(terraform, TWO)
     terraform.variables["TF_CLI_ARGS_apply"] = "-auto-approve -lock-timeout 5s"
@@ -161,6 +166,7 @@ def test_json_is_one_stream_with_the_final_plan(terraform):
 
 
 @pytest.mark.slow
+@pytest.mark.opentofu
 def test_a_missing_variable_is_asked_for(terraform, backend):
     write_version(terraform, 'variable "v" { description = "Which?" }\nR "a" { input = var.v }', 1)
     program = kl(terraform)

@@ -347,6 +347,7 @@ resource "terraform_data" "a" { input = {{1=>2}} }
     assert differences(full, *plan_scope(terraform, full, "module.m")) == {}
 
 
+@pytest.mark.opentofu
 def test_variables_that_the_scope_does_not_use(terraform: Terraform) -> None:
     terraform.write(
         """
@@ -363,6 +364,7 @@ resource "terraform_data" "b" { input = var.unused }
     assert scoped.pending() == {"terraform_data.a"}
 
 
+@pytest.mark.opentofu
 def test_providers_that_the_scope_does_not_use(terraform: Terraform) -> None:
     terraform.write(
         """
@@ -401,6 +403,7 @@ resource "terraform_data" "a" {}
     assert scoped.pending() == targets
 
 
+@pytest.mark.opentofu
 def test_outputs_of_the_scope_are_updated(terraform: Terraform, backend: Backend) -> None:
     text = """
 resource "terraform_data" "a" { input = {{1=>2}} }
@@ -433,6 +436,7 @@ output "a" { value = [terraform_data.a.output, {{1=>2}}] }
     assert "No changes" in terraform("plan")
 
 
+@pytest.mark.opentofu
 def test_results_of_checks_stay(terraform: Terraform, backend: Backend) -> None:
     text = """
 resource "terraform_data" "a" { input = {{1=>2}} }
@@ -467,6 +471,7 @@ resource "terraform_data" "a" {
     assert differences(full, *plan_scope(terraform, full, "terraform_data.a")) == {}
 
 
+@pytest.mark.opentofu
 def test_one_instance_is_a_scope(terraform: Terraform) -> None:
     text = """
 resource "terraform_data" "a" {

@@ -29,6 +29,7 @@ A = "-target=terraform_data.a"
 B = "-target=terraform_data.b"
 
 
+@pytest.mark.opentofu
 def test_files_and_variables_with_flags(terraform: Terraform, backend: Backend) -> None:
     edited(terraform, MAIN)
     shared = terraform.folder.parent / "shared"
@@ -80,6 +81,7 @@ def test_a_refused_plan_can_be_applied_later(terraform: Terraform, backend: Back
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+@pytest.mark.opentofu
 def test_terraform_ends_in_order(terraform: Terraform, backend: Backend, number: int) -> None:
     """SIGTERM stops it. SIGHUP comes if the terminal is closed, and stops nothing."""
     terraform.write(WORKING)

@@ -119,6 +119,7 @@ def test_an_output_that_cannot_be_computed_does_not_block_another(backend, team)
 @pytest.mark.parametrize(
     ("more", "shown"), [("", "0 -> 7"), ("sensitive = true", "(sensitive value)")]
 )
+@pytest.mark.opentofu
 def test_the_change_of_an_output_after_the_apply_is_shown(terraform, more, shown):
     terraform.apply(configuration(0, 0, "T.a.output + T.b.output", more))
     terraform.write(configuration(7, 1, "T.a.output + T.b.output", more))

@@ -2,9 +2,13 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from tests.support.equality import objects
 from tests.support.service import Backend
 from tests.support.terraform import Folders, Terraform
+
+pytestmark = pytest.mark.opentofu
 
 NETWORK = 'module "network" {\n  source = "./network"\n}\n'
 REST = """

@@ -12,7 +12,7 @@ from tests.support.scoped_plans import kl
 from tests.support.service import Backend
 from tests.support.terraform import Terraform
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.opentofu]
 
 PROVIDERS = ("null", "random", "local", "time", "tls")
 SOURCES = {name: {"source": f"registry.terraform.io/hashicorp/{name}"} for name in PROVIDERS}

@@ -15,6 +15,8 @@ from tests.support.scoped_plans import kl
 from tests.support.service import serving
 from tests.support.terraform import Folders, Terraform
 
+pytestmark = pytest.mark.opentofu
+
 PRODUCER = """
 resource "terraform_data" "db" { input = { host = "db.example", password = "planted" } }
 output "host" { value = terraform_data.db.output.host }
