@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from tests.support.documents import Json
 from tests.support.engine import ask, begin, delta
 from tests.support.service import Backend
@@ -45,6 +47,7 @@ def _operate(backend: Backend, operation: str, **members: str) -> Json:
     return done
 
 
+@pytest.mark.opentofu
 def test_a_part_is_applied_elsewhere_and_committed(
     backend: Backend, terraform: Terraform, folder: Folders
 ) -> None:
@@ -82,6 +85,7 @@ def test_a_part_is_applied_elsewhere_and_committed(
     assert terraform("output", "-raw", "word") == "base/new"
 
 
+@pytest.mark.opentofu
 def test_terraform_finds_nothing_to_do_after_each_operation(
     backend: Backend, terraform: Terraform
 ) -> None:

@@ -43,6 +43,7 @@ def _apply(terraform, backend, versions, text, providers=None):
     )
 
 
+@pytest.mark.opentofu
 def test_providers_that_need_the_schema_call(backend, terraform, tmp_path):
     text = f"""
         resource "random_pet" "a" {{}}
