@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from cli.configuration.addresses import Node, addresses, is_root_output, show
-from cli.output import count, kl_command, shorten
+from cli.output import count, shorten
 from cli.planning import git
 from cli.planning.changed.reasons import Cause, Reason
 from cli.planning.hints import names, print_notice
@@ -32,7 +32,7 @@ def notices(changed: "ChangedScope", last: Round, *, explain: bool) -> Iterator[
     if not changed.outline.may_write:
         yield ("this token cannot write, so the plan took no lock and stored no receipts")
     if gone := changed.outline.deleted:
-        accept = kl_command("refresh", "-accept-deletions")
+        accept = root.command("refresh", "-accept-deletions")
         yield (
             f"a refresh did not find {shorten(gone)}, but could not confirm the deletion; this plan"
             f" assumes that they exist. If they are gone, run: {accept}"
