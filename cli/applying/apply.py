@@ -13,6 +13,7 @@ from typing import Any
 from cli.applying import apply_run
 from cli.applying.saved_plan import Manifest
 from cli.applying.withheld_outputs import WithheldOutputs
+from cli.output import shorten
 from cli.planning.hints import print_notice
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import NATIVE, Round
@@ -50,6 +51,8 @@ def apply_plan(
     is_saved, name = plan != run.plan, root.binary.name
     locks = terraform_flags.is_on(flags, "-lock", default=True)
     try:
+        if manifest.destroys:
+            _refuse_new_dependents(root, manifest.slice)
         apply_id = apply_run.begin(
             root, manifest, locks=locks and bool(root.backend.address("lock_address"))
         )
@@ -100,6 +103,16 @@ def require_saved(root: RootModule) -> None:
         )
 
 
+def _refuse_new_dependents(root: RootModule, slice_name: str) -> None:
+    """Name what makes a plan stale. The server checks again when Terraform takes its lock."""
+    if found := root.state.call("new_dependents", slice=slice_name):
+        raise KilolockError(
+            "changed_meanwhile",
+            f"the plan is stale: it replaces or destroys a resource that has new dependents:"
+            f" {shorten(found)}; update the checkout, and plan again",
+        )
+
+
 def _run(
     root: RootModule,
     plan: Path,
@@ -109,9 +122,15 @@ def _run(
 ) -> int:
     """Run `terraform apply`. If `kl` is killed, the directory stays locked until that ends."""
     args = terraform_flags.of_apply(flags, variables=manifest.needs_variables)
+    variables = {"TF_HTTP_RETRY_MAX": os.environ.get("TF_HTTP_RETRY_MAX", str(RETRIES))}
+    if terraform_flags.values(args, "-var", "-var-file") and root.binary.refuses_variables:
+        # The plan has their values. Only the key of an encrypted plan is needed before that.
+        given = (value.partition("=") for value in terraform_flags.values(args, "-var"))
+        variables |= {f"TF_VAR_{name}": value for name, _, value in given}
+        args = terraform_flags.without(args, "-var", "-var-file")
     return root.binary.run(
         ["apply", *args, str(plan)],
-        variables={"TF_HTTP_RETRY_MAX": os.environ.get("TF_HTTP_RETRY_MAX", str(RETRIES))},
+        variables=variables,
         pass_fds=[root.runs.lock_directory()],
         **options,
     )

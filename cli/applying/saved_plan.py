@@ -26,7 +26,8 @@ class Manifest(Struct, frozen=True):
 
     slice: the one in its backend address. changes: how many objects change. blocks: where. outputs:
     those to compute after the apply. output_inputs: of a saved plan, `inputs_of_outputs`.
-    needs_variables: the plan file lacks the values of some.
+    needs_variables: the plan file lacks the values of some. destroys: its slice has a list of what
+    it replaces or destroys.
     """
 
     lane: str
@@ -39,6 +40,7 @@ class Manifest(Struct, frozen=True):
     outputs: list[str] = []
     output_inputs: dict[str, str] | None = None
     needs_variables: bool = True
+    destroys: bool = False
 
 
 def describe(root: RootModule, last: Round, reason: str | None) -> Manifest:
@@ -61,6 +63,7 @@ def describe(root: RootModule, last: Round, reason: str | None) -> Manifest:
             for node in configuration.root("var")
             for name in ("ephemeral", "const")
         ),
+        bool(last.cut and last.plan.destroyed),
     )
 
 

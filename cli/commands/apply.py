@@ -92,11 +92,11 @@ def _apply_scope(ctx: click.Context, request: Request, *, auto_approve: bool) ->
     if planned.objection and (auto_approve or not request.changed):
         end_unapplied("failed", planned.objection)
         raise KilolockError("invalid_request", planned.objection)
-    if not last.has_changes:
+    if not last.needs_apply:
         return end_unapplied("committed", None)
     if planned.objection:
         print_notice(f"warning: {planned.objection}, or answer yes")
-    if not auto_approve and not _is_approved():
+    if last.has_changes and not auto_approve and not _is_approved():
         print_notice("nothing was applied")
         return end_unapplied("aborted", "the plan was not approved")
     return apply_plan(root, last.run, last.run.plan, manifest, request.flags)

@@ -6,14 +6,9 @@ from hashlib import blake2b
 from typing import Final, Protocol, Self
 
 from cli.configuration import expressions
-from cli.configuration.items import STATEMENTS, Item, Reference, UnreadableError, kind_of
+from cli.configuration.items import Item, Reference, UnreadableError, kind_of
+from cli.configuration.language import LABELS
 
-# The number of labels of each kind of block.
-LABELS: Final = {
-    **dict.fromkeys(("resource", "data", "ephemeral", "action"), 2),
-    **dict.fromkeys(("variable", "output", "module", "provider", "check", "provider_meta"), 1),
-    **dict.fromkeys(("locals", "terraform", *STATEMENTS), 0),
-}
 # These belong to a module call itself, not to a variable of the module.
 _CALL_ARGUMENTS: Final = ("source", "version", "count", "for_each", "depends_on", "lifecycle")
 _PREFIXES: Final = {"variable": "var.", "resource": ""}
@@ -33,6 +28,7 @@ class Element(Protocol):
     name: str
     start: int
     end: int
+    is_block: bool
 
     @property
     def labels(self) -> list[str]:
@@ -54,6 +50,18 @@ class Element(Protocol):
 
     def references(self) -> list[Reference]:
         """Return what its expressions name."""
+        ...
+
+    def guesses(self) -> list[Reference]:
+        """Return what a plain scan of its text finds beside `references`."""
+        ...
+
+    def contains(self, text: bytes) -> bool:
+        """Tell whether a text occurs outside its comments."""
+        ...
+
+    def strings(self) -> bytes:
+        """Return a text in which its strings have their quotes."""
         ...
 
     def obstacle(self) -> str | None:
@@ -97,6 +105,10 @@ def _block(file: str, block: Element, labels: list[str]) -> Item:
         name: named[name].value for name in _TEXTS.get(kind, ()) if name in named
     }
     providers = [".".join(labels)] if kind == "provider" else _own_provider(labels, members)
+    if len(labels) == 2 and kind != "provider" and "provider" in named:
+        facts["provider"] = providers[0]
+    if kind == "provider" and named.keys() - {"alias", "version"}:
+        facts["configured"] = ""
     if kind == "check" and "data" in named:
         data = named["data"]
         facts["data"] = ".".join(["data", *data.labels])
@@ -132,7 +144,9 @@ def _settings(block: Element) -> Iterator[Item]:
 def _module_call(key: str, block: Element) -> Iterator[Item]:
     """Yield a module call, its arguments, and the provider configurations that it passes on."""
     members = block.members(("_", "lifecycle"))
-    yield _item(key, block, [member for member in members if member.name in _CALL_ARGUMENTS])
+    maps = [member for member in members if member.name == "providers"]
+    facts = {"providers": " ".join(entry.name for entry in maps[0].members())} if maps else {}
+    yield _item(key, block, [m for m in members if m.name in _CALL_ARGUMENTS], facts=facts)
     for member in members:
         if member.name == "providers":
             for entry in member.members():
@@ -183,7 +197,24 @@ def _item(
         tuple(waits_for),
         tuple(triggers),
         files,
+        tuple(dict.fromkeys(guess for part in parts for guess in _guesses(part))),
+        _paths(key, parts),
     )
+
+
+def _guesses(part: Element) -> list[Reference]:
+    """Return the second reader's references. A description counts only if it interpolates."""
+    is_prose = part.name == "description" and not (part.contains(b"${") or part.contains(b"%{"))
+    return [] if is_prose else part.guesses()
+
+
+def _paths(key: str, parts: Sequence[Element]) -> tuple[str, ...]:
+    if kind_of(key) not in ("resource", "data", "provider", "local", "var", "argument", "output"):
+        return ()
+    text = b"\n".join([part.strings() for part in parts])
+    if kind_of(key) in ("var", "output"):  # their own name says what the value is
+        text = re.sub(rb'\b(?:default|value)"?\s*[=:]', b"", text)
+    return expressions.literal_paths(text, key.rpartition(".")[2])
 
 
 def _findings(

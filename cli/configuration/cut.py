@@ -32,6 +32,8 @@ class Scope:
     targets: tuple[Target, ...] = ()
     # Of these nodes, only what `targets` selects may change.
     partial: frozenset[Node] = frozenset()
+    # The sources of the providers that the state names for the removed objects.
+    sources: frozenset[str] = frozenset()
 
     def has(self, address: str) -> bool:
         """Tell whether the object at an address may change."""
@@ -52,6 +54,7 @@ class Cut:
     keep: all nodes. needed: those that the scope's objects need. writes, reads, seen: what the
     slice has, as in kl.create_slice. create_first: resources that something outside makes
     `create_before_destroy`. skipped_outputs: outputs that use the scope, but are left alone.
+    unused_providers: the other items about the kept blocks' providers, which must not just vanish.
     """
 
     keep: set[Node]
@@ -61,6 +64,7 @@ class Cut:
     seen: set[Node]
     create_first: set[Node]
     skipped_outputs: list[str]
+    unused_providers: set[Node]
 
 
 def cut(
@@ -77,6 +81,8 @@ def cut(
     """
     if configuration.unreadable:
         raise FallbackError(f"{configuration.unreadable[0]} cannot be read")
+    if configuration.unknown:
+        raise FallbackError(configuration.unknown)
     # All root variables stay as they are declared, so that none has an invented value.
     start = [*scope.also, *configuration.root("terraform", "var")]
     # Terraform stores all that a resource waits for, and later destroys in that order.
@@ -102,6 +108,7 @@ def cut(
         everything - addresses - writes,
         _forced_to_create_first(configuration, keep),
         skipped,
+        _unused_providers(configuration, keep, scope),
     )
 
 
@@ -132,6 +139,25 @@ def _complete(
             more.update(end for end in statements.ends.get(node, {}).values() if end.key)
         configuration.add_needs(keep, [node for node in more if node in configuration])
     return addresses
+
+
+def _unused_providers(configuration: Configuration, keep: set[Node], scope: Scope) -> set[Node]:
+    """Return the blocks, requirements and `providers` entries that no kept block seems to use.
+
+    Only those for a provider that a kept block has. If one were missing and used after all,
+    Terraform would silently configure that provider from the environment.
+    """
+    providers = configuration.providers
+    used = {(n.module, name) for n in keep for i in configuration.items(n) for name in i.providers}
+    sources = scope.sources | {providers.source(m, name.partition(".")[0]) for m, name in used}
+    return {
+        node
+        for module in ("", *(call.called_module for call in keep if call.kind == "module"))
+        for key in configuration.module(module).keys("provider", "required", "passed")
+        if (node := Node(module, key)) not in keep
+        and (node.kind != "passed" or node.call in keep)
+        and providers.source_of(node) in sources
+    }
 
 
 def _add_outputs(
@@ -172,8 +198,11 @@ def _forced_to_create_first(configuration: Configuration, keep: set[Node]) -> se
                     raise FallbackError(f"{show(node)} computes create_before_destroy")
     if declared <= keep and not any(node.kind == "module" for node in keep):
         return set()
-    forced = configuration.closure(declared, order=True)
-    return {node for node in forced & keep - declared if node.kind == "resource"}
+    kept = {node for node in keep - declared if node.kind == "resource"}
+    forced = configuration.closure(declared, order=True) & kept
+    if forced and (unsure := forced - configuration.closure(declared, order=True, guesses=False)):
+        raise FallbackError(f"{show(min(unsure))} may inherit create_before_destroy")
+    return forced
 
 
 def _refuse_unsafe(configuration: Configuration, keep: set[Node], scope: Scope) -> None:

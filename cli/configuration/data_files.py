@@ -13,20 +13,16 @@ from cli.configuration.expressions import (
     CONFIGURATION,
     FILE_CALL,
     MODULE,
-    PATH,
+    NAMED_STRING,
+    PATH_NAME,
     path_pattern,
     template_code,
 )
 from cli.configuration.graph import Configuration
 from cli.configuration.variables import Variables
 
-# Names of arguments through which a provider finds files.
-PATH_NAME: Final = re.compile(
-    r"(?:^|_)(?:dir|directory|folder|path|context|chart|source|file|filename)s?$"
-)
 _MOST_FILES: Final = 10_000
 _NO_TEMPLATES: Final = (*CONFIGURATION, ".zip", ".jar", ".gz", ".tfstate")
-_STRING: Final = re.compile(rb'(?:([\w-]+)"?\s*[=:]\s*)?(%s)' % PATH)
 
 
 def file_readers(configuration: Configuration, variables: Variables, path: Path) -> set[Node]:
@@ -92,20 +88,27 @@ def templates(configuration: Configuration, module: str, pattern: str) -> list[b
     paths = [literal_path(configuration, module, pattern)]
     if ANY in pattern:
         root, head = configuration.directory, pattern.partition(ANY)[0].rpartition("/")[0]
-        repository = next((p for p in (root, *root.parents) if (p / ".git").exists()), None)
+        repository = repository_of(root)
         start = literal_path(configuration, module, head or MODULE)
         places = {start} if head.strip(f"./{MODULE}") else {start, repository or root}
-        found = list(islice((path for place in places for path in _walk(place)), _MOST_FILES))
+        files = (path for place in places for path in walk(place))
+        found = list(islice((p for p in files if not p.name.endswith(_NO_TEMPLATES)), _MOST_FILES))
         paths = [path for path in found if matches(configuration, module, pattern, path)]
         if len(found) == _MOST_FILES or not (paths or repository):
             return None
     return [path.read_bytes() for path in paths if path.is_file()]
 
 
-def _walk(top: Path) -> Iterator[Path]:
-    for directory, below, names in os.walk(top):
+def repository_of(directory: Path) -> Path | None:
+    """Return the top of the git checkout that contains a directory."""
+    return next((p for p in (directory, *directory.parents) if (p / ".git").exists()), None)
+
+
+def walk(top: Path, *, follow_links: bool = False) -> Iterator[Path]:
+    """Yield the files below a directory, without those of git, Terraform and npm."""
+    for directory, below, names in os.walk(top, followlinks=follow_links):
         below[:] = [name for name in below if name not in (".git", ".terraform", "node_modules")]
-        yield from (Path(directory, name) for name in names if not name.endswith(_NO_TEMPLATES))
+        yield from (Path(directory, name) for name in names)
 
 
 def _includes(configuration: Configuration, module: str, pattern: str) -> bool:
@@ -116,7 +119,7 @@ def _includes(configuration: Configuration, module: str, pattern: str) -> bool:
 
 def _named_paths(key: str, text: bytes) -> Iterator[str]:
     """Yield the patterns of the strings that look like paths."""
-    for name, expression in _STRING.findall(text):
+    for name, expression in NAMED_STRING.findall(text):
         pattern = path_pattern(expression)
         is_path = PATH_NAME.search(name.decode()) or PATH_NAME.search(key.partition(".")[2])
         if re.search(r"[^\W_]", pattern):

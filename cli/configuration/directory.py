@@ -21,9 +21,10 @@ from cli.configuration.blocks import items_of
 from cli.configuration.expressions import CONFIGURATION
 from cli.configuration.items import Item, UnreadableError, kind_of
 from cli.configuration.json_syntax import JsonFile
+from cli.configuration.language import find_unknown
 from cli.configuration.syntax import NativeFile, PathUse
 
-_FORMAT: Final = 4  # of the cache
+_FORMAT: Final = 5  # of the cache
 _ITEMS: Final = msgspec.msgpack.Decoder(list[Item])
 _OVERRIDE: Final = re.compile(r"(?:.*_)?override\.(?:tf|tofu)(?:\.json)?")
 
@@ -32,7 +33,9 @@ class File(Struct, frozen=True, array_like=True):
     """One file in the index.
 
     keys, content: its items by kind, and their encoded lists. mentions: the keys that they refer
-    to. create_before_destroy: the resources that set it. bad_line: where it cannot be read.
+    to. create_before_destroy: the resources that set it. read_files: the key and the path pattern
+    of each call of a file function. unknown: the line of a block, and a name in it that we do not
+    know. bad_line: where it cannot be read.
     """
 
     name: str
@@ -42,6 +45,8 @@ class File(Struct, frozen=True, array_like=True):
     mentions: list[str] = []
     create_before_destroy: list[str] = []
     path_uses: list[PathUse] = []
+    read_files: list[tuple[str, str]] = []
+    unknown: list[tuple[int, str]] = []
     bad_line: int | None = None
 
     @property
@@ -138,7 +143,9 @@ def read_file(name: str, source: bytes) -> File:
     by_kind: dict[str, list[Item]] = {}
     try:
         parsed = JsonFile(source) if name.endswith(".json") else NativeFile(source)
-        items = [item for block in parsed.elements() for item in items_of(name, block)]
+        blocks = parsed.elements()
+        items = [item for block in blocks for item in items_of(name, block)]
+        unknown = [(block.start, found) for block in blocks for found in find_unknown(block)]
     except (UnreadableError, msgspec.DecodeError) as exc:
         offset = exc.offset if isinstance(exc, UnreadableError) else 0
         return File(name, digest, bad_line=source.count(b"\n", 0, offset) + 1)
@@ -149,9 +156,17 @@ def read_file(name: str, source: bytes) -> File:
         digest,
         {kind: list({item.key: None for item in found}) for kind, found in by_kind.items()},
         {kind: msgspec.msgpack.encode(found) for kind, found in by_kind.items()},
-        list({reference.key for item in items for reference in item.needs + item.waits_for}),
+        list(
+            {
+                reference.key
+                for item in items
+                for reference in item.needs + item.waits_for + item.guesses
+            }
+        ),
         [item.key for item in items if item.fact("create_before_destroy")],
         list(parsed.path_uses()),
+        [(item.key, pattern) for item in items for _, pattern in item.files],
+        [(source.count(b"\n", 0, offset) + 1, found) for offset, found in unknown[:1]],
     )
 
 

@@ -21,6 +21,15 @@ NOTABLE: Final = re.compile(rb"file|path|time|uuid|bcrypt|template|::|condition"
 # A quoted template whose interpolations have no braces, or a path variable.
 PATH: Final = rb'"(?:[^"\\$%\n]|\$\{[^{}]*\})*"|path\.(?:module|root)\b'
 
+# Where an address may begin, whatever the syntax around it.
+DOTTED: Final = re.compile(rb"(?<![\w\x80-\xff.])(?=[A-Za-z_\x80-\xff][\w\x80-\xff-]*+\s*\.)")
+# Names of arguments through which a provider finds files.
+PATH_NAME: Final = re.compile(
+    r"(?:^|_)(?:dir|directory|folder|path|context|chart|source|file|filename)s?$"
+)
+# A string, or a path variable, with the name of its argument.
+NAMED_STRING: Final = re.compile(rb'(?:(?<![\w-])([\w-]++)"?\s*[=:]\s*)?(%s)' % PATH)
+
 _NAME: Final = rb"[\w\x80-\xff-]+"
 _STEP: Final = rb"""(?:\s*(
     \.\s*(?:%s|\*) | \[(?:[^]["<]|"[^"$%%\\]*"|\[[^]["<]*\])*\]
@@ -80,6 +89,27 @@ def path_pattern(expression: bytes) -> str:
     text = text[1:-1] if text.startswith('"') else f"${{{text}}}"
     known = {"path.module": MODULE, "path.root": "."}
     return re.sub(r"\$\{\s*([^{}]*?)\s*\}", lambda match: known.get(match[1], ANY), text)
+
+
+def literal_paths(text: bytes, name: str) -> tuple[str, ...]:
+    """Return the patterns of the constant strings in an item. name: that of the item.
+
+    One that may mean the content of a directory ends with a slash.
+    """
+    found: dict[str, None] = {}
+    for argument, expression in NAMED_STRING.findall(text):
+        pattern = path_pattern(expression) if b"path." in expression else _plain(expression)
+        if pattern and ANY not in pattern:
+            label = argument.decode() or name
+            # A local value such as "${path.module}/../.." is only the start of other paths.
+            is_below = pattern.startswith((MODULE, "./", "../")) and pattern.strip(f"./{MODULE}")
+            is_directory = is_below or PATH_NAME.search(label)
+            found[pattern.rstrip("/") + "/" if is_directory else pattern] = None
+    return tuple(found)
+
+
+def _plain(string: bytes) -> str:
+    return "" if b"${" in string or len(string) > 1024 else string[1:-1].decode(errors="replace")
 
 
 def may_name_configuration(pattern: str) -> bool:

@@ -4,6 +4,7 @@ A unit is a resource, a data source, a root output, or an item that none of them
 errors appear. One whose inputs cannot be listed is volatile: every plan has it.
 """
 
+import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from fnmatch import translate
@@ -18,9 +19,10 @@ from msgspec import Struct
 from cli.configuration.addresses import Node, enclosing, parent, show
 from cli.configuration.data_files import literal_path
 from cli.configuration.directory import stamp
-from cli.configuration.expressions import ANY, FILE_CALL, IMPURE_CALL, LOCATION
+from cli.configuration.expressions import ANY, FILE_CALL, IMPURE_CALL, LOCATION, literal_paths
 from cli.configuration.graph import ORDER, Configuration, Edge
 from cli.configuration.items import STATEMENTS, Item
+from cli.configuration.named_files import NamedFiles, content_digest
 from cli.configuration.statements import Statements
 from cli.configuration.variables import Variables
 
@@ -30,12 +32,16 @@ _PURE: Final = (
     "data.google_iam_policy.",
     "data.cloudinit_config.",
 )
-# Resource types whose plan reads a clock, a local file or a server.
+# Resource types whose plan reads a clock, a local file, the environment or a server.
 _ALWAYS_PLANNED: Final = (
     *("tls_*_cert", "time_rotating", "acme_*", "aws_acm_certificate", "vault_pki_secret_backend_*"),
     *("gitlab_*_access_token", "helm_release", "kube*_manifest", "kustomization_resource"),
     *("archive_file", "docker_image", "docker_registry_image", "ko_build", "shell_script"),
     *("google_storage_bucket_object", "databricks_*file", "databricks_notebook"),
+    *("cloudflare_workers_script", "cloudflare_worker_version", "databricks_global_init_script"),
+    *("google_apigee_api", "google_apigee_sharedflow", "okta_app_*", "okta_theme"),
+    *("argocd_*_token", "grafana_*_rotating_token", "cloudflare_origin_ca_certificate"),
+    *("cloudflare_*access_service_token", "docker_service"),
 )
 _encode: Final = msgspec.msgpack.Encoder().encode
 
@@ -66,6 +72,7 @@ class Fingerprints:
         self._chain = cache(self._read_chain)
         self._source = cache(self._describe_source)
         self._pin = cache(self._read_pin)
+        self._named_files, self._digest_of = NamedFiles(configuration), cache(content_digest)
         self._used: set[Node] = set()
         self._files: dict[Path, tuple[object, set[Node]]] = {}  # stamp and readers
         settings = [
@@ -79,8 +86,9 @@ class Fingerprints:
         for node in (*configuration.objects, *configuration.root("output")):
             yield node, self.of(node)
         others = ("ephemeral", "var", "local", "output", "module", "argument", "passed", "provider")
-        unused = set(configuration.nodes(*others, *STATEMENTS, "required")) - self._used
-        for node in sorted(unused.difference(configuration.root("output", "var"))):
+        settings = ("required", "meta", "terraform", "action")
+        unused = set(configuration.nodes(*others, *STATEMENTS, *settings)) - self._used
+        for node in sorted(unused.difference(configuration.root("output", "var", "terraform"))):
             yield node, self.of(node)
 
     def of(self, unit: Node) -> Fingerprint:
@@ -133,10 +141,13 @@ class Fingerprints:
             facts += (item.digest, self._pin(module, item.providers))
             if item.facts or item.files:
                 volatile = self._add_calls(node, item, facts) or volatile
+            volatile = volatile or self._add_named_files(node, item.paths, facts)
         if module:
             facts.append(configuration.installed[module])
         elif kind == "var":
-            facts.append(self._variables.texts.get(node.name))
+            facts.append(texts := self._variables.texts.get(node.name))
+            paths = literal_paths(texts[-1], node.name) if texts else ()
+            volatile = volatile or self._add_named_files(node, paths, facts)
         if kind in STATEMENTS:
             facts.append([end in configuration for end in self._statements.ends[node].values()])
         elif kind == "argument":  # without its variable, it is an error
@@ -163,9 +174,24 @@ class Fingerprints:
         return configuration.repetition(node), configuration.fact(node, "enabled"), pins
 
     def _read_pin(self, module: str, providers: tuple[str, ...]) -> bytes:
-        sources = [self._configuration.source(module, name.partition(".")[0]) for name in providers]
+        sources = [
+            self._configuration.providers.source(module, name.partition(".")[0])
+            for name in providers
+        ]
         pins = self._surroundings.providers
-        return _hash([(name, pins.get(name) or pins.get(f"hashicorp/{name}")) for name in sources])
+        return _hash([(name, pins.get(name)) for name in sources])
+
+    def _add_named_files(self, node: Node, paths: Iterable[str], facts: list[object]) -> str | None:
+        """Add the files that strings name. Return why that is not possible."""
+        for pattern in paths:
+            files = self._named_files.find(node.module, pattern)
+            if files is None:
+                return f"{show(node)} names a directory with very many files"
+            for path in files:
+                self._files.setdefault(path, (stamp(path), set()))[1].add(node)
+                name = os.path.relpath(path, self._configuration.directory)
+                facts.append((os.fsencode(name), self._digest_of(path)))
+        return None
 
     def _add_calls(self, node: Node, item: Item, facts: list[object]) -> str | None:
         """Add the files and the location that an item reads. Return why that is not enough."""

@@ -2,8 +2,7 @@
 
 import hashlib
 import os
-import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from functools import cached_property
 from pathlib import Path
 from typing import Final
@@ -14,14 +13,13 @@ from msgspec import Struct
 from cli.configuration.addresses import Node, child, covers, parent, show
 from cli.configuration.directory import ModuleDirectory
 from cli.configuration.items import OBJECTS, Item, Reference
+from cli.configuration.provider_graph import ProviderGraph
 from pyengine.errors import KilolockError
 
 # What a node needs of another one: the name of an attribute, or one of these two.
 Edge = tuple[Node, str]
 ALL: Final = "*"
 ORDER: Final = ""  # it only waits
-
-_DEFAULT_HOSTS: Final = re.compile(r"^registry\.(?:terraform\.io|opentofu\.org)/")
 
 
 class InstalledModule(Struct, frozen=True, rename="pascal"):
@@ -50,8 +48,7 @@ class Configuration:
         self.installed = {module.key: module for module in modules}
         self._directories: dict[str, ModuleDirectory] = {}
         self._modules: dict[str, ModuleDirectory] = {}
-        self._providers: dict[tuple[str, str], list[Edge]] = {}
-        self._sources: dict[tuple[str, str], str] = {}
+        self.providers = ProviderGraph(self)
 
     def module_path(self, module: str) -> str:
         """Return the directory of a module as Terraform names it in `path.module`."""
@@ -94,6 +91,16 @@ class Configuration:
             if file.bad_line
         )
         return list(dict.fromkeys(places))
+
+    @cached_property
+    def unknown(self) -> str | None:
+        """Describe the first block type or setting that we do not know, in any module."""
+        for module in self.modules:
+            for file in self.module(module).files:
+                for line, name in file.unknown:
+                    place = Path(self.module_path(module), file.name)
+                    return f"kl does not know {name!r} in the block at {place}:{line}"
+        return None
 
     def nodes(self, *kinds: str, below: str = "") -> list[Node]:
         """Return the nodes of some kinds, or all nodes. below: a module."""
@@ -140,27 +147,31 @@ class Configuration:
     def _called(self) -> frozenset[str]:
         return frozenset(self.modules)
 
-    def closure(self, start: Iterable[Node], *, order: bool = False) -> set[Node]:
+    def closure(
+        self, start: Iterable[Node], *, order: bool = False, guesses: bool = True
+    ) -> set[Node]:
         """Return nodes with all that they need.
 
         order: all that Terraform finishes before them. That is more than what gives values.
         """
         found: set[Node] = set()
-        self.add_needs(found, start, order=order)
+        self.add_needs(found, start, order=order, guesses=guesses)
         return found
 
-    def add_needs(self, known: set[Node], start: Iterable[Node], *, order: bool = False) -> None:
+    def add_needs(
+        self, known: set[Node], start: Iterable[Node], *, order: bool = False, guesses: bool = True
+    ) -> None:
         """Add nodes with all that they need to those that are known."""
         todo = [node for node in start if node not in known]
         known.update(todo)
         while todo:
-            for node, _ in self.edges(todo.pop(), order=order):
+            for node, _ in self.edges(todo.pop(), order=order, guesses=guesses):
                 if node not in known:
                     known.add(node)
                     todo.append(node)
 
-    def edges(self, node: Node, *, order: bool = False) -> list[Edge]:
-        """Return what a node needs directly."""
+    def edges(self, node: Node, *, order: bool = False, guesses: bool = True) -> list[Edge]:
+        """Return what a node needs directly. guesses: also what only the plain scan found."""
         module, found = node.module, []
         if module:
             call = parent(module)
@@ -169,7 +180,7 @@ class Configuration:
                 argument = Node(call.module, f"{call.key}({node.name})")
                 found += [(argument, ALL)] if argument in self else []
         for item in self.items(node):
-            for reference in item.needs:
+            for reference in item.needs + item.guesses if guesses else item.needs:
                 found += self.resolve(module, reference, order=order)
             for reference in item.waits_for:
                 # In depends_on, an instance of a module means the whole module.
@@ -177,9 +188,7 @@ class Configuration:
                     (other, ORDER) for other, _ in self.resolve(module, reference, order=True)
                 ]
             for name in item.providers:
-                if (module, name) not in self._providers:
-                    self._providers[module, name] = [(n, ALL) for n in self.provider(module, name)]
-                found += self._providers[module, name]
+                found += [(other, ALL) for other in self.providers.resolve(module, name)[1]]
         return found
 
     def resolve(self, module: str, reference: Reference, *, order: bool = False) -> list[Edge]:
@@ -210,58 +219,3 @@ class Configuration:
     def everything(self, module: str) -> list[Node]:
         """Return all that Terraform finishes before a module is done, unused inputs included."""
         return self.nodes(*OBJECTS, "ephemeral", "var", "local", "output", "module", below=module)
-
-    def provider(self, module: str, name: str) -> Iterator[Node]:
-        """Yield the provider block that a name such as "aws.west" means, and what leads to it."""
-        local, _, alias = name.partition(".")
-        for key in (f"required.{local}", f"meta.{local}", f"provider.{name}"):
-            if Node(module, key) in self:
-                yield Node(module, key)
-        if not module or Node(module, f"provider.{name}") in self:
-            return
-        call = parent(module)
-        if (passed := Node(call.module, f"{call.key}{{{name}}}")) in self:
-            yield passed
-        elif not alias:
-            above = call.module
-            yield from self.provider(above, self.local_name(above, self.source(module, local)))
-
-    def source(self, module: str, local: str) -> str:
-        """Return the source address of a provider, without the default registry."""
-        if (module, local) not in self._sources:
-            default = (
-                "terraform.io/builtin/terraform" if local == "terraform" else f"hashicorp/{local}"
-            )
-            source = self.fact(Node(module, f"required.{local}"), "source") or default
-            self._sources[module, local] = without_default_host(source)
-        return self._sources[module, local]
-
-    def local_name(self, module: str, source: str) -> str:
-        """Return the name that a module gives to a provider."""
-        required = (key.partition(".")[2] for key in self.module(module).keys("required"))
-        default = source.rpartition("/")[2]
-        return next((name for name in required if self.source(module, name) == source), default)
-
-    def provider_of_state(self, address: str) -> Node | None:
-        """Return the provider block that an object of the state was made with.
-
-        None: none is needed. Raises KeyError if it is not in the configuration any more.
-        """
-        found = re.fullmatch(r'(.*?)provider\["([^"]+)"\](?:\.([\w-]+).*)?', address)
-        if found is None:
-            return None
-        module = ".".join(step for step in found[1].split(".") if step not in ("module", ""))
-        if module not in self._called:
-            raise KeyError(address)
-        name = self.local_name(module, without_default_host(found[2]))
-        node = Node(module, f"provider.{name}.{found[3]}" if found[3] else f"provider.{name}")
-        if node in self:
-            return node
-        if found[3] or module:
-            raise KeyError(address)
-        return None
-
-
-def without_default_host(source: str) -> str:
-    """Return a provider's source. The registries of both binaries count as one."""
-    return _DEFAULT_HOSTS.sub("", source)

@@ -8,7 +8,7 @@ what it is, in Terraform's own words where there are some:
     module.net{aws.west}     a provider configuration that a module call passes on
     required.aws             an entry of required_providers
     moved.main.tf:120        a block without a name
-    terraform.backend        a setting, or a block that we do not know; never cut
+    terraform.backend        a setting; never cut
 """
 
 from typing import Final
@@ -44,7 +44,8 @@ class Item(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     digest: of its text without comments and layout. needs: the values that it reads. providers:
     the provider configurations that it uses, as its module calls them. facts: see `fact`.
     waits_for: what `depends_on` names. triggers: what `replace_triggered_by` names. files: its
-    calls of file functions, each with a path pattern (`expressions.path_pattern`).
+    calls of file functions, each with a path pattern (`expressions.path_pattern`). guesses: what
+    only a plain scan of its text names. paths: its strings (`expressions.literal_paths`).
     """
 
     key: str
@@ -57,12 +58,15 @@ class Item(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     waits_for: tuple[Reference, ...] = ()
     triggers: tuple[Reference, ...] = ()
     files: tuple[tuple[str, str], ...] = ()
+    guesses: tuple[Reference, ...] = ()
+    paths: tuple[str, ...] = ()
 
     def fact(self, name: str) -> str | None:
         """Return the text of a notable argument, such as "source", or a finding.
 
         Findings: "impure" (a function), "location" (it depends on the checkout's path), "condition"
-        (it has one), "uncuttable" (the reason), "data" (the data source in a check block).
+        (it has one), "uncuttable" (the reason), "data" (the data source in a check block),
+        "configured" (a provider block has arguments), "providers" (the names that a call passes).
         """
         for key, text in self.facts:
             if key == name:

@@ -12,13 +12,12 @@ from typing import Final
 
 import msgspec
 
-from cli.configuration.blocks import LABELS
-from cli.configuration.expressions import file_calls, may_name_configuration, reference_at
+from cli.configuration.expressions import DOTTED, file_calls, may_name_configuration, reference_at
 from cli.configuration.items import Reference, UnreadableError
+from cli.configuration.language import LABELS
 from cli.configuration.syntax import Edit, PathUse, blank
 
 _TOKEN: Final = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]|[^][{}\s,:"]+')
-_DOTTED: Final = re.compile(rb"(?<![\w\x80-\xff.])(?=[A-Za-z_\x80-\xff][\w\x80-\xff-]*\s*\.)")
 _PATH_MODULE: Final = re.compile(rb"(?<!\$)\$\{(path\.module)\}")
 
 
@@ -86,6 +85,8 @@ class JsonFile:
 class JsonElement:
     """See `blocks.Element`."""
 
+    is_block = True  # JSON cannot tell
+
     def __init__(self, source: bytes, name: str, labels: list[str], value: _Value) -> None:
         self._source, self._value = source, value
         self.name, self.labels = name, labels
@@ -119,8 +120,17 @@ class JsonElement:
 
     def references(self) -> list[Reference]:
         text = self.text()
-        found = (reference_at(text, match.start()) for match in _DOTTED.finditer(text))
+        found = (reference_at(text, match.start()) for match in DOTTED.finditer(text))
         return [reference for reference in found if reference]
+
+    def guesses(self) -> list[Reference]:
+        return []  # `references` is a plain scan already
+
+    def contains(self, text: bytes) -> bool:
+        return text in self.text()
+
+    def strings(self) -> bytes:
+        return self._source[self.start : self.end]
 
     def obstacle(self) -> str | None:
         text = self.text()

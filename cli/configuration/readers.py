@@ -12,8 +12,9 @@ from cli.configuration.items import STATEMENTS
 class Readers:
     """Reverses the edges of only those files that can refer to the nodes that are asked for."""
 
-    def __init__(self, configuration: Configuration) -> None:
-        self.configuration = configuration
+    def __init__(self, configuration: Configuration, *, guesses: bool = True) -> None:
+        """guesses: as for `Configuration.edges`."""
+        self.configuration, self._guesses = configuration, guesses
         self._edges: defaultdict[Node, list[Edge]] = defaultdict(list)
         self._reversed: set[tuple[str, str]] = set()  # module and file
 
@@ -25,7 +26,7 @@ class Readers:
             if (module, file.name) not in self._reversed:
                 self._reversed.add((module, file.name))
                 for reader in (Node(module, key) for key in file.all_keys):
-                    for other, attribute in self.configuration.edges(reader):
+                    for other, attribute in self.configuration.edges(reader, guesses=self._guesses):
                         if other != reader:
                             self._edges[other].append((reader, attribute))
         return self._edges[node]

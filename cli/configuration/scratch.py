@@ -24,6 +24,8 @@ from cli.configuration.syntax import Edit, blank, edited
 
 _OVERRIDE: Final = "~kl_override.tf"  # the last one in Terraform's order
 _VERSIONS: Final = "~kl_versions.tf"
+# No provider has this argument, so a block with it is an error if Terraform uses the block.
+CUT_PROVIDER: Final = "kl_cut_this_provider"
 _RELATIVE_CONFIGURATION: Final = rb'"/^[^/~].*\\.(tf|tofu)(\\.json)?$/"'
 
 
@@ -47,7 +49,12 @@ class Scratch:
             and configuration.fact(node, "working_dir") is None
         }
         self._kept: dict[str, set[str]] = {"": set()}
-        for node in cut.keep:
+        self._stubs = {
+            node
+            for node in cut.unused_providers
+            if node.kind == "provider" and not configuration.providers.is_empty(node)
+        }
+        for node in cut.keep | cut.unused_providers - self._stubs:
             self._kept.setdefault(node.module, set()).add(node.key)
             if node.kind == "module":
                 self._kept.setdefault(node.called_module, set())
@@ -132,11 +139,21 @@ class Scratch:
         for version, module in limits.items():
             line = f'terraform {{ required_version = "{version}" }} # in {show(Node(module))}'
             texts.setdefault(("", max(plain, default=_VERSIONS)), []).append(line)
+        for node in sorted(self._stubs):
+            name = _VERSIONS if node.module else max(plain, default=_VERSIONS)
+            texts.setdefault((node.module, name), []).extend(self._stub(node))
         for (module, name), lines in texts.items():
             if not module and name not in plain:
                 self._require_unseen(name)
             with (self._copy_of(module) / name).open("a", encoding="utf-8") as file:
                 file.write("\n".join([*lines, ""]))
+
+    def _stub(self, provider: Node) -> list[str]:
+        """Return the lines of a provider block that has only its name, and fails if it is used."""
+        _, name, *alias = provider.key.split(".")
+        lines = [f'alias = "{each}"' for each in alias]
+        lines += ["for_each = {}"] if self._configuration.repetition(provider) else []
+        return [f'provider "{name}" {{', *lines, f"{CUT_PROVIDER} = true", "}"]
 
     def _require_unseen(self, name: str) -> None:
         """Raise FallbackError if `fileset` could list a file that we add to the root module."""

@@ -11,6 +11,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from cli.configuration.expressions import (
+    DOTTED,
     FILE_CALL,
     file_calls,
     may_name_configuration,
@@ -28,6 +29,9 @@ PathUse = tuple[str, int, int]
 
 # The grammar knows an exponent only after a decimal point.
 _EXPONENT: Final = re.compile(rb"(?<![\w.\\])\d+[eE][+-]?\d+\b")
+# It takes a key in parentheses for a call of the name that ends the line before.
+_COMPUTED_KEY: Final = re.compile(rb"(?m)^([ \t]*)\((.*?)\)(?=[ \t]*(?:=(?![=>])|:))")
+_HEREDOC: Final = re.compile(rb"(?ms)<<-?([\w\x80-\xff-]+)\r?\n(.*?)^[ \t]*\1[ \t]*\r?$")
 _PATH_MODULE: Final = re.compile(rb"path\s*\.\s*module\b")
 _FUNCTION: Final = re.compile(rb"(?:core\s*::\s*)?(\w*)")
 _ALIGNED: Final = re.compile(rb"(?m)^([\w-]+)[ \t]+=[ \t]*")
@@ -42,9 +46,12 @@ class NativeFile:
         from tree_sitter import QueryCursor
 
         parser, query = _grammar()
-        root = parser.parse(source).root_node
+        # The parser sees a copy of the same length, in which it makes no known mistake.
+        copy = _HEREDOC.sub(_without_marker_prefixes, source)
+        root = parser.parse(copy).root_node
         if root.has_error:
-            root = parser.parse(_EXPONENT.sub(lambda match: b"0" * len(match[0]), source)).root_node
+            copy = _EXPONENT.sub(lambda match: b"0" * len(match[0]), copy)
+            root = parser.parse(_COMPUTED_KEY.sub(rb"\1 \2 ", copy)).root_node
         if root.has_error or any(child.type == "object" for child in root.children):
             while inner := next((child for child in root.children if child.has_error), None):
                 root = inner
@@ -53,6 +60,9 @@ class NativeFile:
         comments = (node.byte_range for node in self._found.get("comment", ()))
         self.text = edited(source, ((start, end, b" " * (end - start)) for start, end in comments))
         self.starts = sorted(node.start_byte for node in self._found.get("variable", ()))
+        # The second reader: what looks like an address, although the parser found none there.
+        scanned = {match.start() for match in DOTTED.finditer(self.text)}
+        self.other_starts = sorted(scanned.difference(self.starts))
 
     def elements(self) -> list["NativeElement"]:
         """Return the top-level blocks and arguments."""
@@ -117,7 +127,19 @@ class NativeElement:
         return _ALIGNED.sub(lambda match: match[1] + b"=", text)
 
     def references(self) -> list[Reference]:
-        starts, text = self._file.starts, self._file.text
+        return self._references_at(self._file.starts)
+
+    def guesses(self) -> list[Reference]:
+        return self._references_at(self._file.other_starts)
+
+    def contains(self, text: bytes) -> bool:
+        return self._file.text.find(text, self.start, self.end) >= 0
+
+    def strings(self) -> bytes:
+        return self._file.text[self.start : self.end]
+
+    def _references_at(self, starts: list[int]) -> list[Reference]:
+        text = self._file.text
         inside = starts[bisect_left(starts, self.start) : bisect_left(starts, self.end)]
         return [reference for start in inside if (reference := reference_at(text, start))]
 
@@ -152,6 +174,16 @@ def edited(source: bytes, edits: Iterable[Edit]) -> bytes:
 def blank(source: bytes, start: int, end: int) -> Edit:
     """Return the edit that leaves only the line ends of a range."""
     return start, end, b"\n" * source.count(b"\n", start, end)
+
+
+def _without_marker_prefixes(heredoc: re.Match[bytes]) -> bytes:
+    """Let no line of a heredoc begin like its marker: the grammar loses the next character."""
+    first = heredoc[1][:1]
+    if not first.isalpha():
+        return heredoc[0]
+    body = re.sub(rb"(?m)^([ \t]*)" + first, rb"\1y" if first == b"x" else rb"\1x", heredoc[2])
+    start, end = (offset - heredoc.start() for offset in heredoc.span(2))
+    return heredoc[0][:start] + body + heredoc[0][end:]
 
 
 def _members(outer: "Node") -> "Iterator[Node]":

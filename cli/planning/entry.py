@@ -4,9 +4,10 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from cli.configuration.addresses import addresses
 from cli.configuration.variables import Variables
 from cli.planning.changed.strategy import ChangedScope
-from cli.planning.hints import print_notice, print_output
+from cli.planning.hints import names, print_notice, print_output
 from cli.planning.named.strategy import NamedScope
 from cli.planning.planner import Planner, Strategy
 from cli.planning.request import Request
@@ -44,6 +45,13 @@ def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
             print_notice(notice)
         raise
     planned = Planned(strategy, last, strategy.objection(last), strategy.notices(last))
+    if last.rebound:
+        planned.notices.append(
+            f"the state names another provider configuration for {names(last.rebound)}; kl apply"
+            " stores the new one"
+        )
+    if request.will_apply and last.cut and (blocks := last.plan.destroyed):
+        root.state.call("record_destroyed", slice=last.run.name, blocks=addresses(blocks))
     output = last.output
     if request.command == "apply" and not planned.objection:  # with -json, the apply lists them
         output = re.sub(rb'(?m)^\{.*"type":"planned_change".*\n', b"", output)

@@ -1,6 +1,6 @@
 """Orphans: resources that the state has and the configuration has not."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import cached_property
 
 import msgspec
@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from cli.configuration.addresses import Node, node_of, show
 from cli.configuration.items import FallbackError
+from cli.configuration.provider_graph import ProviderAddress
 from cli.planning.root_module import RootModule
 from pyengine.errors import KilolockError
 
@@ -96,12 +97,23 @@ class Orphans:
     def providers(self, nodes: Iterable[Node]) -> set[Node]:
         """Return the provider blocks that destroy some orphans. Raises FallbackError."""
         found = set()
-        for node in self.all.intersection(nodes):
-            for address in self._found[node].providers:
-                try:
-                    block = self._configuration.provider_of_state(address)
-                except KeyError:
-                    reason = f"the provider configuration of {show(node)} does not exist any more"
-                    raise FallbackError(reason) from None
-                found |= {block} if block else set()
+        for node, address in self._providers(nodes):
+            try:
+                found.update(self._configuration.providers.blocks_of_state(address))
+            except KeyError:
+                reason = f"the provider configuration of {show(node)} does not exist any more"
+                raise FallbackError(reason) from None
         return found
+
+    def sources(self, nodes: Iterable[Node]) -> frozenset[str]:
+        """Return the sources of the providers of some orphans. Raises FallbackError."""
+        return frozenset(address.source for _, address in self._providers(nodes))
+
+    def _providers(self, nodes: Iterable[Node]) -> Iterator[tuple[Node, ProviderAddress]]:
+        for node in self.all.intersection(nodes):
+            for address in map(ProviderAddress.parse, self._found[node].providers):
+                if address is None:
+                    raise FallbackError(
+                        f"the state names the provider of {show(node)} in an old form"
+                    )
+                yield node, address

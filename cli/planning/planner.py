@@ -121,6 +121,6 @@ def _find_obstacle(root: RootModule) -> str | None:
         return f"{setting} is http"
     if root.state.slice_name not in ("", "rest") or root.state.has_slice_token:
         return f"the backend address is the slice {root.state.slice_name}"
-    if root.binary.is_tofu and re.search(r"\bstate\b", os.environ.get("TF_ENCRYPTION", "")):
+    if re.search(r"\bstate\b", os.environ.get("TF_ENCRYPTION", "")) and root.binary.is_tofu:
         return "TF_ENCRYPTION encrypts the state"
     return None

@@ -19,8 +19,9 @@ from msgspec import Struct
 
 from cli.client import Client
 from cli.configuration.cut import Scope, cut
-from cli.configuration.graph import Configuration, without_default_host
+from cli.configuration.graph import Configuration
 from cli.configuration.items import FallbackError
+from cli.configuration.provider_graph import without_default_host
 from cli.configuration.providers import ProviderBlock, add_resources
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import scratch_workplace

@@ -73,6 +73,11 @@ class RootModule:
         """Return its reversed graph."""
         return Readers(self.configuration)
 
+    @cached_property
+    def certain_readers(self) -> Readers:
+        """Return the reversed graph without the guesses, which may widen a plan but not stop it."""
+        return Readers(self.configuration, guesses=False)
+
     def command(self, *args: str) -> str:
         """Return a kl command for this root module that can be pasted into the user's shell."""
         path = os.path.relpath(self.directory, self.binary.started_in)

@@ -10,16 +10,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from cli.configuration.addresses import Node
+from cli.configuration.addresses import Node, node_of
 from cli.configuration.cut import Cut
 from cli.configuration.items import FallbackError
-from cli.configuration.scratch import Scratch
+from cli.configuration.provider_graph import ProviderAddress
+from cli.configuration.scratch import CUT_PROVIDER, Scratch
 from cli.planning import scratch_checks
 from cli.planning.root_module import RootModule
 from cli.planning.runs import Run
 from cli.terraform import flags as terraform_flags
 from cli.terraform.backend import RECORD
 from cli.terraform.plan_file import Plan, read_plan
+from pyengine.errors import KilolockError
 
 NATIVE: Final = "native-slice"
 FALLBACK: Final = "full-trunk-fallback"
@@ -45,12 +47,17 @@ class PlanFailedError(Exception):
 
 @dataclass(frozen=True)
 class Round:
-    """A finished plan. output: what Terraform printed after its progress. cut: of a native one."""
+    """A finished plan.
+
+    output: what Terraform printed after its progress. rebound: the resources for which the state
+    names another provider configuration, which an apply replaces. cut: of a native one.
+    """
 
     run: Run
     output: bytes
     has_changes: bool
     plan: Plan
+    rebound: set[Node]
     cut: Cut | None = None
 
     @property
@@ -58,11 +65,19 @@ class Round:
         """Return the name of the lane."""
         return NATIVE if self.cut else FALLBACK
 
+    @property
+    def needs_apply(self) -> bool:
+        """Tell whether an apply would change a resource, an output or a stored provider."""
+        return self.has_changes or bool(self.rebound)
+
 
 def plan_directory(root: RootModule, flags: Sequence[str], progress: Progress = None) -> Round:
     """Plan the real directory against its own backend address. Raises PlanFailedError."""
     workplace = Workplace(root, root.runs.new(), flags)
-    return Round(workplace.run, *workplace.plan(progress), workplace.read())
+    output, has_changes = workplace.plan(progress)
+    plan = workplace.read()
+    rebound = _find_rebound(root, plan, root.state.slice_name)
+    return Round(workplace.run, output, has_changes, plan, rebound)
 
 
 def plan_cut(
@@ -77,6 +92,9 @@ def plan_cut(
             try:
                 output, has_changes = workplace.plan(progress)
             except PlanFailedError as exc:
+                if CUT_PROVIDER.encode() in exc.output:
+                    scratch.mirror.synchronize()
+                    raise FallbackError("Terraform needs a provider block that kl cut") from exc
                 if not (scratch.mirror.synchronize() and scratch.redirected) or (
                     b"Interrupt received" in exc.output
                 ):
@@ -84,9 +102,27 @@ def plan_cut(
             else:
                 if not (scratch.mirror.synchronize() and scratch.redirected):
                     plan = workplace.read()
-                    scratch_checks.after_plan(cut, scratch, plan)
-                    return Round(workplace.run, output, has_changes, plan, cut)
+                    scratch_checks.after_plan(root.configuration, cut, scratch, plan)
+                    rebound = _find_rebound(root, plan, workplace.run.name)
+                    return Round(workplace.run, output, has_changes, plan, rebound, cut)
         raise FallbackError("an external program creates new files in every plan")
+
+
+def _find_rebound(root: RootModule, plan: Plan, slice_name: str) -> set[Node]:
+    """Ask the server: the states inside a plan file already name the new providers."""
+    try:
+        rows = root.state.call("stored_providers", slice=slice_name)
+    except KilolockError as exc:
+        if exc.code != "state_not_found":
+            raise
+        return set()
+    return {
+        node
+        for row in rows
+        for stored in [ProviderAddress.parse(row["provider"])]
+        for node in map(node_of, row["blocks"])
+        if plan.providers.get(node, stored) != stored
+    }
 
 
 @contextmanager

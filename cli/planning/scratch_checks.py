@@ -1,20 +1,22 @@
 """Prove that a plan could not tell the scratch directory from the real one, or fall back."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from cli.configuration.addresses import Node, show
 from cli.configuration.cut import Cut
-from cli.configuration.data_files import PATH_NAME, templates
+from cli.configuration.data_files import templates
 from cli.configuration.expressions import (
     CONFIGURATION,
+    PATH_NAME,
     file_calls,
     may_name_configuration,
     template_code,
 )
 from cli.configuration.graph import ALL, Configuration
 from cli.configuration.items import FallbackError
+from cli.configuration.provider_graph import ProviderAddress
 from cli.configuration.scratch import Scratch
 from cli.terraform.plan_file import Plan
 
@@ -68,8 +70,10 @@ def _check_templates(
                 raise FallbackError(f"a template of {show(node)} computes paths")
 
 
-def after_plan(cut: Cut, scratch: Scratch, plan: Plan) -> None:
-    """Raise FallbackError for what the evaluated arguments show."""
+def after_plan(configuration: Configuration, cut: Cut, scratch: Scratch, plan: Plan) -> None:
+    """Raise FallbackError for what the chosen providers and the evaluated arguments show."""
+    if reason := find_other_provider(configuration, plan, sorted(cut.keep)):
+        raise FallbackError(reason)
     for change in plan.changes:
         if change.node in scratch.redirected:
             raise FallbackError(f"{change.address} runs a program during the apply")
@@ -77,6 +81,23 @@ def after_plan(cut: Cut, scratch: Scratch, plan: Plan) -> None:
     for node in sorted(cut.keep):
         for values in plan.state.values(node):
             _check_values(scratch, node, values)
+
+
+def find_other_provider(
+    configuration: Configuration, plan: Plan, planned: Iterable[Node]
+) -> str | None:
+    """Describe a block for which Terraform chose another provider configuration than we expect."""
+    for node in planned:
+        if node in plan.providers:
+            chosen = {plan.providers[node]}
+        elif node.kind == "data":  # it was read during the plan
+            chosen = set(map(ProviderAddress.parse, plan.state.providers(node)))
+        else:
+            continue
+        expected = configuration.providers.of(node)
+        for other in chosen - {expected}:
+            return f"{show(node)} uses {other}, where kl expected {expected}"
+    return None
 
 
 def _check_values(scratch: Scratch, node: Node, values: Any) -> None:  # noqa: ANN401 - any value

@@ -15,16 +15,17 @@ def as_markdown(state: str, last: Round, notices: list[str]) -> str:
     """Return the summary of a final round, destructive changes first."""
     changes = sorted(last.plan.changes, key=lambda change: (not change.destroys, change.address))
     totals = Counter(change.action for change in last.plan.managed)
+    totals += Counter(invoke=len(last.plan.invocations))
     headline = ", ".join(f"{number} to {action}" for action, number in sorted(totals.items()))
     lines = [f"### Plan for {_code(state)}", "", f"**{headline or 'No resource changes'}**", ""]
     lines += [f"- {_code(notice[:1000])}" for notice in notices[:40]]
-    if changes:
+    rows = [*map(_row, changes), *(_cells("invoke", a) for a in sorted(last.plan.invocations))]
+    if rows:
         lines += ["", "| Action | Address | Attributes |", "|---|---|---|"]
     size = sum(map(len, lines))
-    for number, change in enumerate(changes):
-        row = _row(change)
+    for number, row in enumerate(rows):
         if (size := size + len(row) + 1) > _MOST_CHARACTERS:
-            lines.append(f"| | and {len(changes) - number} more | |")
+            lines.append(f"| | and {len(rows) - number} more | |")
             break
         lines.append(row)
     return "\n".join([*lines, ""])
@@ -32,7 +33,11 @@ def as_markdown(state: str, last: Round, notices: list[str]) -> str:
 
 def _row(change: Change) -> str:
     attributes = shorten([_code(name) for name in sorted(change.attributes - {ALL})])
-    cells = (change.action, _code(change.address), attributes)
+    return _cells(change.action, change.address, attributes)
+
+
+def _cells(action: str, address: str, attributes: str = "") -> str:
+    cells = (action, _code(address), attributes)
     return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
 
 

@@ -4,7 +4,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from cli.configuration.addresses import Node
-from cli.planning.hints import print_notice
+from cli.configuration.graph import ALL
+from cli.planning.hints import names, print_notice
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round, plan_directory
 from cli.terraform.plan_file import Change
@@ -37,9 +38,23 @@ def compare(root: RootModule, last: Round, flags: Sequence[str]) -> tuple[Round,
     print_notice("verify: running the full plan")
     full = plan_directory(root, flags)
     configuration = root.configuration
+    deferred = last.plan.evaluated | full.plan.evaluated
     # No two plans have the same time.
     timed = [n for n in configuration.nodes() if configuration.fact(n, "impure") == "plantimestamp"]
-    varying = {*timed, *root.readers.reach(timed, through_resources=True)}
+    read = [
+        node
+        for node in configuration.nodes("data")
+        if (not last.cut or node in last.cut.keep)
+        and node not in deferred
+        and last.plan.state.has(node)
+        and last.plan.state.digest(node, ALL) != full.plan.state.digest(node, ALL)
+    ]
+    if read:
+        print_notice(
+            f"verify: {names(read)} returned other values in the full plan; for the readers, only"
+            " the actions were compared"
+        )
+    varying = {*timed, *root.readers.reach([*timed, *read], through_resources=True)}
 
     def effect(change: Change | None) -> object:
         if change is None or (not change.is_managed and _is_in_check(root, change.node)):

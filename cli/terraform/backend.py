@@ -48,6 +48,15 @@ class BackendRecord:
         return msgspec.json.encode(self._record | {"backend": backend})
 
 
+def is_recorded_by_tofu(data: Path) -> bool:
+    """Tell whether OpenTofu ran `init`. Only its `http` backend has `headers`, set or not."""
+    try:
+        backend = msgspec.json.decode((data / RECORD).read_bytes())["backend"]
+        return bool(backend["type"] == "http" and "headers" in backend["config"])
+    except (OSError, ValueError, LookupError, TypeError):
+        return False
+
+
 def slice_in(address: str) -> str:
     """Return the slice that a backend address names, or "" for the whole state."""
     name = dict(parse_qsl(urlsplit(address).query, keep_blank_values=True)).get("slice")

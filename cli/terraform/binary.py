@@ -1,6 +1,7 @@
 """Run the real terraform or tofu for a root module."""
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -8,9 +9,11 @@ import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
 
+from cli.terraform.backend import is_recorded_by_tofu
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings
 
@@ -26,7 +29,6 @@ class TerraformBinary:
     """
 
     path: str
-    is_tofu: bool
     directory: Path
     started_in: Path
     variables: dict[str, str | None] = field(default_factory=dict, repr=False)
@@ -40,6 +42,28 @@ class TerraformBinary:
     def data(self) -> Path:
         """Return the directory `.terraform`."""
         return data_directory(self.directory)
+
+    @cached_property
+    def release(self) -> str:
+        """Ask the binary what it is, such as "OpenTofu v1.11.5". Its name may say otherwise."""
+        printed = self.output(["version"], variables={"TF_CLI_ARGS": None})
+        found = re.search(rb"(?m)^(?:Terraform|OpenTofu) v\d+\.\d+\S*", printed)
+        if found is None:
+            raise KilolockError(
+                "invalid_configuration",
+                f"{self.name} version names neither Terraform nor OpenTofu; check KL_IAC_BIN",
+            )
+        return found[0].decode()
+
+    @property
+    def is_tofu(self) -> bool:
+        """Tell whether the binary is OpenTofu."""
+        return self.release.startswith("OpenTofu")
+
+    @property
+    def refuses_variables(self) -> bool:
+        """Tell whether this is an OpenTofu that takes no -var for the apply of a saved plan."""
+        return re.match(r"OpenTofu v1\.(?:\d|10)\.", self.release) is not None
 
     def run(
         self,
@@ -105,21 +129,25 @@ def data_directory(directory: Path) -> Path:
 
 def find_binary(directory: Path, started_in: Path, settings: Settings) -> TerraformBinary:
     """Return the binary for a root module: KL_IAC_BIN, tofu or terraform."""
-    lock_file = directory / ".terraform.lock.hcl"
-    is_tofu = any(directory.glob("*.tofu")) or any(directory.glob("*.tofu.json"))
-    is_tofu = is_tofu or (
-        lock_file.is_file() and b"registry.opentofu.org/" in lock_file.read_bytes()
-    )
-    name = os.environ.get("KL_IAC_BIN") or ("tofu" if is_tofu else "terraform")
+    name = os.environ.get("KL_IAC_BIN") or ("tofu" if _needs_tofu(directory) else "terraform")
     path = shutil.which(name)
     if path is None:
         raise KilolockError(
             "invalid_configuration", f"{name} is not installed; install it, or set KL_IAC_BIN"
         )
-    if os.environ.get("KL_IAC_BIN"):
-        is_tofu = "tofu" in Path(path).name
     path = os.path.abspath(path)  # noqa: PTH100 - resolve() would follow a version manager's link
-    return TerraformBinary(path, is_tofu, directory, started_in, _credentials(settings))
+    return TerraformBinary(path, directory, started_in, _credentials(settings))
+
+
+def _needs_tofu(directory: Path) -> bool:
+    """Tell whether a root module has files of OpenTofu, or was initialised by it."""
+    lock_file = directory / ".terraform.lock.hcl"
+    return (
+        any(directory.glob("*.tofu"))
+        or any(directory.glob("*.tofu.json"))
+        or (lock_file.is_file() and b"registry.opentofu.org/" in lock_file.read_bytes())
+        or is_recorded_by_tofu(data_directory(directory))
+    )
 
 
 def _credentials(settings: Settings) -> dict[str, str | None]:

@@ -9,7 +9,7 @@ import zipfile
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from decimal import Decimal
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, Final
 
@@ -17,8 +17,9 @@ import msgpack
 import msgspec
 from google.protobuf.message import DecodeError
 
-from cli.configuration.addresses import Node, node_of
+from cli.configuration.addresses import Node, child, node_of
 from cli.configuration.graph import ALL
+from cli.configuration.provider_graph import ProviderAddress, without_default_host
 from cli.terraform import tfplan_pb2 as proto
 from cli.terraform.prior_state import PriorState
 
@@ -27,6 +28,7 @@ Json = Any
 # The first and the last minor release of 1.x that tests compare with `show -json`.
 _TESTED: Final = {"terraform": (5, 15), "tofu": (9, 11)}
 _FORMAT: Final = 3
+_parse: Final = cache(ProviderAddress.parse)
 _ACTIONS: Final = {
     proto.Change.NO_OP: ("no-op",),
     proto.Change.CREATE: ("create",),
@@ -81,11 +83,23 @@ class Change:
 
 @dataclass(frozen=True)
 class Plan:
-    """changes: without no-ops. evaluated: the blocks that have an entry, no-ops included."""
+    """What a plan file says.
+
+    changes: without no-ops. evaluated: the blocks that have an entry, no-ops included. providers:
+    the configuration that Terraform chose for each of them. invocations: the addresses of actions.
+    """
 
     changes: list[Change]
     evaluated: set[Node]
     state: PriorState
+    providers: dict[Node, ProviderAddress | None]
+    invocations: list[str]
+
+    @property
+    def destroyed(self) -> set[Node]:
+        """Return the blocks with an object that is destroyed or replaced, also at old addresses."""
+        changes = [change for change in self.managed if change.destroys]
+        return {node_of(text) for c in changes for text in (c.address, c.moved_from) if text}
 
     @property
     def managed(self) -> list[Change]:
@@ -115,7 +129,14 @@ def _read_protobuf(data: bytes, state: PriorState, binary: str) -> Plan:
         for output in plan.output_changes
     ]
     changes = [change for change in map(_read_change, entries) if change]
-    return Plan(changes, {node_of(entry.address) for entry in entries}, state)
+    nodes = [node_of(entry.address) for entry in entries]
+    providers = {
+        node: _parse(entry.provider)
+        for node, entry in zip(nodes, plan.resource_changes, strict=False)
+        if entry.change.action not in (proto.Change.DELETE, proto.Change.FORGET)
+    }
+    invocations = [each.address for each in plan.invocations] if binary == "terraform" else []
+    return Plan(changes, set(nodes), state, providers, invocations)
 
 
 def _read_change(entry: proto.ResourceChange) -> Change | None:
@@ -191,7 +212,31 @@ def read_shown(text: bytes, state: PriorState | None = None) -> Plan:
                 change | {"replace_paths": None},  # their order is random
             )
         )
-    return Plan(changes, {node_of(entry["address"]) for entry in entries}, state)
+    evaluated = {node_of(entry["address"]) for entry in entries}
+    providers = _shown_providers(shown.get("configuration", {}))
+    return Plan(
+        changes,
+        evaluated,
+        state,
+        {node: providers[node] for node in evaluated if node in providers},
+        [each["address"] for each in shown.get("action_invocations", ())],
+    )
+
+
+def _shown_providers(configuration: Json) -> dict[Node, ProviderAddress | None]:
+    found: dict[Node, ProviderAddress | None] = {}
+    modules = [("", configuration.get("root_module", {}))]
+    for name, module in modules:
+        calls = module.get("module_calls", {})
+        modules += [(child(name, call), calls[call].get("module", {})) for call in calls]
+        for block in module.get("resources", ()):
+            if provider := configuration["provider_config"].get(block["provider_config_key"]):
+                found[node_of(block["address"], name)] = ProviderAddress(
+                    node_of(provider.get("module_address", "")).module,
+                    without_default_host(provider["full_name"]),
+                    provider.get("alias", ""),
+                )
+    return found
 
 
 def _differing(before: Json, after: Json, form: Callable[[Json], object]) -> set[str]:

@@ -13,11 +13,12 @@ from cli.configuration.graph import ALL
 _ATTRIBUTES: Final = msgspec.json.Decoder(dict[str, Raw])
 
 
-class _Instance(Struct, frozen=True):
+class _Instance(Struct):
     index_key: int | str | None = None
     deposed: str = ""
     attributes: Raw = Raw(b"{}")
     sensitive_attributes: list[Any] | None = None
+    provider: str = ""  # OpenTofu has it here if it has a key
 
 
 class _Resource(Struct, frozen=True):
@@ -26,6 +27,7 @@ class _Resource(Struct, frozen=True):
     name: str
     instances: list[_Instance]
     module: str = ""
+    provider: str = ""
 
 
 class _Document(Struct, frozen=True):
@@ -63,9 +65,18 @@ class PriorState:
         same = [node for node in fresh.keys() - drifted if node.kind != "data"]
         return cls(fresh, {node: fresh[node] for node in same}, has_types=False)
 
+    def has(self, node: Node) -> bool:
+        """Tell whether a block has objects after the refresh."""
+        return node in self._fresh
+
     def is_new(self, node: Node) -> bool:
         """Tell whether Terraform has read a block that the state did not have."""
         return node in self._fresh and node not in self._stored
+
+    def providers(self, node: Node) -> set[str]:
+        """Return the provider addresses of a block's objects. `show -json` has none."""
+        instances = self._fresh.get(node, {})
+        return {instance.provider for instance in instances.values()} - {""}
 
     def refreshed(self, node: Node) -> set[str]:
         """Return the attributes of a block that differ from the stored ones, or ALL."""
@@ -114,5 +125,6 @@ def _blocks(document: bytes) -> _Blocks:
         node = Node(each.module and node_of(each.module).module, f"{prefix}{each.type}.{each.name}")
         for instance in each.instances:
             key = repr((each.module, instance.index_key, instance.deposed))
+            instance.provider = instance.provider or each.provider
             found.setdefault(node, {})[key] = instance
     return found

@@ -21,6 +21,7 @@ from tests.support.scoped_plans import (
     kl,
     run,
     saved_plan,
+    with_receipts,
     write_version,
 )
 from tests.support.waiting import wait_for
@@ -46,6 +47,10 @@ ${file("inner")}
 -- new --
 {{=>1}}
 """,
+    "a heredoc line that starts with its marker": 'variable "v" { default = {{1=>2}} }\n'
+    'R "a" {\ninput = <<ENV\nENV ${var.v}\nENV\n}\nR "b" {\ninput = <<-SQL\n  SQ${var.v}\n  SQL\n}',
+    "a computed key after a name": 'variable "v" { default = {{1=>2}} }\n'
+    'R "a" {\ninput = [for x in ["k"] : {\nname = x\n(x) = var.v\n}]\n}',
     "deletions": '{{output "o" { value = 1 }\n=>}}' + MODULE + '{{R "b" {}\n=>}}',
     "half a move": '{{R "a" { count = 2 }=>R "b" {}\nmoved {\nfrom = T.a[0]\nto = T.b\n}\n}}',
     **{
@@ -56,6 +61,11 @@ MISTAKES = {
     "a dangling depends_on": '{{R "a" { count = 0 }\n=>}}R "b" { depends_on = [T.a] }',
     "a block twice": 'R "a" {}\n-- b.tf --\n{{=>R "a" {}\n}}',
     "an unused local": "locals { a = {{1=>1 + []}} }",
+    "a misspelled block in a module": MODULE + '{{=>resouce "terraform_data" "b" {}\n}}',
+    "a stray argument in a module": MODULE + "{{=>terraform = 1\n}}",
+    "a misspelled setting in a module": MODULE + '{{=>terraform { required_verison = "1" }\n}}',
+    "a wrong setting in a module": MODULE + '{{=>terraform { required_version = "x" }\n}}',
+    "an unused action": '{{=>action "terraform_nothing" "a" { wrong = 1 }\n}}',
     "an import without a block": '{{=>import {\nto = T.a\nid = "x"\n}\n}}',
     "removed, but still there": 'R "a" {}\n{{=>removed {\nfrom = T.a\n}\n}}',
 }
@@ -76,14 +86,6 @@ variable "b" { default = 1 }
 """
 
 
-def _with_receipts(terraform, text):
-    text = f'R "idle" {{}}\n{text}'
-    write_version(terraform, text, 1)
-    terraform.apply()
-    assert "a full plan, because this is the first plan" in run(terraform, "plan -changed").err
-    write_version(terraform, text, 2)
-
-
 def _compare(terraform):
     full = effects(full_plan(terraform))
     done = run(terraform, "plan -changed -allow-removed -out=kl.plan")
@@ -94,7 +96,7 @@ def _compare(terraform):
 @pytest.mark.slow
 @pytest.mark.parametrize("text", EDITS.values(), ids=EDITS)
 def test_edits(terraform, text):
-    _with_receipts(terraform, text)
+    with_receipts(terraform, text)
     assert "(native-slice)" in _compare(terraform).err
     run(terraform, "plan -changed -verify")  # the first plan has left no wrong receipt
 
@@ -102,7 +104,7 @@ def test_edits(terraform, text):
 @pytest.mark.slow
 @pytest.mark.parametrize("text", MISTAKES.values(), ids=MISTAKES)
 def test_mistakes_fail_as_in_the_full_plan(terraform, text):
-    _with_receipts(terraform, text)
+    with_receipts(terraform, text)
     assert terraform.attempt("plan").exit_code == 1
     assert "Error" in run(terraform, "plan -changed", 1).out
 
@@ -119,7 +121,7 @@ R "formatted" {
   input{{=>   }} = 1
 }
 """
-    _with_receipts(terraform, text)
+    with_receipts(terraform, text)
     terraform("taint", "terraform_data.tainted")
     elsewhere = terraform.folder.with_name("elsewhere")
     shutil.copytree(terraform.folder, elsewhere, ignore=shutil.ignore_patterns("kl"))
@@ -136,7 +138,7 @@ R "formatted" {
 
 @pytest.mark.slow
 def test_readers_of_an_unchanged_id_are_not_planned(terraform):
-    _with_receipts(terraform, 'R "a" { input = {{1=>2}} }' + CROWD)
+    with_receipts(terraform, 'R "a" { input = {{1=>2}} }' + CROWD)
     assert "planned 1 of 3 blocks" in run(terraform, "apply -changed -auto-approve").err
     assert "planned 1 of 3 blocks" in run(terraform, "plan -changed -detailed-exitcode").err
     assert "planned 0 of 3 blocks" in run(terraform, "plan -changed").err
@@ -145,7 +147,7 @@ def test_readers_of_an_unchanged_id_are_not_planned(terraform):
 @pytest.mark.slow
 @pytest.mark.opentofu
 def test_versions_and_settings_invalidate_what_they_affect(terraform):
-    _with_receipts(terraform, 'resource "time_static" "a" {}')
+    with_receipts(terraform, 'resource "time_static" "a" {}')
     lock = terraform.folder / ".terraform.lock.hcl"
     lock.write_text(lock.read_text().replace("hashes = [", 'hashes = [\n"zh:00",'))
     assert "planned 1 of 2 blocks" in run(terraform, "plan -changed").err
@@ -158,7 +160,7 @@ def test_versions_and_settings_invalidate_what_they_affect(terraform):
 @pytest.mark.slow
 def test_a_file_that_changes_during_the_plan_gives_no_receipts(terraform):
     editor = 'data "external" "editor" { program = ["sh", "-c", "echo >> main.tf; echo {}"] }'
-    _with_receipts(terraform, editor)
+    with_receipts(terraform, editor)
     done = run(terraform, "plan -changed")
     assert "this is the first plan" in done.err
     assert "a file changed during the plan" in done.err
@@ -166,7 +168,7 @@ def test_a_file_that_changes_during_the_plan_gives_no_receipts(terraform):
 
 @pytest.mark.slow
 def test_verify_drops_a_receipt_that_the_full_plan_contradicts(terraform, backend):
-    _with_receipts(terraform, 'R "a" {}')
+    with_receipts(terraform, 'R "a" {}')
     terraform("taint", "terraform_data.a")
     backend.server.rows(  # as if the provider planned by something that no receipt covers
         "update kl_internal.receipts set reads = '{}', own_digest = 0"
@@ -180,7 +182,7 @@ def test_verify_drops_a_receipt_that_the_full_plan_contradicts(terraform, backen
 
 @pytest.mark.slow
 def test_unrelated_changes_apply_at_the_same_time(terraform, folder, backend):
-    _with_receipts(terraform, TEAM)
+    with_receipts(terraform, TEAM)
     colleague = folder(backend)
     shutil.copy(terraform.folder / "main.tf", colleague.folder)
     with kl(terraform).running("apply", "-changed", "-auto-approve", "-var=a=2") as running:
@@ -195,7 +197,7 @@ def test_unrelated_changes_apply_at_the_same_time(terraform, folder, backend):
 
 @pytest.mark.slow
 def test_an_old_checkout_is_warned_and_destroys_nothing_unasked(terraform, folder, backend):
-    _with_receipts(terraform, 'R "a" { input = {{1=>2}} }\n{{=>R "new" {}}}')
+    with_receipts(terraform, 'R "a" { input = {{1=>2}} }\n{{=>R "new" {}}}')
     head = commit(terraform)
     run(terraform, "apply -changed -auto-approve")
     old = folder(backend)
@@ -215,7 +217,7 @@ def test_an_old_checkout_is_warned_and_destroys_nothing_unasked(terraform, folde
 @pytest.mark.opentofu
 def test_a_refresh_shows_in_the_plan(terraform):
     text = 'resource "local_file" "f" {\ncount = 2\nfilename = "f${count.index}"\ncontent = "x"\n}'
-    _with_receipts(terraform, text)
+    with_receipts(terraform, text)
     (terraform.folder / "f0").unlink()
     run(terraform, "refresh")
     assert "1 to add" in run(terraform, "plan -changed").out

@@ -1,19 +1,18 @@
 """We read plan files and addresses as the real binary does."""
 
-import os
-
 import pytest
 
 from cli.configuration.addresses import parse_target
 from cli.terraform.plan_file import read_plan, read_shown
 from pyengine.errors import KilolockError
 from tests.support.scoped_plans import applied
-from tests.support.terraform import Terraform, programs
+from tests.support.terraform import OLD_BINARIES, Terraform, programs
 
 pytestmark = pytest.mark.opentofu
 
 EVERY_ACTION = """
-R "same" {}
+provider "terraform" { alias = "west" }
+R "same" { provider = terraform.west }
 R "updated" { input = {{1=>2}} }
 R "marked" { input = {{"x"=>sensitive("x")}} }
 R "replaced" { triggers_replace = {{1=>2}} }
@@ -42,12 +41,12 @@ data "terraform_remote_state" "deferred" {
   config  = { path = T.replaced.id }
 }}}
 """
-# KL_TEST_OLD_BINARIES names the oldest releases whose plans kl reads by itself.
-OLD = [(path,) for path in os.environ.get("KL_TEST_OLD_BINARIES", "").split(os.pathsep) if path]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("program", [*programs().values(), *OLD], ids=lambda words: words[-1])
+@pytest.mark.parametrize(
+    "program", [*programs().values(), *OLD_BINARIES], ids=lambda words: words[-1]
+)
 def test_both_readers_agree(tmp_path, program):
     terraform, is_tofu = Terraform(tmp_path, program), program[-1].endswith("tofu")
     applied(terraform, EVERY_ACTION)
@@ -62,13 +61,18 @@ def test_both_readers_agree(tmp_path, program):
     shown = read_shown(terraform("show", "-json", "saved").encode())
 
     def summary(plan):
-        return plan.evaluated, {
-            c.address: (c.actions, c.moved_from, c.is_import, c.is_tainted, c.attributes)
-            for c in plan.changes
-        }
+        return (
+            plan.evaluated,
+            plan.providers,
+            {
+                c.address: (c.actions, c.moved_from, c.is_import, c.is_tainted, c.attributes)
+                for c in plan.changes
+            },
+        )
 
     assert summary(direct) == summary(shown)
     assert len(direct.changes) == 14
+    assert {each.alias for each in direct.providers.values()} == {"", "west"}
 
 
 @pytest.mark.slow

@@ -5,7 +5,14 @@ import pytest
 from cli.terraform.plan_file import read_plan
 from tests.support.cloud import running_cloud
 from tests.support.company import ALIAS, EDITS, FILES, PROVIDER, cloud_variables
-from tests.support.scoped_plans import block_of, files_of, install_providers, named, run
+from tests.support.scoped_plans import (
+    block_of,
+    files_of,
+    install_providers,
+    named,
+    run,
+    skip_checksums,
+)
 from tests.support.terraform import Terraform, programs
 
 pytestmark = pytest.mark.slow
@@ -22,6 +29,7 @@ def prod(service, tmp_path_factory):
         for name, text in (files_of(FILES, 1) | {"providers.tf": PROVIDER + ALIAS}).items():
             terraform.write(text, name)
         terraform("init")
+        skip_checksums(terraform)
         terraform.apply()
         run(terraform, "plan -changed -detailed-exitcode")
         yield terraform
@@ -49,6 +57,7 @@ def test_an_edit(prod, request, name, old, new, is_complete):
     full, scoped = _changes(prod, "full.plan"), _changes(prod, "file.plan")
 
     assert "fallback" not in done.err + automatic.err
+    assert "planning again" not in done.err + automatic.err
     assert _changes(prod, "changed.plan") == full != {}
     assert scoped == {address: full[address] for address in scoped}
     left_out = {block_of(address) for address in full.keys() - scoped.keys()}

@@ -136,10 +136,12 @@ def test_kl_token_is_enough_for_a_trusted_server(newest_cluster, folder):
 def test_a_plan_is_one_run_of_terraform(terraform):
     applied(terraform, TWO)
     script = terraform.folder / f"counted-{Path(terraform.program[0]).name}"
-    script.write_text(f'#!/bin/sh\necho "$2" >> calls\nexec {shlex.join(terraform.program)} "$@"\n')
+    script.write_text(
+        f'#!/bin/sh\necho "${2:-$1}" >> calls\nexec {shlex.join(terraform.program)} "$@"\n'
+    )
     script.chmod(0o755)
     run(replace(terraform, program=(str(script),)), "plan -f main.tf")
-    assert (terraform.folder / "calls").read_text() == "plan\n"
+    assert (terraform.folder / "calls").read_text() == "version\nplan\n"
 
 
 @pytest.mark.slow

@@ -73,3 +73,12 @@ def test_a_slice_that_changed_after_its_plan_cannot_be_narrowed(backend):
     backend.server.call("create_slice", **place, writes=["t.a", "t.b"], permanent=False)
     _write(backend, 2, {"id": "2"})
     assert backend.server.call("narrow_slice", **place, writes=["t.b"], reads=[]) is False
+
+
+def test_the_destroyed_blocks_of_a_plan_cannot_be_changed(backend):
+    place = {"state": backend.name, "slice": "run-1"}
+    backend.server.call("create_slice", **place, writes=["t.a"], permanent=False)
+    for _ in range(2):  # the first response may have been lost
+        backend.server.call("record_destroyed", **place, blocks=["t.a"])
+    refused = backend.server.client.post("/v1/call/record_destroyed", json=place | {"blocks": []})
+    assert (refused.status_code, refused.json()["error"]) == (400, "invalid_request")

@@ -4,7 +4,7 @@ import json
 import re
 import shlex
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import product
 from pathlib import Path
 
@@ -97,6 +97,12 @@ def install_providers(terraform, *names):
     terraform.find_providers_in(both)
 
 
+def skip_checksums(terraform):
+    """Remove the lock file's hashes. Terraform would hash over 1 GB of AWS provider in each run."""
+    lock_file = terraform.folder / ".terraform.lock.hcl"
+    lock_file.write_text(re.sub(r"hashes = \[[^]]*\]", "", lock_file.read_text()))
+
+
 def effects(plan):
     """Return all changes of a plan with their values, marks and reasons."""
     entries = plan.changes | {f"output.{name}": change for name, change in plan.outputs.items()}
@@ -112,9 +118,22 @@ def effects(plan):
     }
 
 
-def run(terraform, line, code=0):
-    """Run `kl` with the words of a line, and check its exit code."""
-    done = kl(terraform).attempt(*shlex.split(re.sub(r"\bT\.", "terraform_data.", line)))
+def with_receipts(terraform, text):
+    """Apply a configuration beside an idle block, store its receipts, and edit it."""
+    text = f'R "idle" {{}}\n{text}'
+    write_version(terraform, text, 1)
+    terraform.apply()
+    assert "a full plan, because this is the first plan" in run(terraform, "plan -changed").err
+    write_version(terraform, text, 2)
+
+
+def run(terraform, line, code=0, fault=None):
+    """Run `kl` with the words of a line, and check its exit code. fault: code that breaks `kl`."""
+    program = kl(terraform)
+    if fault:
+        script = f"{fault}\nfrom cli.main import main\nmain()"
+        program = replace(program, program=(sys.executable, "-c", script))
+    done = program.attempt(*shlex.split(re.sub(r"\bT\.", "terraform_data.", line)))
     assert done.exit_code == code, f"kl {line}\n{done.err}{done.out}"
     assert "Traceback" not in done.err, done.err
     return done

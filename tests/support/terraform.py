@@ -22,6 +22,8 @@ _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _FOREIGN = ("TF_", "KL_", "PG", "AWS_")
 _BACKEND = 'terraform {\n  backend "http" {}\n}\n'
 _LIBRARY = Path(__file__).parents[2] / "examples" / "terraform"
+# The oldest releases that we support.
+OLD_BINARIES = [(p,) for p in os.environ.get("KL_TEST_OLD_BINARIES", "").split(os.pathsep) if p]
 
 
 @cache

@@ -10,11 +10,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-import msgspec
-
 from cli.configuration.addresses import Node, addresses, is_root_output, show
 from cli.configuration.fingerprints import Fingerprint, Fingerprints, Surroundings, with_values
-from cli.configuration.graph import without_default_host
+from cli.configuration.provider_graph import without_default_host
 from cli.configuration.variables import Variables
 from cli.planning.changed.reasons import Cause, Reason
 from cli.planning.root_module import RootModule
@@ -22,7 +20,7 @@ from cli.terraform.prior_state import PriorState
 from pyengine.provider.cli_config import read_cli_config
 from pyengine.provider.lockfile import read_lock_file
 
-_RULES: Final = 1  # raise it when the meaning of a receipt changes
+_RULES: Final = 2  # raise it when the meaning of a receipt changes
 _BATCH: Final = 20_000  # digests or addresses in one request
 # Variables through which providers get defaults that show in plans.
 _ENVIRONMENT: Final = re.compile(
@@ -109,6 +107,8 @@ class Receipts:
 
 def find_full_plan_reason(root: RootModule, variables: Variables) -> str | None:
     """Return why receipts could prove nothing here."""
+    if root.configuration.unknown:
+        return root.configuration.unknown
     if variables.unreadable:
         return f"{next(iter(variables.unreadable.values()))} cannot be read"
     has_providers = any(
@@ -129,15 +129,13 @@ def find_full_plan_reason(root: RootModule, variables: Variables) -> str | None:
 
 def _surroundings(root: RootModule) -> Surroundings:
     binary = root.binary
-    shown = binary.output(["version", "-json"])
-    version = msgspec.json.decode(shown)["terraform_version"]
     environment = sorted(item for item in os.environ.items() if _ENVIRONMENT.match(item[0]))
     providers: dict[str, list[object]] = {}
     for source, locked in sorted((read_lock_file(binary.directory) or {}).items()):
         pin = (source, locked.version, sorted(locked.hashes))
         providers.setdefault(without_default_host(source), []).append(pin)
     return Surroundings(
-        (_RULES, binary.is_tofu, version, root.state.slice_name, environment),
+        (_RULES, binary.release, root.state.slice_name, environment),
         (str(binary.directory), str(binary.started_in), os.environ.get("PWD"), str(Path.home())),
         providers,
         root.settings.always_plan,

@@ -22,6 +22,7 @@ from cli.planning.orphans import Orphans
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
+from cli.planning.scratch_checks import find_other_provider
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
 
@@ -114,7 +115,12 @@ class ChangedScope:
         # What used a deleted resource decides the order of its destruction.
         users = {node for node in orphans.dependents(orphans.deleted) if node in configuration}
         also = orphans.providers(removed) | users
-        scope = Scope(frozenset(self.causes), frozenset(removed), frozenset(also))
+        scope = Scope(
+            frozenset(self.causes),
+            frozenset(removed),
+            frozenset(also),
+            sources=orphans.sources(removed),
+        )
         return cut(configuration, self.root.statements, scope)
 
     def targets(self, *, native: bool) -> list[str]:  # noqa: ARG002
@@ -150,7 +156,7 @@ class ChangedScope:
             self._add(cone, _DOWNSTREAM)
             if more or self.orphans.all - known or self.outline.outputs != before.outputs:
                 return True
-            if self._request.will_apply and last.has_changes and not self._narrow(last, last.cut):
+            if self._request.will_apply and last.needs_apply and not self._narrow(last, last.cut):
                 return True
         if has_moved:
             print_notice("no receipts were stored, because the state changed during the plan")
@@ -183,8 +189,12 @@ class ChangedScope:
         if self._variables.was_edited() or any(directory.was_edited() for directory in directories):
             print_notice("no receipts were stored, because a file changed during the plan")
             return
+        objects = [] if last.cut else configuration.objects  # a native round has checked its own
+        if reason := find_other_provider(configuration, last.plan, objects):
+            print_notice(f"no receipts were stored, because {reason}")
+            return
         unsettled = self.root.statements.connected(change.node for change in last.plan.changes)
-        unsettled.update(self._affected(receipts, last))
+        unsettled.update(self._affected(receipts, last), last.rebound)
         planned = last.cut.keep if last.cut else receipts.digests.keys()
         receipts.record(planned - unsettled, last.plan.state, self.outline.version_no)
 
@@ -214,7 +224,7 @@ class ChangedScope:
         the slice since the plan, which must then be repeated.
         """
         configuration, statements = self.root.configuration, self.root.statements
-        writes = statements.connected(change.node for change in last.plan.changes)
+        writes = statements.connected([*(c.node for c in last.plan.changes), *last.rebound])
         blocks = [node for node in writes if node in configuration and not is_root_output(node)]
         needed = configuration.closure([*blocks, *self.orphans.providers(writes)])
         reads = {node for node in needed if node.is_object}

@@ -12,6 +12,7 @@ from cli.planning.dependents import Impact, find_broken, find_impacts
 from cli.planning.hints import as_targets, names
 from cli.planning.named import report
 from cli.planning.named.selection import Selection
+from cli.planning.named.written_files import WrittenFiles
 from cli.planning.orphans import Orphans
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
@@ -44,6 +45,7 @@ class NamedScope:
         self.stuck: set[Node] = set()
         self.dependents: dict[Node, Impact] = {}
         self.outside: list[Change] = []
+        self._written_files = WrittenFiles(root.configuration)
         self._input_readers: dict[Node, Impact] = {}
         for source in sorted(inputs):
             impact = Impact(f"reads {show(source)}, which may have been edited")
@@ -69,7 +71,9 @@ class NamedScope:
             raise FallbackError(self.orphans.unknown)
         configuration = self.root.configuration
         also = self.orphans.providers(self.scope.removed) | self._updated_first()
-        scope = replace(self.scope, also=frozenset(also))
+        scope = replace(
+            self.scope, also=frozenset(also), sources=self.orphans.sources(self.scope.removed)
+        )
         outputs = configuration.root("output")
         return cut(configuration, self.root.statements, scope, self.held, outputs)
 
@@ -178,10 +182,17 @@ class NamedScope:
         evaluated = last.cut.keep if last.cut and not scope.partial else plan.evaluated
         refreshed = {node: plan.state.refreshed(node) for node in scope.nodes}
         impacts = self._input_readers | find_impacts(readers, changes, evaluated, refreshed)
+        written = self._written_files.readers(
+            last.cut.keep if last.cut else set(scope.nodes), plan.state
+        )
+        impact = Impact("reads a file that was written during the plan")
+        impacts |= dict.fromkeys(
+            (*written, *readers.reach(n for n in written if n.kind != "resource")), impact
+        )
         # Terraform has planned these, and found nothing to do.
         settled = evaluated - self.held - scope.partial - {change.node for change in self.outside}
         impacts = {node: impact for node, impact in impacts.items() if node not in settled}
-        impacts |= find_broken(readers, changes)
+        impacts |= find_broken(self.root.certain_readers, changes)
         for node in {change.node for change in changes if change.destroys}:
             impact = Impact(f"still uses {show(node)}, which is destroyed", breaks=True)
             before = self.root.statements.earlier([node]) & scope.removed

@@ -51,6 +51,13 @@ begin
     if found then
         return kl_internal.conflict_info(v_conflict, p_slice);
     end if;
+    if v_info ->> 'Operation' = 'OperationTypeApply' and p_slice <> '' then
+        -- From here on, the reservation keeps new dependents out.
+        update kl_internal.slices as s
+        set serial = s.serial + 1
+        where s.state_id = v_state.id and s.name = p_slice
+            and exists (select from kl_internal.dependents_since_plan(v_state.id, p_slice));
+    end if;
     perform set_config('kl.actor', v_info ->> 'Who', true)
     where coalesce(current_setting('kl.actor', true), '') = '';
     perform kl_internal.record_event(

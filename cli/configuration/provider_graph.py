@@ -1,0 +1,146 @@
+"""Which provider configuration a block uses, resolved as Terraform does.
+
+Terraform identifies a configuration by module, source and alias, and not by its local name. A
+module has its own if it has a block with arguments. Otherwise an entry of the call's `providers`
+applies, then an empty block, and for a default configuration finally that of the parent module.
+"""
+
+import re
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final, Self
+
+from msgspec import Struct
+
+from cli.configuration.addresses import Node, node_of, parent, show
+
+if TYPE_CHECKING:
+    from cli.configuration.graph import Configuration
+
+_DEFAULT_HOSTS: Final = re.compile(r"^registry\.(?:terraform\.io|opentofu\.org)/")
+_ADDRESS: Final = re.compile(r'(?:(module\..*)\.)?provider\["([^"]+)"\](?:\.([^[]+).*)?')
+
+
+class ProviderAddress(Struct, frozen=True, gc=False):
+    """A provider configuration. source: without a default registry."""
+
+    module: str
+    source: str
+    alias: str = ""
+
+    @classmethod
+    def parse(cls, text: str) -> Self | None:
+        """Read an address from a state or a plan, without OpenTofu's key. None: a legacy form."""
+        found = _ADDRESS.fullmatch(text)
+        if found is None:
+            return None
+        return cls(node_of(found[1] or "").module, without_default_host(found[2]), found[3] or "")
+
+    def __str__(self) -> str:
+        parts = (show(Node(self.module)), f'provider["{self.source}"]', self.alias)
+        return ".".join(filter(None, parts))
+
+
+class ProviderGraph:
+    """The provider configurations of all modules."""
+
+    def __init__(self, configuration: "Configuration") -> None:
+        self._configuration = configuration
+        self._sources: dict[tuple[str, str], str] = {}
+        self._resolved: dict[tuple[str, str], tuple[ProviderAddress, list[Node]]] = {}
+
+    def of(self, block: Node) -> ProviderAddress:
+        """Return the configuration of a resource or data source."""
+        name = self._configuration.fact(block, "provider") or block.type.partition("_")[0]
+        return self.resolve(block.module, name)[0]
+
+    def resolve(self, module: str, name: str) -> tuple[ProviderAddress, list[Node]]:
+        """Return what a name such as "aws.west" means, and the items that lead there."""
+        if (module, name) not in self._resolved:
+            self._resolved[module, name] = self._follow(module, name)
+        return self._resolved[module, name]
+
+    def _follow(self, module: str, name: str) -> tuple[ProviderAddress, list[Node]]:
+        local, _, alias = name.partition(".")
+        address = ProviderAddress(module, self.source(module, local), alias)
+        nodes = list(self._items(address, local))
+        blocks = [node for node in nodes if node.kind == "provider"]
+        if not module or not all(map(self.is_empty, blocks)):
+            return address, nodes
+        above = parent(module).module
+        if passed := self._passed(address):
+            outer = self._configuration.items(passed)[-1].providers[0]
+            nodes.append(passed)
+        elif blocks or alias:
+            return address, nodes
+        else:
+            outer = next(iter(self._local_names(above, address.source)), "")
+            while not outer and above:  # this module has no name for the provider
+                above = parent(above).module
+                outer = next(iter(self._local_names(above, address.source)), "")
+            if not outer:
+                return ProviderAddress("", address.source), nodes
+        address, further = self.resolve(above, outer)
+        return address, nodes + further
+
+    def _items(self, address: ProviderAddress, local: str) -> Iterator[Node]:
+        """Yield the block of a configuration in its own module, with the settings that name it."""
+        for name in dict.fromkeys([local, *self._local_names(address.module, address.source)]):
+            block = Node(address.module, f"provider.{name}.{address.alias}".removesuffix("."))
+            if name == local or block in self._configuration:
+                settings = (Node(address.module, f"{kind}.{name}") for kind in ("required", "meta"))
+                yield from filter(self._configuration.__contains__, (*settings, block))
+
+    def _passed(self, address: ProviderAddress) -> Node | None:
+        """Return the entry of `providers` for an address. An override replaces the whole map."""
+        call = parent(address.module)
+        for name in (self._configuration.fact(call, "providers") or "").split():
+            local, _, alias = name.partition(".")
+            if (self.source(address.module, local), alias) == (address.source, address.alias):
+                return Node(call.module, f"{call.key}{{{name}}}")
+        return None
+
+    def is_empty(self, block: Node) -> bool:
+        """Tell whether a provider block has no arguments for the provider."""
+        return self._configuration.fact(block, "configured") is None
+
+    def source(self, module: str, local: str) -> str:
+        """Return the source address of a provider, without the default registry."""
+        if (module, local) not in self._sources:
+            default = "terraform.io/builtin/terraform" if local == "terraform" else local
+            source = (
+                self._configuration.fact(Node(module, f"required.{local}"), "source") or default
+            )
+            self._sources[module, local] = without_default_host(
+                source if "/" in source else f"hashicorp/{source}"
+            )
+        return self._sources[module, local]
+
+    def source_of(self, node: Node) -> str:
+        """Return the source for a provider block, a requirement or an entry of `providers`."""
+        if node.kind == "passed":
+            return self.source(node.called_module, node.parameter.partition(".")[0])
+        return self.source(node.module, node.key.split(".")[1])
+
+    def _local_names(self, module: str, source: str) -> list[str]:
+        """Return the names that a module has for a provider."""
+        keys = self._configuration.module(module).keys("required")
+        names = [*(key.partition(".")[2] for key in keys), source.rpartition("/")[2]]
+        return [name for name in dict.fromkeys(names) if self.source(module, name) == source]
+
+    def blocks_of_state(self, address: ProviderAddress) -> list[Node]:
+        """Return the items for the configuration that the state names for an object.
+
+        Raises KeyError if it does not exist any more.
+        """
+        if Node(address.module) not in self._configuration:
+            raise KeyError(address)
+        names = self._local_names(address.module, address.source)
+        nodes = [node for name in names for node in self._items(address, name)]
+        if (address.alias or address.module) and all(node.kind != "provider" for node in nodes):
+            raise KeyError(address)
+        return nodes
+
+
+def without_default_host(source: str) -> str:
+    """Return a provider's source. The registries of both binaries count as one."""
+    return _DEFAULT_HOSTS.sub("", source)

@@ -1,0 +1,48 @@
+"""Find the blocks that read a file which a plan writes, such as the hash of an archive."""
+
+from pathlib import Path
+
+from cli.configuration.addresses import Node
+from cli.configuration.data_files import literal_path, matches
+from cli.configuration.expressions import ANY
+from cli.configuration.graph import Configuration
+from cli.configuration.named_files import content_digest
+from cli.terraform.prior_state import PriorState
+
+
+class WrittenFiles:
+    """The files that file functions read, with their content before the first round."""
+
+    def __init__(self, configuration: Configuration) -> None:
+        self._configuration = configuration
+        self._literal: dict[Path, list[Node]] = {}
+        self._computed: list[tuple[Node, str]] = []
+        for module in configuration.modules:
+            for file in configuration.module(module).files:
+                for key, pattern in file.read_files:
+                    if ANY in pattern:
+                        self._computed.append((Node(module, key), pattern))
+                    else:
+                        path = literal_path(configuration, module, pattern)
+                        self._literal.setdefault(path, []).append(Node(module, key))
+        self._before = {path: content_digest(path) for path in self._literal}
+
+    def readers(self, planned: set[Node], state: PriorState) -> set[Node]:
+        """Return the items that read a file with new content, or that may read a new archive."""
+        found = {
+            node
+            for path, nodes in self._literal.items()
+            if content_digest(path) != self._before[path]
+            for node in nodes
+        }
+        configuration = self._configuration
+        for source in planned if self._computed else ():
+            if source.key.startswith("data.archive_file.") and state.refreshed(source):
+                for values in state.values(source):
+                    path = literal_path(configuration, "", values["output_path"])
+                    found.update(
+                        node
+                        for node, pattern in self._computed
+                        if matches(configuration, node.module, pattern, path)
+                    )
+        return found

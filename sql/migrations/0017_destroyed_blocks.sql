@@ -1,0 +1,2 @@
+-- destroys: the blocks that the plan over this slice replaces or destroys. Null: none were recorded.
+alter table kl_internal.slices add column destroys text[];
