@@ -10,6 +10,7 @@ has no `"identity_schema_version": 0`.
 import json
 import re
 from collections.abc import Iterable
+from functools import lru_cache
 from typing import Any
 
 _NUMERAL = re.compile(r"(-?)(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?")
@@ -20,6 +21,7 @@ def parse(text: bytes | str) -> Any:  # noqa: ANN401 - any JSON value
     return json.loads(text, parse_int=number, parse_float=number, parse_constant=_refuse)
 
 
+@lru_cache(1024)  # large states repeat few numbers millions of times
 def number(numeral: str) -> tuple[str, str, str, int]:
     """Return the value of a numeral, the same for every spelling."""
     match = _NUMERAL.fullmatch(numeral)
