@@ -74,7 +74,7 @@ format: setup ## rewrite files into the house format
 proto: setup ## generate the protobuf messages again
 	$(BIN)/python -m grpc_tools.protoc -I . --python_out=. --pyi_out=. pyengine/provider/proto/*.proto cli/terraform/*.proto
 
-verify: lint test ## run everything that a merge needs
+verify: lint test ## run the lint checks and the quick tests
 
 demo: $(PROGRAMS) ## start a server, apply a configuration, run queries, and stop
 	@PATH="$(CURDIR)/$(BIN):$$PATH" examples/demo/demo.sh

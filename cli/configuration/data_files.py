@@ -13,7 +13,7 @@ from cli.configuration.expressions import (
     CONFIGURATION,
     FILE_CALL,
     MODULE,
-    NAMED_STRING,
+    PATH,
     PATH_NAME,
     path_pattern,
     template_code,
@@ -23,6 +23,7 @@ from cli.configuration.variables import Variables
 
 _MOST_FILES: Final = 10_000
 _NO_TEMPLATES: Final = (*CONFIGURATION, ".zip", ".jar", ".gz", ".tfstate")
+_STRING: Final = re.compile(rb'(?:([\w-]+)"?\s*[=:]\s*)?(%s)' % PATH)
 
 
 def file_readers(configuration: Configuration, variables: Variables, path: Path) -> set[Node]:
@@ -119,7 +120,7 @@ def _includes(configuration: Configuration, module: str, pattern: str) -> bool:
 
 def _named_paths(key: str, text: bytes) -> Iterator[str]:
     """Yield the patterns of the strings that look like paths."""
-    for name, expression in NAMED_STRING.findall(text):
+    for name, expression in _STRING.findall(text):
         pattern = path_pattern(expression)
         is_path = PATH_NAME.search(name.decode()) or PATH_NAME.search(key.partition(".")[2])
         if re.search(r"[^\W_]", pattern):

@@ -22,13 +22,11 @@ NOTABLE: Final = re.compile(rb"file|path|time|uuid|bcrypt|template|::|condition"
 PATH: Final = rb'"(?:[^"\\$%\n]|\$\{[^{}]*\})*"|path\.(?:module|root)\b'
 
 # Where an address may begin, whatever the syntax around it.
-DOTTED: Final = re.compile(rb"(?<![\w\x80-\xff.])(?=[A-Za-z_\x80-\xff][\w\x80-\xff-]*+\s*\.)")
+DOTTED: Final = re.compile(rb"(?<![\w\x80-\xff.])(?=[A-Za-z_\x80-\xff][\w\x80-\xff-]{0,200}+\s*\.)")
 # Names of arguments through which a provider finds files.
 PATH_NAME: Final = re.compile(
     r"(?:^|_)(?:dir|directory|folder|path|context|chart|source|file|filename)s?$"
 )
-# A string, or a path variable, with the name of its argument.
-NAMED_STRING: Final = re.compile(rb'(?:(?<![\w-])([\w-]++)"?\s*[=:]\s*)?(%s)' % PATH)
 
 _NAME: Final = rb"[\w\x80-\xff-]+"
 _STEP: Final = rb"""(?:\s*(
@@ -42,6 +40,11 @@ _REFERENCE: Final = re.compile(
 # Names that mean something only where they stand.
 _BOUND: Final = frozenset({b"each", b"count", b"self", b"path", b"terraform", b"tofu"})
 _PATH_ARGUMENT: Final = re.compile(rb"(?:(%s)|[\w.-]+)\s*[,)]\s*" % PATH)
+# The name of an argument, or a string. Any quote may open one, so a miscount loses none.
+_NAME_OR_STRING: Final = re.compile(
+    rb'(?<![\w-])([\w-]++)"?\s*([=:])'
+    rb'|(?=("(?:[^"\\$\n]|\$(?!\{)|\$\{\s*path\.\w+\s*\}){1,1024}+"|path\.(?:module|root)\b(?!\s*\})))'
+)
 _OPENING: Final = re.compile(rb"[$%]\{")
 _BRACE: Final = re.compile(rb"[{}\n]")
 _GLOB: Final = re.compile(r"\*+/?|\?|\[.*\]|\{.*\}")
@@ -97,19 +100,20 @@ def literal_paths(text: bytes, name: str) -> tuple[str, ...]:
     One that may mean the content of a directory ends with a slash.
     """
     found: dict[str, None] = {}
-    for argument, expression in NAMED_STRING.findall(text):
-        pattern = path_pattern(expression) if b"path." in expression else _plain(expression)
-        if pattern and ANY not in pattern:
-            label = argument.decode() or name
+    names = {b"=": name, b":": ""}  # the last ones; a colon may also be that of a conditional
+    for argument, sign, string in _NAME_OR_STRING.findall(text):
+        if argument:
+            names |= {b":": "", sign: argument.decode()}
+            continue
+        pattern = (
+            path_pattern(string) if b"path." in string else string[1:-1].decode(errors="replace")
+        )
+        if ANY not in pattern:
             # A local value such as "${path.module}/../.." is only the start of other paths.
             is_below = pattern.startswith((MODULE, "./", "../")) and pattern.strip(f"./{MODULE}")
-            is_directory = is_below or PATH_NAME.search(label)
+            is_directory = is_below or any(map(PATH_NAME.search, names.values()))
             found[pattern.rstrip("/") + "/" if is_directory else pattern] = None
     return tuple(found)
-
-
-def _plain(string: bytes) -> str:
-    return "" if b"${" in string or len(string) > 1024 else string[1:-1].decode(errors="replace")
 
 
 def may_name_configuration(pattern: str) -> bool:

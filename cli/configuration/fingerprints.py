@@ -27,7 +27,7 @@ from cli.configuration.statements import Statements
 from cli.configuration.variables import Variables
 
 # Data sources that only compute. They count as locals.
-_PURE: Final = (
+PURE: Final = (
     "data.aws_iam_policy_document.",
     "data.google_iam_policy.",
     "data.cloudinit_config.",
@@ -165,7 +165,7 @@ class Fingerprints:
         """Return what shapes the value of an object beside its state. None for any other item."""
         configuration, kind = self._configuration, node.kind
         if kind not in ("resource", "data") or (
-            node.key.startswith(_PURE)
+            node.key.startswith(PURE)
             and not self._waits_deeply(node)
             and not self._is_listed(node.type)
         ):

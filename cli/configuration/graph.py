@@ -99,7 +99,7 @@ class Configuration:
             for file in self.module(module).files:
                 for line, name in file.unknown:
                     place = Path(self.module_path(module), file.name)
-                    return f"kl does not know {name!r} in the block at {place}:{line}"
+                    return f"kl does not know {name!r} at {place}:{line}"
         return None
 
     def nodes(self, *kinds: str, below: str = "") -> list[Node]:

@@ -181,7 +181,9 @@ def _without_marker_prefixes(heredoc: re.Match[bytes]) -> bytes:
     first = heredoc[1][:1]
     if not first.isalpha():
         return heredoc[0]
-    body = re.sub(rb"(?m)^([ \t]*)" + first, rb"\1y" if first == b"x" else rb"\1x", heredoc[2])
+    # Only lines with an interpolation: any other may be the end of another heredoc.
+    line = rb"(?m)^([ \t]*)%s(?=.*[$%%]\{)" % first
+    body = re.sub(line, rb"\1y" if first == b"x" else rb"\1x", heredoc[2])
     start, end = (offset - heredoc.start() for offset in heredoc.span(2))
     return heredoc[0][:start] + body + heredoc[0][end:]
 

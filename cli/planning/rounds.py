@@ -113,7 +113,7 @@ def _find_rebound(root: RootModule, plan: Plan, slice_name: str) -> set[Node]:
     try:
         rows = root.state.call("stored_providers", slice=slice_name)
     except KilolockError as exc:
-        if exc.code != "state_not_found":
+        if exc.code not in ("state_not_found", "unsupported_capability"):
             raise
         return set()
     return {

@@ -2,13 +2,23 @@
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from typing import Final
 
 from cli.configuration.addresses import Node
+from cli.configuration.fingerprints import PURE
 from cli.configuration.graph import ALL
 from cli.planning.hints import names, print_notice
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round, plan_directory
 from cli.terraform.plan_file import Change
+
+# Other values from these would be a mistake of ours, which -verify must show.
+_REPRODUCIBLE: Final = (
+    *PURE,
+    "data.archive_file.",
+    "data.local_file.",
+    "data.local_sensitive_file.",
+)
 
 
 @dataclass(frozen=True)
@@ -46,6 +56,7 @@ def compare(root: RootModule, last: Round, flags: Sequence[str]) -> tuple[Round,
         for node in configuration.nodes("data")
         if (not last.cut or node in last.cut.keep)
         and node not in deferred
+        and not node.key.startswith(_REPRODUCIBLE)
         and last.plan.state.has(node)
         and last.plan.state.digest(node, ALL) != full.plan.state.digest(node, ALL)
     ]

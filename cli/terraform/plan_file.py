@@ -230,7 +230,11 @@ def _shown_providers(configuration: Json) -> dict[Node, ProviderAddress | None]:
         calls = module.get("module_calls", {})
         modules += [(child(name, call), calls[call].get("module", {})) for call in calls]
         for block in module.get("resources", ()):
-            if provider := configuration["provider_config"].get(block["provider_config_key"]):
+            provider = configuration.get("provider_config", {}).get(block["provider_config_key"])
+            # A module's empty default configuration looks the same as one that it inherits.
+            if provider and (
+                "module_address" not in provider or provider.keys() & {"alias", "expressions"}
+            ):
                 found[node_of(block["address"], name)] = ProviderAddress(
                     node_of(provider.get("module_address", "")).module,
                     without_default_host(provider["full_name"]),

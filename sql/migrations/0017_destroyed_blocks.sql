@@ -1,2 +1,2 @@
--- destroys: the blocks that the plan over this slice replaces or destroys. Null: none were recorded.
+-- destroys: the blocks that the plan over this slice replaces or destroys. Null: none.
 alter table kl_internal.slices add column destroys text[];

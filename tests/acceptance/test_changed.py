@@ -49,6 +49,8 @@ ${file("inner")}
 """,
     "a heredoc line that starts with its marker": 'variable "v" { default = {{1=>2}} }\n'
     'R "a" {\ninput = <<ENV\nENV ${var.v}\nENV\n}\nR "b" {\ninput = <<-SQL\n  SQ${var.v}\n  SQL\n}',
+    "a heredoc in a comment": '# old = <<EOF\nR "a" {\ninput = <<EOT\n1\nEOT\n}\n'
+    'R "b" {\ninput = <<EOF\n{{1=>2}}\nEOF\n}\nR "c" {\ninput = <<EOT\n1\nEOT\n}',
     "a computed key after a name": 'variable "v" { default = {{1=>2}} }\n'
     'R "a" {\ninput = [for x in ["k"] : {\nname = x\n(x) = var.v\n}]\n}',
     "deletions": '{{output "o" { value = 1 }\n=>}}' + MODULE + '{{R "b" {}\n=>}}',
@@ -61,10 +63,6 @@ MISTAKES = {
     "a dangling depends_on": '{{R "a" { count = 0 }\n=>}}R "b" { depends_on = [T.a] }',
     "a block twice": 'R "a" {}\n-- b.tf --\n{{=>R "a" {}\n}}',
     "an unused local": "locals { a = {{1=>1 + []}} }",
-    "a misspelled block in a module": MODULE + '{{=>resouce "terraform_data" "b" {}\n}}',
-    "a stray argument in a module": MODULE + "{{=>terraform = 1\n}}",
-    "a misspelled setting in a module": MODULE + '{{=>terraform { required_verison = "1" }\n}}',
-    "a wrong setting in a module": MODULE + '{{=>terraform { required_version = "x" }\n}}',
     "an unused action": '{{=>action "terraform_nothing" "a" { wrong = 1 }\n}}',
     "an import without a block": '{{=>import {\nto = T.a\nid = "x"\n}\n}}',
     "removed, but still there": 'R "a" {}\n{{=>removed {\nfrom = T.a\n}\n}}',

@@ -9,6 +9,7 @@ from tests.support.scoped_plans import (
     run,
     saved_plan,
     with_receipts,
+    write_version,
 )
 
 pytestmark = pytest.mark.slow
@@ -71,6 +72,12 @@ def test_providers_are_resolved_as_terraform_does(terraform, text):
     with_receipts(terraform, text)
     assert is_native(run(terraform, "plan -changed -out=kl.plan").err)
     assert effects(saved_plan(terraform, "kl.plan")) == effects(full_plan(terraform)) != {}
+
+
+def test_show_json_gives_no_false_provider_for_an_inherited_default(terraform):
+    write_version(terraform, f"{_call('m')}-- m/main.tf --\n{_A}", 1)
+    untested = "from cli.terraform import plan_file; plan_file._TESTED.clear()"
+    assert is_native(run(terraform, "plan -target=module.m", fault=untested).err)
 
 
 # Case 105: the search ends at a module's own block, even if that is empty.

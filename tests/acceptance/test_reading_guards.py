@@ -82,6 +82,9 @@ def test_a_guess_never_decides_the_order_of_a_replacement(terraform):
     ("name", "text"),
     [
         ("symbols", 'symbols "lib" { source = "./lib" }'),
+        ("resouce", 'resouce "terraform_data" "b" {}'),
+        ("terraform", "terraform = 1"),
+        ("required_verison", 'terraform { required_verison = "1" }'),
         ("experiments", "terraform { experiments = [] }"),
         ("later", 'R "b" {\nlifecycle { later = true }\n}'),
         ("later", 'output "o" {\nvalue = 1\nlater = true\n}'),
@@ -93,15 +96,21 @@ def test_unknown_syntax_in_any_module_is_left_to_terraform(terraform, name, text
     code = terraform.attempt("plan").exit_code
     for scope in ("-changed", "-target=T.idle"):
         notices = run(terraform, f"plan {scope}", code).err
-        assert not is_native(notices, [f"kl does not know '{name}' in the block at m/new.tf:1"])
+        assert not is_native(notices, [f"kl does not know '{name}' at m/new.tf:1"])
+
+
+def test_a_wrong_setting_in_a_module_is_an_error(terraform):
+    with_receipts(terraform, 'module "m" { source = "./m" }\n-- m/main.tf --\nR "a" {}')
+    terraform.write('terraform { required_version = "x" }\n', "m/new.tf")
+    assert "Invalid version constraint" in run(terraform, "plan -changed", 1).out
 
 
 def test_files_that_strings_name_are_part_of_a_receipt(terraform):
     text = """
 variable "script" {}
-R "literal" { input = "worker.js" }
+R "literal" { input = { a = "50%", b = "\\n", c = "worker.js" } }
 R "variable" { input = var.script }
-R "directory" { input = { source_dir = "src" } }
+R "directory" { input = { source_dirs = [true ? "src" : "none"] } }
 R "iam" { input = { path = "/" } }
 R "word" { input = { name = "src" } }
 R "outside" { input = "../outside.txt" }
@@ -134,8 +143,9 @@ def test_readers_of_a_file_that_the_plan_writes_are_dependents(terraform):
     terraform.apply()
     assert "not planned" not in run(terraform, "plan -f src/index.txt").err
     write_version(terraform, ARCHIVE, 2)
-    notices = run(terraform, "plan -target=data.archive_file.code").err
-    assert "terraform_data.computed, terraform_data.literal (reads a file that was" in notices
+    for _ in range(2):  # the second plan writes the same archive
+        notices = run(terraform, "plan -target=data.archive_file.code").err
+        assert "terraform_data.computed, terraform_data.literal (reads a file that was" in notices
 
 
 def test_verify_accepts_a_data_source_that_differs_in_each_run(terraform):

@@ -341,14 +341,17 @@ R "b" { input = [T.a.input, {{1=>2}}] }
 -- a.tf --
 R "a" { input = {{1=>2}} }
 -- c.tf --
-data "external" "pid" { program = ["sh", "-c", "echo '{\\"pid\\":\\"'$$'\\"}'"] }
-R "c" { input = data.external.pid.result }
+R "c" { input = "{{one=>two}}" }
 """
     applied(terraform, text)
     done = run(terraform, "plan -f main.tf -verify")
     assert "left out: terraform_data.a: update in the full plan" in done.err
     assert "left out: terraform_data.b: update, with other values" in done.err
-    assert "MISMATCH: terraform_data.c" in run(terraform, "plan -f c.tf -verify", 1).err
+    fault = """
+from cli.configuration.scratch import Scratch
+Scratch._cut = lambda *args, real=Scratch._cut: real(*args).replace(b"two", b"three")
+"""
+    assert "MISMATCH: terraform_data.c" in run(terraform, "plan -f c.tf -verify", 1, fault).err
 
 
 @pytest.mark.slow

@@ -137,7 +137,7 @@ def test_a_plan_is_one_run_of_terraform(terraform):
     applied(terraform, TWO)
     script = terraform.folder / f"counted-{Path(terraform.program[0]).name}"
     script.write_text(
-        f'#!/bin/sh\necho "${2:-$1}" >> calls\nexec {shlex.join(terraform.program)} "$@"\n'
+        f'#!/bin/sh\necho "${{2:-$1}}" >> calls\nexec {shlex.join(terraform.program)} "$@"\n'
     )
     script.chmod(0o755)
     run(replace(terraform, program=(str(script),)), "plan -f main.tf")

@@ -30,7 +30,8 @@ VIEW = {
 }  # fmt: skip
 SLICE = {
     "begin_scoped_apply", "force_unlock", "list_resources", "list_slices", "lock_state",
-    "read_outputs", "slice_access", "state_outline", "unconfigured_resources", "unlock_state",
+    "read_outputs", "slice_access", "state_outline", "stored_providers",
+    "unconfigured_resources", "unlock_state",
 }  # fmt: skip
 PUBLIC = ("/healthz", "/readyz", "/versionz", "/v1/openapi.json", "/v1/token", "/ui/sign-in")
 BY_TYPE = {

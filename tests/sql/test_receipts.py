@@ -80,5 +80,10 @@ def test_the_destroyed_blocks_of_a_plan_cannot_be_changed(backend):
     backend.server.call("create_slice", **place, writes=["t.a"], permanent=False)
     for _ in range(2):  # the first response may have been lost
         backend.server.call("record_destroyed", **place, blocks=["t.a"])
-    refused = backend.server.client.post("/v1/call/record_destroyed", json=place | {"blocks": []})
-    assert (refused.status_code, refused.json()["error"]) == (400, "invalid_request")
+    for blocks in ([], None):
+        with pytest.raises(psycopg.Error, match="once"):
+            backend.server.as_kl_server(
+                "select kl.record_destroyed(%(state)s, %(slice)s, %(blocks)s)",
+                **place,
+                blocks=blocks,
+            )

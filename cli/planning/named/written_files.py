@@ -15,16 +15,17 @@ class WrittenFiles:
 
     def __init__(self, configuration: Configuration) -> None:
         self._configuration = configuration
+        self._reads = [
+            (Node(module, key), pattern)
+            for module in configuration.modules
+            for file in configuration.module(module).files
+            for key, pattern in file.read_files
+        ]
         self._literal: dict[Path, list[Node]] = {}
-        self._computed: list[tuple[Node, str]] = []
-        for module in configuration.modules:
-            for file in configuration.module(module).files:
-                for key, pattern in file.read_files:
-                    if ANY in pattern:
-                        self._computed.append((Node(module, key), pattern))
-                    else:
-                        path = literal_path(configuration, module, pattern)
-                        self._literal.setdefault(path, []).append(Node(module, key))
+        for node, pattern in self._reads:
+            if ANY not in pattern:
+                path = literal_path(configuration, node.module, pattern)
+                self._literal.setdefault(path, []).append(node)
         self._before = {path: content_digest(path) for path in self._literal}
 
     def readers(self, planned: set[Node], state: PriorState) -> set[Node]:
@@ -35,14 +36,15 @@ class WrittenFiles:
             if content_digest(path) != self._before[path]
             for node in nodes
         }
+        # An earlier plan may have written the archive already. The state still has its old hash.
         configuration = self._configuration
-        for source in planned if self._computed else ():
+        for source in planned:
             if source.key.startswith("data.archive_file.") and state.refreshed(source):
                 for values in state.values(source):
                     path = literal_path(configuration, "", values["output_path"])
                     found.update(
                         node
-                        for node, pattern in self._computed
+                        for node, pattern in self._reads
                         if matches(configuration, node.module, pattern, path)
                     )
         return found

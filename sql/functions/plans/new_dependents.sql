@@ -29,7 +29,7 @@ declare
     v_slice kl_internal.slices%rowtype := kl_internal.require_slice(v_state.id, p_slice);
 begin
     -- Otherwise a reader could remove the protection from a colleague's plan.
-    if v_slice.permanent or v_slice.destroys <> p_blocks then
+    if v_slice.permanent or p_blocks is null or v_slice.destroys <> p_blocks then
         raise exception using
             errcode = 'KL001', detail = json_build_object('slice', p_slice),
             message = 'destroyed blocks can be recorded only for the slice of a plan, once';
@@ -59,7 +59,7 @@ as $$
     join kl_internal.dependency_sets as d on d.state_id = o.state_id and d.digest = o.dependencies
     cross join lateral unnest(d.config_paths) as t (path)
     where s.state_id = p_state_id and s.name = p_slice and s.destroys is not null
-        and t.path in (select kl_internal.address_path(b.block) from unnest(s.destroys) as b (block))
+        and t.path in (select kl_internal.address_path(b.name) from unnest(s.destroys) as b (name))
         and not exists (
             select
             from kl_internal.objects as e

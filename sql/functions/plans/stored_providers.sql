@@ -7,6 +7,7 @@ declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
     v_paths    kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
 begin
+    perform kl_internal.refuse_encrypted(kl_internal.current_version(v_state_id));
     return query
     select
         coalesce(o.provider, b.provider),
@@ -24,4 +25,4 @@ comment on function kl.stored_providers(text, text) is
 'List the provider configurations that the state names, each with its resource blocks.
 
 p_slice: only the resources that this slice may write.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
