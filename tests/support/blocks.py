@@ -12,6 +12,7 @@ _PREFIXES = {
     "module": "module",
     "output": "output",
 }
+STYLES = 6  # the ways to write a value
 
 
 @dataclass(frozen=True)
@@ -39,15 +40,44 @@ REPEATS = {
 
 @dataclass(eq=False)
 class Module:
-    """A folder with configuration, which others may call."""
+    """A directory with configuration, which other modules may call.
+
+    local_name: its name for the built-in provider. aliases: the provider configurations that it
+    can pass on, where "" is the default one. provider_blocks: the aliases that have an empty block.
+    """
 
     folder: str
     blocks: list["Block"] = field(default_factory=list)
     statements: list[str] = field(default_factory=list)  # moved and removed
+    local_name: str = "terraform"
+    aliases: list[str] = field(default_factory=list)
+    provider_blocks: list[str] = field(default_factory=list)
+    requires_provider: bool = False
 
     def of(self, *kinds: str) -> list["Block"]:
         """Return the blocks of some kinds."""
         return [block for block in self.blocks if block.kind in kinds]
+
+    def provider(self, alias: str) -> str:
+        """Return the reference to one of its provider configurations."""
+        return f"{self.local_name}.{alias}".removesuffix(".")
+
+    def providers_text(self) -> str:
+        """Return its `required_providers` and its provider blocks."""
+        text = "".join(
+            braces(f'provider "{self.local_name}"', f'alias = "{alias}"' if alias else "")
+            for alias in self.provider_blocks
+        )
+        if self.requires_provider:
+            expected = [alias for alias in self.aliases if alias not in self.provider_blocks]
+            names = ", ".join(self.provider(alias) for alias in expected if alias)
+            entry = braces(
+                f"{self.local_name} =",
+                'source = "terraform.io/builtin/terraform"',
+                f"configuration_aliases = [{names}]" if names else "",
+            )
+            text += braces("terraform", braces("required_providers", entry))
+        return text
 
 
 @dataclass(eq=False)
@@ -68,6 +98,7 @@ class Block:
     source: str = ""
     replaced_with: "Block | None" = None
     provider: str = ""
+    providers: dict[str, str] = field(default_factory=dict)  # by the called module's alias
     secret: bool = False
     is_imported: bool = False
 
@@ -84,6 +115,13 @@ class Block:
         if self.replaced_with:
             yield self.replaced_with
 
+    def owns_provider(self) -> bool:
+        """Tell whether a call leads to a provider block that no `providers` entry replaces."""
+        return self.module is not None and (
+            any(alias not in self.providers for alias in self.module.provider_blocks)
+            or any(call.owns_provider() for call in self.module.of("module"))
+        )
+
     def text(self) -> str:
         """Return it as a file has it."""
         sensitive = "sensitive = true" if self.secret else ""
@@ -98,7 +136,7 @@ class Block:
                 path = 'path = "${path.root}/elsewhere.json"'
                 config = braces("config =", path, f"workspace_dir = {_list(self, self.uses)}")
                 head = f'data "terraform_remote_state" "{self.name}"'
-                return braces(head, 'backend = "local"', config, _depends_on(self))
+                return braces(head, 'backend = "local"', config, _provider(self), _depends_on(self))
             case "module":
                 return _module_text(self)
             case _:
@@ -125,13 +163,14 @@ def braces(head: str, *lines: str) -> str:
 
 
 def _module_text(block: Block) -> str:
-    provider = f"providers = {{ terraform = terraform.by[{block.provider}] }}"
+    assert block.module
+    passed = [f"{block.module.provider(alias)} = {ours}" for alias, ours in block.providers.items()]
     return braces(
         f'module "{block.name}"',
         f'source = "{block.source}"',
         REPEATS[block.repeat].line,
         *(f"{name} = {_list(block, uses)}" for name, uses in block.arguments.items()),
-        provider if block.provider else "",
+        braces("providers =", *passed) if passed else "",
         _depends_on(block),
         braces("lifecycle", *_enabled(block)) if _enabled(block) else "",
     )
@@ -151,10 +190,14 @@ def _resource_text(block: Block) -> str:
         REPEATS[block.repeat].line,
         f"input = {_value(block)}",
         "" if triggers is None else f"triggers_replace = {_list(block, triggers)}",
-        f"provider = terraform.by[{block.provider}]" if block.provider else "",
+        _provider(block),
         _depends_on(block),
         braces("lifecycle", *lifecycle) if lifecycle else "",
     )
+
+
+def _provider(block: Block) -> str:
+    return f"provider = {block.provider}" if block.provider else ""
 
 
 def _enabled(block: Block) -> list[str]:
@@ -181,5 +224,12 @@ def _value(block: Block) -> str:
         case 3:
             words = ", ".join([json.dumps(block.word), *map(str, block.uses)])
             return f"jsonencode({{ for place, word in [{words}] : place => word }})"
+        # A line that starts with the marker does not end a heredoc if anything else follows.
+        case 4:
+            lines = [f"EOT {each}" for each in (block.word, *encoded)]
+            return "\n".join(["<<EOT", *lines, "EOT"])
+        case 5:
+            lines = [f"    SQL{each}" for each in encoded]
+            return "\n".join(["<<-SQL", f"    SQL_{block.word} $${{var.no}}", *lines, "  SQL"])
         case _:
             return _list(block, block.uses)

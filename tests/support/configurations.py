@@ -5,7 +5,7 @@ import random
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.support.blocks import REPEATS, Block, Module, Use, braces
+from tests.support.blocks import REPEATS, STYLES, Block, Module, Use, braces
 
 _ELSEWHERE = {
     "version": 4,
@@ -37,6 +37,8 @@ class Configuration:
         self._random = random.Random(seed)
         self._opentofu = opentofu
         self._secrets = self._chance(0.3)
+        # Terraform passes the built-in provider only if both modules require it, or neither does.
+        self._requires_providers = opentofu or self._chance(0.8)
         self._modules: list[Module] = []
         self._most_uses = 1 if sparse else 3
         # Written outside the root module, or loaded by Terraform itself.
@@ -89,6 +91,7 @@ class Configuration:
     def _module(self, folder: str, resources: int, calls: int) -> Module:
         pick = self._random.choice
         module = Module(folder)
+        self._declare_providers(module)
         for number in range(self._random.randint(1, 3)):
             secret = self._secrets and self._chance(0.5)
             module.blocks.append(
@@ -107,9 +110,38 @@ class Configuration:
             module.blocks.append(output)
         return module
 
+    def _declare_providers(self, module: Module) -> None:
+        module.requires_provider = self._requires_providers
+        if module.requires_provider:
+            module.local_name = self._random.choice(["terraform", "terraform", "tf", "built-in"])
+        is_root = module.folder == "."
+        for alias in ("", "east", "west"):
+            if self._chance(0.7 if is_root else 0.3) or (is_root and alias == "east"):
+                module.aliases.append(alias)
+                # In a child module, an empty block is the old form of `configuration_aliases`.
+                if (is_root and alias) or not module.requires_provider or self._chance(0.5):
+                    module.provider_blocks.append(alias)
+
+    def _choose_providers(self, module: Module, block: Block) -> None:
+        if block.module is None:
+            block.provider = self._any_provider(module) if self._chance(0.5) else ""
+            return
+        # A module that only inherits its provider has no configuration to pass on.
+        if block.module.aliases and not module.aliases:
+            module.aliases.append("")
+        for alias in dict.fromkeys(["", *block.module.aliases]):
+            # Without an entry, an empty block is a configuration of the child module itself.
+            is_own = alias in block.module.provider_blocks and self._chance(0.15)
+            is_wanted = alias in block.module.aliases or self._chance(0.3)
+            if module.aliases and is_wanted and not is_own:
+                block.providers[alias] = module.provider(self._random.choice(module.aliases))
+
+    def _any_provider(self, module: Module) -> str:
+        return module.provider(self._random.choice(["", *module.aliases]))
+
     def _block(self, module: Module, kind: str, name: str) -> Block:
         block = Block(kind, name, self._word(), self._uses(module, 3))
-        block.file, block.style = self._random.randrange(4), self._random.randrange(4)
+        block.file, block.style = self._random.randrange(4), self._random.randrange(STYLES)
         others = module.of("resource", "module", "data")
         if kind != "local" and others and self._chance(0.15):
             block.depends_on = self._random.sample(
@@ -124,6 +156,8 @@ class Configuration:
             block.arguments = {each.name: self._uses(module, 2) for each in variables}
         if kind == "resource":
             self._add_conditions(module, block)
+        if kind != "local":
+            self._choose_providers(module, block)
         if self._opentofu and kind in ("resource", "module"):
             self._add_opentofu(module, block)
         return block
@@ -144,9 +178,13 @@ class Configuration:
     def _add_opentofu(self, module: Module, block: Block) -> None:
         if block.repeat == "single" and self._chance(0.3):
             block.repeat = self._random.choice(["on", "on", "off"])
-        if module.folder == "." and self._chance(0.5):
+        if module.folder == "." and self._chance(0.4):
             by_key = ["each.key"] if block.repeat in ("few", "more") else []
-            block.provider = self._random.choice(['"a"', '"b"', "local.home", *by_key])
+            key = self._random.choice(['"a"', '"b"', "local.home", *by_key])
+            if block.module:
+                block.providers[""] = module.provider(f"by[{key}]")
+            else:
+                block.provider = module.provider(f"by[{key}]")
         if module.folder == "." and block.module and self._chance(0.5):
             block.source = block.source.replace("modules", "${local.modules}")
 
@@ -189,6 +227,8 @@ class Configuration:
             name = self._file_name(block.file)
             texts[name] = texts.get(name, "") + block.text()
         texts["versions.tf"] = braces("terraform", 'required_version = ">= 1.5"')
+        if providers := module.providers_text():
+            texts["providers.tf"] = providers
         if module.folder == ".":
             texts["versions.tf"] += 'variable "beside" {}\n'
         for block in module.of("resource")[:1]:
@@ -197,7 +237,8 @@ class Configuration:
         if module.statements:
             texts["statements.tf"] = "".join(module.statements)
         if self._opentofu:
-            texts["opentofu.tf"] = _OPENTOFU + (_PROVIDERS if module.folder == "." else "")
+            by_key = _PROVIDERS % module.local_name if module.folder == "." else ""
+            texts["opentofu.tf"] = _OPENTOFU + by_key
             texts |= {f"f{n}.tf": _HIDDEN for n in (1, 2) if f"f{n}.tofu" in texts}
         return texts
 
@@ -213,6 +254,7 @@ class Configuration:
             self._rename: 3,
             self._remove: 4,
             self._change_input: 4,
+            self._change_provider: 4,
             self._import: 1,
         }
         while True:
@@ -236,6 +278,15 @@ class Configuration:
         else:
             self._texts_beside[name] = self._word()
         return True
+
+    def _change_provider(self, module: Module, block: Block) -> bool:
+        before = (block.provider, dict(block.providers))
+        if block.providers:
+            alias = self._random.choice(list(block.providers))
+            block.providers[alias] = module.provider(self._random.choice(module.aliases))
+        elif block.kind in ("resource", "data"):
+            block.provider = self._any_provider(module)
+        return (block.provider, block.providers) != before
 
     def _import(self, module: Module, block: Block) -> bool:
         if module is not self._root:
@@ -263,7 +314,7 @@ class Configuration:
         return True
 
     def _rename(self, module: Module, block: Block) -> bool:
-        if block.kind not in ("resource", "module"):
+        if block.kind not in ("resource", "module") or block.owns_provider():
             return False
         before = block.address
         block.name += "m"
@@ -273,6 +324,8 @@ class Configuration:
     def _remove(self, module: Module, block: Block) -> bool:
         needed = {each for other in module.blocks for each in other.needs()}
         if block.kind not in ("resource", "module") or block in needed:
+            return False
+        if block.owns_provider():  # Terraform needs that provider block to destroy the objects
             return False
         module.blocks.remove(block)
         if self._chance(0.4):
@@ -295,11 +348,6 @@ def _installed(module: Module, key: str) -> Iterator[dict[str, str]]:
 
 # What only OpenTofu has: a file that hides another one, and providers by key.
 _OPENTOFU = """
-terraform {
-  required_providers {
-    terraform = { source = "terraform.io/builtin/terraform" }
-  }
-}
 locals {
   on  = true
   off = false
@@ -311,7 +359,7 @@ locals {
   home    = "a"
   modules = "modules"
 }
-provider "terraform" {
+provider "%s" {
   alias    = "by"
   for_each = local.keys
 }
