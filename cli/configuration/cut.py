@@ -216,7 +216,7 @@ def _refuse_unsafe(configuration: Configuration, keep: set[Node], scope: Scope) 
             raise FallbackError(f"{show(Node(node.module))} has an import block")
         if reason := configuration.fact(node, "uncuttable"):
             raise FallbackError(f"{show(node)} {reason}")
-        if node.kind == "provider":
+        if node.kind == "provider" and not configuration.providers.is_empty(node):
             for other in sorted(configuration.closure([node]) & scope.nodes):
                 if other.kind == "resource":
                     raise FallbackError(f"{show(node)} reads {show(other)}, which is in the scope")

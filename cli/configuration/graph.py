@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from cli.configuration.addresses import Node, child, covers, parent, show
+from cli.configuration.addresses import Node, child, covers, node_of, parent, show
 from cli.configuration.directory import ModuleDirectory
 from cli.configuration.items import OBJECTS, Item, Reference
 from cli.configuration.provider_graph import ProviderGraph
@@ -179,6 +179,8 @@ class Configuration:
             if node.kind == "var":
                 argument = Node(call.module, f"{call.key}({node.name})")
                 found += [(argument, ALL)] if argument in self else []
+        if order and node in self._imports:
+            found += [(statement, ORDER) for statement in self._imports[node]]
         for item in self.items(node):
             for reference in item.needs + item.guesses if guesses else item.needs:
                 found += self.resolve(module, reference, order=order)
@@ -189,6 +191,15 @@ class Configuration:
                 ]
             for name in item.providers:
                 found += [(other, ALL) for other in self.providers.resolve(module, name)[1]]
+        return found
+
+    @cached_property
+    def _imports(self) -> dict[Node, list[Node]]:
+        """Return the import blocks of each resource. Only Terraform makes it wait for them."""
+        found: dict[Node, list[Node]] = {}
+        for statement in () if self._tofu else self.nodes("import"):
+            text = (self.fact(statement, "to") or "").removeprefix("${").removesuffix("}")
+            found.setdefault(node_of(text, statement.module), []).append(statement)
         return found
 
     def resolve(self, module: str, reference: Reference, *, order: bool = False) -> list[Edge]:
