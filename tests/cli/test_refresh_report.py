@@ -78,6 +78,7 @@ def test_a_schema_cached_by_an_earlier_release_is_fetched_once_more(stub):
         conn.execute(
             "update kl_internal.provider_schemas"
             " set provider = provider - 'get_provider_schema_optional'"
+            " where source like '%/acme/widget'"
         )
     stub.refresh()
     stub.refresh()

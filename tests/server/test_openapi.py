@@ -12,7 +12,7 @@ from schemathesis.specs.openapi.checks import response_schema_conformance, statu
 
 from tests.support.documents import resource, state
 from tests.support.routes import routes
-from tests.support.service import Server
+from tests.support.service import Server, running_server
 from tests.support.strategies import texts
 
 OUTPUTS = {"o": {"value": 1.5, "type": "number"}}
@@ -30,6 +30,13 @@ REAL = {
 }
 Texts = dict[str, str]
 PARAMETERS = (*REAL, "ID", "module", "name", "q", "question", "skip", "state", "type")
+
+
+@pytest.fixture(scope="module")
+def service(newest_cluster):
+    """Random requests leave rows that tests on the shared server do not expect."""
+    with newest_cluster.clone() as database, running_server(database) as server:
+        yield server
 
 
 def test_every_function_is_described_from_its_comment(service: Server) -> None:
