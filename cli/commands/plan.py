@@ -21,6 +21,7 @@ from cli.configuration.addresses import parse_target
 from cli.output import escaped
 from cli.planning.entry import plan_request
 from cli.planning.hints import print_notice, print_output
+from cli.planning.plain import run_whole
 from cli.planning.planner import Planner
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
@@ -176,7 +177,16 @@ def run_plain(ctx: click.Context, name: str, *args: str) -> int:
     """Run Terraform's own command for the whole configuration."""
     binary = binary_of(ctx)
     print_notice(f"running {binary.name} {name}")
-    return binary.run([name, *flags_of(ctx), *args])
+    args = (name, *flags_of(ctx), *args)
+    return _run_relayed(ctx, args) if name == "plan" else binary.run(args)
+
+
+def _run_relayed(ctx: click.Context, args: Sequence[str]) -> int:
+    try:
+        root = root_module_of(ctx)
+    except (KilolockError, OSError, ValueError):  # another backend, or init has not run
+        return binary_of(ctx).run(args)
+    return run_whole(root, args)
 
 
 @click.command(cls=TerraformCommand)
@@ -187,7 +197,7 @@ def run_plain(ctx: click.Context, name: str, *args: str) -> int:
 def show(ctx: click.Context, file: str, *, as_json: bool, no_color: bool) -> int:
     """Show a saved plan."""
     flags = {"-json": as_json, "-no-color": no_color}
-    return binary_of(ctx).run(["show", *(name for name in flags if flags[name]), file])
+    return _run_relayed(ctx, ["show", *(name for name in flags if flags[name]), file])
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (plan, show)

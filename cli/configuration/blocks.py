@@ -16,6 +16,7 @@ _ENDS: Final = {"moved": ("from", "to"), "import": ("to",), "removed": ("from",)
 _TEXTS: Final = {
     "variable": ("ephemeral", "const", "sensitive", "description"),
     "output": ("sensitive",),
+    "provider": ("version",),
     **_ENDS,
 }
 # Arguments whose presence is a fact.
@@ -131,7 +132,10 @@ def _settings(block: Element) -> Iterator[Item]:
                 entry = {member.name: member.value for member in provider.members()}
                 aliases = re.findall(r"[\w-]+\.[\w-]+", entry.get("configuration_aliases", ""))
                 source = {"source": entry["source"].lower()} if "source" in entry else {}
-                yield _item(f"required.{provider.name}", provider, None, aliases, source)
+                # In the old syntax, the entry is only a version constraint.
+                version = entry.get("version") if entry else provider.value
+                facts = source | ({} if version is None else {"version": version})
+                yield _item(f"required.{provider.name}", provider, None, aliases, facts)
         elif setting.name == "provider_meta":
             yield _item(f"meta.{'.'.join(setting.labels)}", setting)
         else:

@@ -24,7 +24,7 @@ from cli.configuration.json_syntax import JsonFile
 from cli.configuration.language import find_unknown
 from cli.configuration.syntax import NativeFile, PathUse
 
-_FORMAT: Final = 5  # of the cache
+_FORMAT: Final = 6  # of the cache
 _ITEMS: Final = msgspec.msgpack.Decoder(list[Item])
 _OVERRIDE: Final = re.compile(r"(?:.*_)?override\.(?:tf|tofu)(?:\.json)?")
 

@@ -39,6 +39,21 @@ class RemoteState:
 
         return client.decode(client.run(work))
 
+    def read(self, slice_name: str) -> bytes:
+        """Return the document that Terraform would get, or nothing if there is no state yet."""
+
+        async def work() -> bytes:
+            async with open_http(self._settings) as server:
+                pieces = server.read_state(self.name, {"slice": slice_name})
+                return b"".join([piece async for piece in pieces])
+
+        try:
+            return client.run(work)
+        except KilolockError as exc:
+            if exc.code != "state_not_found":
+                raise
+        return b""
+
     def write(self, document: bytes, slice_name: str, lock_id: str) -> None:
         """Store a document as Terraform would."""
 

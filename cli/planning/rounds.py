@@ -3,7 +3,7 @@
 import re
 import subprocess
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -12,10 +12,12 @@ from typing import BinaryIO, Final
 
 from cli.configuration.addresses import Node, node_of
 from cli.configuration.cut import Cut
+from cli.configuration.graph import Configuration
 from cli.configuration.items import FallbackError
 from cli.configuration.provider_graph import ProviderAddress
 from cli.configuration.scratch import CUT_PROVIDER, Scratch
 from cli.planning import scratch_checks
+from cli.planning.relaying import Attempt, Texts, run_relayed, texts_of_file, texts_of_plan
 from cli.planning.root_module import RootModule
 from cli.planning.runs import Run
 from cli.terraform import flags as terraform_flags
@@ -71,9 +73,11 @@ class Round:
         return self.has_changes or bool(self.rebound)
 
 
-def plan_directory(root: RootModule, flags: Sequence[str], progress: Progress = None) -> Round:
+def plan_directory(
+    root: RootModule, flags: Sequence[str], progress: Progress = None, *, relayed: bool = True
+) -> Round:
     """Plan the real directory against its own backend address. Raises PlanFailedError."""
-    workplace = Workplace(root, root.runs.new(), flags)
+    workplace = Workplace(root, root.runs.new(), flags, relayed=relayed)
     output, has_changes = workplace.plan(progress)
     plan = workplace.read()
     rebound = _find_rebound(root, plan, root.state.slice_name)
@@ -142,9 +146,15 @@ class Workplace:
     """Terraform in the real directory or in a scratch one."""
 
     def __init__(
-        self, root: RootModule, run: Run, flags: Sequence[str], scratch: Scratch | None = None
+        self,
+        root: RootModule,
+        run: Run,
+        flags: Sequence[str],
+        scratch: Scratch | None = None,
+        *,
+        relayed: bool = True,
     ) -> None:
-        self.run, self._root, self._scratch = run, root, scratch
+        self.run, self._root, self._scratch, self._relayed = run, root, scratch, relayed
         self._flags = terraform_flags.without(flags, "-auto-approve", "-detailed-exitcode")
         self._directory = scratch.mirror.root if scratch else None
         self._variables = {"TF_IN_AUTOMATION": "1"}  # without hints about the plan file
@@ -160,13 +170,30 @@ class Workplace:
             "-input=false",
             "-detailed-exitcode",
         ]
+        code, output = None, b""
+
+        def attempt(attach: Mapping[str, str]) -> bytes:
+            nonlocal code, output
+            code, output = self._run_plan(args, attach, progress)
+            return output if code is None else b""
+
+        self._run(attempt, self._texts)
+        if code is None:
+            raise PlanFailedError(output)
+        return output, code == CHANGES
+
+    def _run_plan(
+        self, args: Sequence[str], attach: Mapping[str, str], progress: Progress
+    ) -> tuple[int | None, bytes]:
+        """Return the exit code, or None for a failure, and the output."""
+        self.run.plan.unlink(missing_ok=True)
         # Not a pipe: if kl is killed, Terraform must still be able to release its lock.
         printed = self.run.directory / "output"
         with printed.open("wb") as file, printed.open("rb") as unread:
             code = self._root.binary.run(
                 args,
                 self._directory,
-                self._variables,
+                self._variables | dict(attach),
                 progress and (lambda _: _pass_progress(unread, progress)),
                 stdin=subprocess.DEVNULL,
                 stdout=file,
@@ -176,9 +203,8 @@ class Workplace:
             output = (
                 self._scratch.with_real_paths(unread.read()) if self._scratch else unread.read()
             )
-        if code not in (0, CHANGES) or not self.run.plan.exists():  # a crash exits with 2, too
-            raise PlanFailedError(output)
-        return output, code == CHANGES
+        has_planned = code in (0, CHANGES) and self.run.plan.exists()  # a crash exits with 2, too
+        return code if has_planned else None, output
 
     def read(self) -> Plan:
         """Return the changes of the plan."""
@@ -190,7 +216,32 @@ class Workplace:
         # OpenTofu reads the configuration once more, and Terraform refuses variables here.
         variables = [flag for flag in self._flags if binary.is_tofu and flag.startswith("-var")]
         args = ["show", "-json", *variables, str(self.run.plan)]
-        return binary.output(args, self._directory, self._variables)
+        shown = b""
+
+        def attempt(attach: Mapping[str, str]) -> bytes:
+            nonlocal shown
+            shown = b""
+            with suppress(KilolockError):  # Terraform has printed the reason
+                shown = binary.output(args, self._directory, self._variables | dict(attach))
+            return b""
+
+        self._run(attempt, lambda: texts_of_file(self.run.plan))
+        if not shown:
+            raise KilolockError("terraform_failed", f"{binary.name} show failed")
+        return shown
+
+    def _run(self, attempt: Attempt, texts: Texts) -> None:
+        if self._relayed:
+            run_relayed(self._root, attempt, texts, self._directory, self._variables)
+        else:
+            attempt({})
+
+    def _texts(self) -> list[bytes] | None:
+        root, scratch = self._root, self._scratch
+        if scratch is None:
+            return texts_of_plan(root, root.configuration, root.state.slice_name)
+        copy = Configuration(scratch.mirror.root, scratch.data, tofu=root.binary.is_tofu)
+        return texts_of_plan(root, copy, self.run.name)
 
 
 def _pass_progress(unread: BinaryIO, progress: Callable[[bytes], None]) -> None:

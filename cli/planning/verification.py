@@ -46,7 +46,7 @@ class Difference:
 def compare(root: RootModule, last: Round, flags: Sequence[str]) -> tuple[Round, list[Difference]]:
     """Run the full plan, and return it with the differences."""
     print_notice("verify: running the full plan")
-    full = plan_directory(root, flags)
+    full = plan_directory(root, flags, relayed=False)  # an independent check
     configuration = root.configuration
     deferred = last.plan.evaluated | full.plan.evaluated
     # No two plans have the same time.

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from cli.terraform.backend import is_recorded_by_tofu
 from pyengine.errors import KilolockError
+from pyengine.provider.cli_config import read_cli_config
 from pyengine.settings import Settings
 
 _POLL_SECONDS: Final = 0.1
@@ -25,13 +26,15 @@ class TerraformBinary:
     """The binary, and where it runs.
 
     directory: the configuration. started_in: where `kl` was started; -chdir makes the difference.
-    variables: what its environment has beside ours; None removes one.
+    variables: what its environment has beside ours; None removes one. interrupts: the signals that
+    were meant to stop it.
     """
 
     path: str
     directory: Path
     started_in: Path
     variables: dict[str, str | None] = field(default_factory=dict, repr=False)
+    interrupts: list[int] = field(default_factory=list, repr=False)
 
     @property
     def name(self) -> str:
@@ -65,6 +68,23 @@ class TerraformBinary:
         """Tell whether this is an OpenTofu that takes no -var for the apply of a saved plan."""
         return re.match(r"OpenTofu v1\.(?:\d|10)\.", self.release) is not None
 
+    @property
+    def has_development_providers(self) -> bool:
+        """Tell whether it may run a plugin other than the lock file's. Raises ProviderError."""
+        # Terraform opens its CLI configuration before it obeys -chdir.
+        environ = os.environ | {
+            name: str(self.started_in / os.environ[name])
+            for name in ("TF_CLI_CONFIG_FILE", "TERRAFORM_CONFIG")
+            if os.environ.get(name)
+        }
+        is_attached = bool(environ.get("TF_REATTACH_PROVIDERS"))
+        return is_attached or bool(read_cli_config(environ, str(Path.home())).overrides)
+
+    def environment(self, variables: Mapping[str, str | None] | None = None) -> dict[str, str]:
+        """Return the environment of a run with more variables."""
+        chosen = os.environ | self.variables | dict(variables or {})
+        return {name: value for name, value in chosen.items() if value is not None}
+
     def run(
         self,
         args: Sequence[str],
@@ -79,10 +99,15 @@ class TerraformBinary:
         If the terminal is closed, it goes on. watch: called again and again while it runs.
         """
         directory = directory or self.directory
-        chosen = os.environ | self.variables | dict(variables or {})
+
+        def note(number: int, _: object) -> None:
+            self.interrupts.append(number)
+            if number == signal.SIGTERM:  # it gets its own Ctrl-C
+                process.send_signal(number)
+
         before = {
             signal.SIGHUP: signal.signal(signal.SIGHUP, signal.SIG_IGN),  # the binary inherits it
-            signal.SIGINT: signal.signal(signal.SIGINT, lambda *_: None),  # it gets its own
+            signal.SIGINT: signal.signal(signal.SIGINT, note),
         }
         try:
             process = subprocess.Popen(
@@ -92,12 +117,10 @@ class TerraformBinary:
                     *args,
                 ],
                 cwd=self.started_in,
-                env={name: value for name, value in chosen.items() if value is not None},
+                env=self.environment(variables),
                 **options,
             )
-            before[signal.SIGTERM] = signal.signal(
-                signal.SIGTERM, lambda number, _: process.send_signal(number)
-            )
+            before[signal.SIGTERM] = signal.signal(signal.SIGTERM, note)
             while watch and process.returncode is None:
                 with suppress(subprocess.TimeoutExpired):
                     process.wait(_POLL_SECONDS)

@@ -38,6 +38,11 @@ def collect(command: str, given: Sequence[str]) -> list[str]:
     return found
 
 
+def from_environment(command: str) -> list[str]:
+    """Return the flags that Terraform adds to a command from TF_CLI_ARGS."""
+    return [*_read(f"TF_CLI_ARGS_{command}"), *_read("TF_CLI_ARGS")]
+
+
 def values(flags: Sequence[str], *names: str) -> list[str]:
     """Return the values of some flags. A switch has an empty one."""
     return [value for name, _, value in (flag.partition("=") for flag in flags) if name in names]

@@ -24,14 +24,17 @@ class CliConfig(Struct, frozen=True):
 
 
 def read_cli_config(environ: Mapping[str, str], home: str) -> CliConfig:
-    """Read the file in TF_CLI_CONFIG_FILE, or else those of both programs.
+    """Read the file in TF_CLI_CONFIG_FILE, or else those of both programs and their directories.
 
     Raises `invalid_configuration`.
     """
     named = environ.get("TF_CLI_CONFIG_FILE") or environ.get("TERRAFORM_CONFIG")
     xdg = environ.get("XDG_CONFIG_HOME") or f"{home}/.config"
     usual = (f"{home}/.tofurc", f"{home}/.terraformrc", f"{xdg}/opentofu/tofurc")
-    paths = (named,) if named else usual
+    directories = (Path(home, ".terraform.d"), Path(xdg, "opentofu"))
+    more = [str(path) for each in directories for path in sorted(each.glob("*.tfrc*"))]
+    more = [path for path in more if path.endswith((".tfrc", ".tfrc.json"))]
+    paths = (named,) if named else (*usual, *more)
     config = hcl.Body([entry for path in paths for entry in _read(Path(path)).entries])
     caches = [
         _VARIABLE.sub(lambda name: environ.get(name[1] or name[2], ""), path)

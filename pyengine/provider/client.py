@@ -82,13 +82,24 @@ class Provider:
 
     async def identity_schemas(self) -> dict[str, bytes]:
         """Return the schemas of identities by resource type. Older providers have none."""
+        response = await self._identity_response()
+        schemas = response.identity_schemas if response is not None else {}
+        return {name: identity_schema_json(schema) for name, schema in schemas.items()}
+
+    async def schema_responses(self) -> tuple[bytes, bytes | None]:
+        """Return the encoded responses with the schemas and, if any, with the identity schemas."""
+        schema, _ = await self._call("GetProviderSchema")
+        identities = await self._identity_response()
+        encoded = None if identities is None else identities.SerializeToString()
+        return schema.SerializeToString(), encoded
+
+    async def _identity_response(self) -> Any:
         try:
-            response, _ = await self._call("GetResourceIdentitySchemas")
+            return (await self._call("GetResourceIdentitySchemas"))[0]
         except ProviderError as exc:
             if exc.code != "provider_unsupported":
                 raise
-            return {}
-        return {name: identity_schema_json(s) for name, s in response.identity_schemas.items()}
+            return None
 
     async def configure(self, config: bytes, *, validate: bool = True) -> tuple[Diagnostic, ...]:
         """Validate and set the configuration, as `ProviderConfig.build` returns it.

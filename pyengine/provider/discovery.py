@@ -90,7 +90,7 @@ class SearchPath(Struct, frozen=True):
         return cls(
             folders=tuple(dict.fromkeys(here / place for place in places if place)),
             locked=read_lock_file(here),
-            cache=Path(platformdirs.user_cache_dir("kilolock")) / "providers",
+            cache=user_cache(),
             overrides={source: here / folder for source, folder in config.overrides.items()},
         )
 
@@ -104,7 +104,7 @@ class SearchPath(Struct, frozen=True):
             raise ProviderError("provider_builtin", f"{address} is part of Terraform itself")
         for name in map(str, address.same_providers()):
             if name in self.overrides:
-                program = _program(self.overrides[name], address)
+                program = find_executable(self.overrides[name], address)
                 return FoundProvider(address, "dev", program, f"sha256:{file_hash(program)}")
         places = [
             list(_packages(folder, name))
@@ -158,7 +158,7 @@ class SearchPath(Struct, frozen=True):
             own_hash = package_hash(folder, self.cache)
         except (OSError, zipfile.BadZipFile, zlib.error, EOFError) as exc:
             raise ProviderError("provider_not_found", f"cannot use {package.path}: {exc}") from exc
-        program = _program(folder, package.address)
+        program = find_executable(folder, package.address)
         found = FoundProvider(package.address, package.version, program, own_hash)
         return found, {own_hash, *hashes}
 
@@ -171,6 +171,11 @@ class SearchPath(Struct, frozen=True):
             f" a directory that contains {layout}",
             {"searched": [str(path) for path in self.folders]},
         )
+
+
+def user_cache() -> Path:
+    """Return the directory for unpacked providers, their hashes and their schemas."""
+    return Path(platformdirs.user_cache_dir("kilolock")) / "providers"
 
 
 def os_arch() -> str:
@@ -212,12 +217,13 @@ def _unpack(package: _Package, folder: Path) -> None:
         unpacked = Path(work) / "package"
         with zipfile.ZipFile(package.path) as archive:
             archive.extractall(unpacked)
-        _program(unpacked, package.address).chmod(0o755)
+        find_executable(unpacked, package.address).chmod(0o755)
         with suppress(OSError):  # another process may have been faster
             unpacked.rename(folder)
 
 
-def _program(folder: Path, address: SourceAddress) -> Path:
+def find_executable(folder: Path, address: SourceAddress) -> Path:
+    """Return the plugin in an unpacked package. Raises `provider_not_found`."""
     name = re.compile(rf"terraform-provider-{re.escape(address.type)}([_.].*)?")
     for entry in _entries(folder):
         if name.fullmatch(entry.name) and not entry.is_dir():

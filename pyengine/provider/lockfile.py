@@ -3,6 +3,7 @@
 import base64
 import hashlib
 import os
+import re
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -15,6 +16,7 @@ from pyengine.provider.errors import ProviderError
 from pyengine.textfile import read_text
 
 LOCK_FILE: Final = ".terraform.lock.hcl"
+_MOST_HASHES: Final = 1000
 
 
 class LockedProvider(Struct, frozen=True):
@@ -57,15 +59,24 @@ def package_hash(folder: Path, cache: Path) -> str:
     key = [(s.st_size, s.st_ino, s.st_mtime_ns, s.st_ctime_ns) for s in stats]
     kept = cache / "hashes" / hashlib.sha256(repr((root, names, key)).encode()).hexdigest()
     with suppress(OSError):
-        return kept.read_text(encoding="ascii")
+        if re.fullmatch(rb"h1:[\w+/]{43}=", cached := kept.read_bytes()):
+            return cached.decode()
     lines = "".join(f"{file_hash(root / name)}  {name}\n" for name in names)
     found = "h1:" + base64.b64encode(hashlib.sha256(lines.encode()).digest()).decode()
-    with suppress(OSError):
-        kept.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        unfinished = kept.with_suffix(f".{os.getpid()}")
-        unfinished.write_text(found, encoding="ascii")
-        unfinished.replace(kept)
+    write_cache_file(kept, found.encode(), _MOST_HASHES)
     return found
+
+
+def write_cache_file(path: Path, content: bytes, most_files: int) -> None:
+    """Write a file at once, and remove the oldest ones beside it. A failure is ignored."""
+    with suppress(OSError):
+        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        unfinished = path.with_suffix(f".{os.getpid()}")
+        unfinished.write_bytes(content)
+        unfinished.replace(path)
+        files = sorted(path.parent.iterdir(), key=lambda file: file.stat().st_mtime_ns)
+        for file in files[:-most_files]:
+            file.unlink()
 
 
 def file_hash(path: Path) -> str:

@@ -13,6 +13,7 @@ import os
 import shutil
 import ssl
 import tempfile
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -29,7 +30,8 @@ _LONGEST_SOCKET_PATH: Final = 107
 _SHORTEST_CERTIFICATE: Final = 50
 _LOG: Final = logging.getLogger("kilolock.provider")
 
-# $1 is the socket folder, $2 the program. $$ is its process ID, also in the inner shells.
+# $1 is the socket folder, $2 the program. $$ is its process ID, also in the inner shells, and the
+# ID of its process group if it has its own.
 _START: Final = """
 exec 3<&0
 ( (
@@ -37,7 +39,7 @@ exec 3<&0
     read -r _ <&3
     kill -KILL $$
     rm -rf -- "$1"
-    kill -KILL 0
+    kill -KILL -$$
 ) >/dev/null 2>&1 & )
 exec "$2" </dev/null 3<&-
 """
@@ -65,9 +67,15 @@ class ProviderProcess:
         ]
 
     @classmethod
-    async def start(cls, executable: Path, folder: Path | None = None) -> "ProviderProcess":
-        """Start a program in `folder`, by default the current one. Does not wait for it."""
-        sockets = _socket_folder()
+    async def start(
+        cls, executable: Path, folder: Path | None = None, environ: Mapping[str, str] | None = None
+    ) -> "ProviderProcess":
+        """Start a program in `folder`, by default the current one. Does not wait for it.
+
+        environ: start it as Terraform would, with this environment and in our process group, so
+        that a credential helper can prompt on the terminal.
+        """
+        sockets = socket_directory()
         try:
             process = await asyncio.create_subprocess_exec(
                 *("/bin/sh", "-c", _START, "sh", sockets, executable),
@@ -76,8 +84,8 @@ class ProviderProcess:
                 stderr=asyncio.subprocess.PIPE,
                 limit=_LONGEST_LINE,
                 cwd=folder,
-                env=_environment(executable.name, sockets),
-                start_new_session=True,
+                env=_environment(executable.name, sockets, environ),
+                start_new_session=environ is None,
             )
         except BaseException as exc:
             shutil.rmtree(sockets, ignore_errors=True)
@@ -154,18 +162,20 @@ class ProviderProcess:
             self._first_line.set_result("")
 
 
-def _socket_folder() -> str:
+def socket_directory() -> str:
+    """Make a private directory whose path is short enough for a socket."""
     base = tempfile.gettempdir()
     if len(base) > _LONGEST_SOCKET_PATH - 40:
         base = "/tmp"  # noqa: S108 - the path of a socket must be short; the folder is private
     return tempfile.mkdtemp(prefix="kl-", dir=base)
 
 
-def _environment(program: str, sockets: str) -> dict[str, str]:
-    """Return our environment without our own settings, and with those of the plugin protocol."""
-    inherited = {
-        name: value for name, value in os.environ.items() if not name.startswith(("KL_", "PLUGIN_"))
-    }
+def _environment(program: str, sockets: str, environ: Mapping[str, str] | None) -> dict[str, str]:
+    """Add the settings of the plugin protocol, by default to our environment without our own."""
+    if environ is None:
+        environ = {name: value for name, value in os.environ.items() if not name.startswith("KL_")}
+        environ["TMPDIR"] = sockets
+    inherited = {name: value for name, value in environ.items() if not name.startswith("PLUGIN_")}
     # Some providers spend a tenth of their time on log lines, which may contain secrets.
     quiet = {"TF_LOG_SDK": "off"}
     if not _LOG.isEnabledFor(logging.DEBUG):
@@ -177,7 +187,6 @@ def _environment(program: str, sockets: str) -> dict[str, str]:
         "TF_PLUGIN_MAGIC_COOKIE": MAGIC_COOKIE,
         "PLUGIN_PROTOCOL_VERSIONS": "5,6",
         "PLUGIN_UNIX_SOCKET_DIR": sockets,
-        "TMPDIR": sockets,
     }
 
 

@@ -1,14 +1,17 @@
-"""Scoped plans beside Terraform's own, with the real AWS provider on moto."""
+"""Plans of kl beside Terraform's own, with real providers. The AWS provider talks to moto."""
 
 import json
+import shutil
+from dataclasses import replace
 
 import pytest
 
-from tests.bench.table import SizeTable
+from tests.bench.table import SizeTable, Table
 from tests.support.cloud import running_cloud
-from tests.support.company import PROVIDER, cloud_variables
-from tests.support.costs import cost
+from tests.support.company import ALIAS, PROVIDER, cloud_variables
+from tests.support.costs import cost, in_turns, peak_memory
 from tests.support.measuring import sizes
+from tests.support.relay import CLOUDS, validating
 from tests.support.scoped_plans import install_providers, kl
 from tests.support.terraform import Terraform, programs
 
@@ -30,50 +33,137 @@ resource "aws_ssm_parameter" "svc0000" {
 TARGETS = [
     f"-target=aws_{name}.svc0000" for name in ("security_group", "route_table", "ssm_parameter")
 ]
+LARGEST_APPLY = 300  # moto allows 200 route tables in a VPC, and gets slow
 
 
-def test_plans_with_the_aws_provider(service, tmp_path):
-    table = SizeTable("instances")
+@pytest.fixture
+def terraform(backend, tmp_path):
     terraform = Terraform(tmp_path / "root", next(iter(programs().values())), timeout=1200)
+    terraform.point_at(backend.address)
+    terraform.variables["XDG_CACHE_HOME"] = str(tmp_path / "cache")
+    return terraform
+
+
+@pytest.fixture
+def aws(terraform):
     install_providers(terraform, "aws")
     with running_cloud() as url:
         terraform.variables.update(cloud_variables(url))
-        first = service.backend()
-        terraform.point_at(first.address)
         terraform.write(PROVIDER, "providers.tf")
-        terraform.write(SERVICE, "svc0000.tf")
-        terraform.write(VPC % "main")
         terraform("init")
-        terraform.apply()
-        for size in sizes(300, 1_500, 3_000):
-            _grow(terraform, first.get().json(), service.backend(), size)
-            table.add(size, _measure(terraform))
+        yield terraform
+
+
+def test_plans_with_the_aws_provider(aws, backend):
+    table = SizeTable("instances")
+    aws.write(VPC % "main")
+    for size in sizes(30, 300, 3_000):
+        names = [f"svc{number:04}" for number in range(size // 3)]
+        if size <= LARGEST_APPLY:
+            _write(aws, names)
+            aws.apply()
+            table.add(size, _whole_plans(aws))
+        else:
+            _copy_service(aws, backend, names)
+        table.add(size, _scoped_plans(aws))
     table.show()
 
 
-def _grow(terraform, state, backend, size):
-    """Copy the one real service. No measured plan reads the copies from the cloud."""
-    one = json.dumps([each for each in state["resources"] if each["name"] == "svc0000"])
-    for name in (f"svc{number:04}" for number in range(1, size // 3)):
+def test_eight_aliases(aws):
+    for number in range(8):
+        topic = f'resource "aws_sns_topic" "a{number}" {{ provider = aws.a{number} }}\n'
+        aws.write(ALIAS.replace('"us"', f'"a{number}"') + topic, f"a{number}.tf")
+    aws.write("", "providers.tf")
+    kl(aws)("plan")
+    table = Table()
+    peaks = [(peak_memory(aws, "plan"), peak_memory(kl(aws), "plan")) for _ in range(3)]
+    own, relayed = (sorted(each)[1] for each in zip(*peaks, strict=True))
+    table.note("terraform plan, peak PSS in MiB", own)
+    table.ratio("kl plan / terraform plan, peak PSS", relayed / own, 1.2)
+    table.note("kl plan / terraform plan, CPU", cost(kl(aws), "plan").cpu / cost(aws, "plan").cpu)
+    table.show()
+
+
+@pytest.mark.parametrize("name", CLOUDS)
+def test_validate(terraform, name):
+    install_providers(terraform, name)
+    terraform.write(CLOUDS[name])
+    terraform("init")
+    relayed = validating(terraform)
+    relayed()
+    costs = in_turns({"own": lambda: cost(terraform, "validate"), "relay": lambda: cost(relayed)})
+    table = SizeTable(name)
+    table.add(1, _ratios("validate", costs["own"], {"with kl and the relay": costs["relay"]}))
+    table.show()
+
+
+def _write(terraform, names):
+    for name in names:
         terraform.write(SERVICE.replace("svc0000", name), f"{name}.tf")
+
+
+def _copy_service(terraform, backend, names):
+    """Copy one real service. No measured plan reads the copies from the cloud."""
+    _write(terraform, names[:1])
+    terraform.apply()
+    state = backend.get().json()
+    one = json.dumps([each for each in state["resources"] if each["name"] == "svc0000"])
+    for name in sorted(set(names) - {each["name"] for each in state["resources"]}):
         state["resources"] += json.loads(one.replace("svc0000", name))
-    assert backend.post(state).is_success
-    terraform.point_at(backend.address)
+    _write(terraform, names)
+    assert backend.post(state | {"serial": state["serial"] + 1}).is_success
 
 
-def _measure(terraform):
-    cpu = {"-changed, first run": cost(kl(terraform), "plan", "-changed").cpu}
-    terraform.write(SERVICE.replace("1.0", "1.1"), "svc0000.tf")
-    cpu["-f"] = cost(kl(terraform), "plan", "-f", "svc0000.tf").cpu
-    target = cost(terraform, "plan", *TARGETS).cpu
-    terraform.write(VPC % "renamed")
-    cpu["-f, pending dependency"] = cost(kl(terraform), "plan", "-f", "svc0000.tf").cpu
-    terraform.write(SERVICE, "svc0000.tf")
-    cpu["-changed, VPC tag"] = cost(kl(terraform), "plan", "-changed").cpu
-    full = cost(terraform, "plan", "-refresh=false").cpu
+def _whole_plans(terraform):
+    def without_cache():
+        shutil.rmtree(terraform.variables["XDG_CACHE_HOME"], ignore_errors=True)
+        shutil.rmtree(terraform.folder / ".terraform" / "kl", ignore_errors=True)
+        return cost(kl(terraform), "plan")
+
+    costs = in_turns(
+        {
+            "own": lambda: cost(terraform, "plan"),
+            "kl plan, empty cache": without_cache,
+            "kl plan": lambda: cost(kl(terraform), "plan"),
+        }
+    )
+    return _ratios("terraform plan", costs.pop("own"), costs)
+
+
+def _scoped_plans(terraform):
+    def edited(program, release, tag, *args):
+        def measure():
+            terraform.write(SERVICE.replace("1.0", release), "svc0000.tf")
+            terraform.write(VPC % tag)
+            return cost(program, "plan", *args)
+
+        return measure
+
+    ours = replace(kl(terraform), timeout=terraform.timeout)
+    first = cost(ours, "plan", "-changed")
+    named = in_turns(
+        {
+            "own": edited(terraform, "1.1", "main", *TARGETS),
+            "-f": edited(ours, "1.1", "main", "-f", "svc0000.tf"),
+            "-f, pending dependency": edited(ours, "1.1", "renamed", "-f", "svc0000.tf"),
+        }
+    )
+    changed = in_turns(
+        {
+            "own": edited(terraform, "1.0", "renamed", "-refresh=false"),
+            "-changed, VPC tag": edited(ours, "1.0", "renamed", "-changed"),
+        }
+    )
     terraform.write(VPC % "main")
-    numbers = {"terraform -target, CPU s": target, "terraform -refresh=false, CPU s": full}
-    for name, seconds in cpu.items():
-        label, other = ("-target", target) if name.startswith("-f") else ("full", full)
-        numbers |= {f"{name}, CPU s": seconds, f"{name} / {label}": seconds / other}
+    changed["-changed, first run"] = first
+    return _ratios("terraform plan -target", named.pop("own"), named) | _ratios(
+        "terraform plan -refresh=false", changed.pop("own"), changed
+    )
+
+
+def _ratios(title, own, costs):
+    numbers = {f"{title}, CPU s": own.cpu, f"{title}, s": own.wall}
+    for name, each in costs.items():
+        numbers[f"  {name}, CPU ratio"] = each.cpu / own.cpu
+        numbers[f"  {name}, wall ratio"] = each.wall / own.wall
     return numbers

@@ -1,10 +1,14 @@
 """What a command costs, with all the processes that it starts."""
 
 import sys
+import time
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
+from statistics import median
 
 import msgspec
+import psutil
 from msgspec import Struct
 
 from tests.support.terraform import Terraform
@@ -36,3 +40,28 @@ class Cost(Struct):
 def cost(terraform: Terraform, *words: str) -> Cost:
     program = (sys.executable, "-c", _MEASURE, *terraform.program)
     return msgspec.json.decode(replace(terraform, program=program)(*words), type=Cost)
+
+
+def in_turns(commands, runs=3):
+    """Return the median cost of each function by name. They take turns, so noise hits all alike."""
+    turns = [{name: command() for name, command in commands.items()} for _ in range(runs)]
+    return {
+        name: Cost(
+            *map(median, zip(*(msgspec.structs.astuple(t[name]) for t in turns), strict=True))
+        )
+        for name in commands
+    }
+
+
+def peak_memory(terraform, *words):
+    """Return the largest sum of the proportional set sizes of a command's processes, in MiB."""
+    peak = 0
+    with terraform.running(*words) as running:
+        top = psutil.Process(running.process.pid)
+        while running.process.poll() is None:
+            with suppress(psutil.Error):
+                tree = [top, *top.children(recursive=True)]
+                peak = max(peak, sum(each.memory_full_info().pss for each in tree))
+            time.sleep(0.05)
+        assert running.finish().exit_code == 0
+    return peak / 2**20

@@ -17,7 +17,6 @@ from cli.configuration.variables import Variables
 from cli.planning.changed.reasons import Cause, Reason
 from cli.planning.root_module import RootModule
 from cli.terraform.prior_state import PriorState
-from pyengine.provider.cli_config import read_cli_config
 from pyengine.provider.lockfile import read_lock_file
 
 _RULES: Final = 2  # raise it when the meaning of a receipt changes
@@ -114,15 +113,7 @@ def find_full_plan_reason(root: RootModule, variables: Variables) -> str | None:
     has_providers = any(
         not node.key.startswith("terraform_") for node in root.configuration.objects
     )
-    # Terraform opens its CLI configuration before it obeys -chdir.
-    environ = os.environ | {
-        name: str(root.binary.started_in / os.environ[name])
-        for name in ("TF_CLI_CONFIG_FILE", "TERRAFORM_CONFIG")
-        if os.environ.get(name)
-    }
-    if environ.get("TF_REATTACH_PROVIDERS") or (
-        has_providers and read_cli_config(environ, str(Path.home())).overrides
-    ):
+    if has_providers and root.binary.has_development_providers:
         return "a provider under development has no version"
     return None
 

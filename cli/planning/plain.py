@@ -1,0 +1,95 @@
+"""Terraform's own `plan` and `show` of the whole configuration, through the provider relay.
+
+The user must not see the errors of a run that is then repeated without the relay. So the stream
+with the errors is held back, and everything else appears as Terraform prints it.
+"""
+
+import os
+import sys
+import tempfile
+import termios
+import tty
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any, BinaryIO
+
+from cli.planning.hints import print_output
+from cli.planning.relaying import run_relayed, texts_of_file, texts_of_plan
+from cli.planning.root_module import RootModule
+from cli.planning.rounds import CHANGES
+from cli.terraform import flags
+
+
+def run_whole(root: RootModule, args: Sequence[str]) -> int:
+    """Run `plan FLAGS` or `show FLAGS FILE`. Return the exit code."""
+    is_show = args[0] == "show"
+    is_json = not is_show and flags.is_on([*flags.from_environment("plan"), *args], "-json")
+    variables = {name: os.environ.get(name) for name in flags.VARIABLES}
+    code, held = 0, bytearray()
+
+    def attempt(attach: Mapping[str, str]) -> bytes:
+        nonlocal code
+        held.clear()
+        if not attach:
+            code = root.binary.run(args, variables=variables)
+            return b""
+        with (_holding_json if is_json else _holding_stderr)(held) as options:
+            code = root.binary.run(args, variables=variables | dict(attach), **options)
+        return b"" if code in (0, CHANGES) else bytes(held)
+
+    def texts() -> list[bytes] | None:
+        if is_show:
+            return texts_of_file(root.directory / args[-1])
+        return texts_of_plan(root, root.configuration, root.state.slice_name)
+
+    run_relayed(root, attempt, texts, variables=variables)
+    stream = sys.stdout if is_json else sys.stderr
+    stream.buffer.write(held)
+    stream.flush()
+    return code
+
+
+@contextmanager
+def _holding_json(held: bytearray) -> Iterator[dict[str, Any]]:
+    """Pass on the lines of standard output up to the first error."""
+    # Not a pipe: if kl is killed, Terraform must still be able to release its lock.
+    with tempfile.NamedTemporaryFile() as file, Path(file.name).open("rb") as unread:
+
+        def watch(_: object) -> None:
+            held.extend(unread.read())
+            error = held.find(b'"@level":"error"')
+            end = held.rfind(b"\n", 0, len(held) if error < 0 else error) + 1
+            with suppress(OSError):  # a closed pipe must not end the relay before Terraform
+                print_output(bytes(held[:end]))
+            del held[:end]
+
+        yield {"stdout": file, "watch": watch}
+        watch(None)
+
+
+@contextmanager
+def _holding_stderr(held: bytearray) -> Iterator[dict[str, Any]]:
+    """Collect standard error. Terraform wraps its errors at the width of that terminal."""
+    if not sys.stderr.isatty():
+        with tempfile.TemporaryFile() as file:
+            yield {"stderr": file}
+            file.seek(0)
+            held.extend(file.read())
+        return
+    ours, theirs = os.openpty()
+    with open(ours, "rb", buffering=0) as terminal, ThreadPoolExecutor(1) as thread:  # noqa: PTH123
+        try:
+            tty.setraw(theirs)
+            termios.tcsetwinsize(theirs, termios.tcgetwinsize(sys.stderr))
+            thread.submit(_read_to_end, terminal, held)
+            yield {"stderr": theirs}
+        finally:
+            os.close(theirs)
+
+
+def _read_to_end(terminal: BinaryIO, held: bytearray) -> None:
+    with suppress(OSError):  # Linux reports the end of a terminal as an error
+        while data := terminal.read(1 << 16):
+            held.extend(data)

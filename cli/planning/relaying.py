@@ -1,0 +1,87 @@
+"""Run a plan through the provider relay, or without it if the relay cannot serve the plan."""
+
+import logging
+import re
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final
+from zipfile import BadZipFile, ZipFile
+
+from cli.configuration.expressions import CONFIGURATION
+from cli.configuration.graph import Configuration
+from cli.planning.hints import print_notice
+from cli.planning.root_module import RootModule
+from cli.terraform.relay.plugins import find_plugins, is_enabled
+
+# Runs Terraform with more environment variables. Returns its errors if it has failed.
+Attempt = Callable[[Mapping[str, str]], bytes]
+# Returns texts that name every type which a run needs, or None if those are unknown.
+Texts = Callable[[], list[bytes] | None]
+
+_LOG: Final = logging.getLogger("kilolock.relay")
+_TYPE: Final = re.compile(rb'"type": ?"(\w+)"')
+
+
+def run_relayed(
+    root: RootModule,
+    attempt: Attempt,
+    texts: Texts,
+    directory: Path | None = None,
+    variables: Mapping[str, str | None] | None = None,
+) -> None:
+    """Make an attempt with the relay, and one without it if needed. The last one counts.
+
+    directory, variables: as the attempt passes them to `TerraformBinary.run`.
+    """
+    binary = root.binary
+    environ = binary.environment(variables)
+    if not is_enabled(environ):
+        attempt({})
+        return
+    with ExitStack() as stack:
+        session = None
+        try:
+            if plugins := find_plugins(binary, lambda: root.configuration):
+                from cli.terraform.relay.session import Session  # gRPC takes time to import
+
+                session = Session(directory or binary.directory, environ)
+                stack.enter_context(session.serving(plugins, texts()))
+                _LOG.info("serving %s", ", ".join(session.addresses) or "no provider")
+        except Exception as exc:  # noqa: BLE001 - Terraform reports what the user must know
+            session = None
+            _LOG.info("not used: %r", exc)
+        errors = attempt(session.variables if session else {})
+        failure = session and session.failure(errors)
+    if session and failure and not binary.interrupts:
+        for line in "\n".join(session.panics).splitlines():
+            print_notice(line.expandtabs())
+        print_notice(f"running {binary.name} again without the provider relay: {failure}")
+        attempt({})
+
+
+def texts_of_plan(
+    root: RootModule, configuration: Configuration, slice_name: str
+) -> list[bytes] | None:
+    """Return the files of a configuration, and the types in the state that it is planned over."""
+    document = root.state.read(slice_name)
+    if document and b'"resources"' not in document:  # it is encrypted
+        return None
+    return [*_files(configuration), b" ".join(set(_TYPE.findall(document)))]
+
+
+def texts_of_file(plan: Path) -> list[bytes] | None:
+    """Return the configuration and the states inside a plan file, unless it is encrypted."""
+    try:
+        with ZipFile(plan) as parts:
+            return [parts.read(name) for name in parts.namelist() if name != "tfplan"]
+    except BadZipFile:
+        return None
+
+
+def _files(configuration: Configuration) -> Iterator[bytes]:
+    paths = {".", *(module.dir for module in configuration.installed.values())}
+    for directory in (configuration.directory / path for path in paths):
+        for path in directory.iterdir() if directory.is_dir() else ():
+            if path.name.endswith(CONFIGURATION) and path.is_file():
+                yield path.read_bytes()

@@ -1,0 +1,117 @@
+"""Choose the plugins to relay, and verify them as Terraform would."""
+
+import operator
+import re
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from cli.configuration.addresses import Node
+from cli.configuration.graph import Configuration
+from cli.configuration.provider_graph import without_default_host
+from cli.terraform.binary import TerraformBinary
+from pyengine.errors import KilolockError
+from pyengine.provider.address import parse_source
+from pyengine.provider.discovery import find_executable, os_arch, user_cache
+from pyengine.provider.lockfile import package_hash, read_lock_file
+
+# The providers to relay, with a pattern for the environment variables that each one reads.
+RELAYED: Final = {
+    "hashicorp/aws": "(TF_)?AWS_",
+    "hashicorp/google": "GOOGLE_|GCLOUD_|GCP_|CLOUDSDK_",
+    "hashicorp/azurerm": "ARM_|AZURE",
+}
+
+_NUMBER: Final = r"(?:0|[1-9][0-9]*)"
+_RELEASE: Final = re.compile(rf"{_NUMBER}\.{_NUMBER}\.{_NUMBER}")
+_CONSTRAINT: Final = re.compile(rf" *(|=|!=|<|<=|>|>=|~>) ?({_NUMBER}(?:\.{_NUMBER}){{0,2}}) *")
+_OPERATORS: Final[Mapping[str, Callable[[list[int], list[int]], bool]]] = {
+    "": operator.eq,
+    "=": operator.eq,
+    "!=": operator.ne,
+    "<": operator.lt,
+    "<=": operator.le,
+    ">": operator.gt,
+    ">=": operator.ge,
+    "~>": operator.ge,
+}
+
+
+@dataclass(frozen=True)
+class Plugin:
+    """An installed provider that the lock file and the configuration allow.
+
+    variables: matches the names of the environment variables that may shape its schema.
+    """
+
+    source: str
+    executable: Path
+    hash: str
+    variables: str
+
+
+def is_enabled(environ: Mapping[str, str]) -> bool:
+    """Tell whether the environment allows the relay. Raises `invalid_configuration`."""
+    setting = environ.get("KL_RELAY") or "on"
+    if setting not in ("on", "off"):
+        raise KilolockError("invalid_configuration", f"invalid KL_RELAY {setting!r}: use on or off")
+    # Terraform gets no log lines from an attached provider.
+    logs = any(value and re.match("TF_LOG(?!_PATH)", name) for name, value in environ.items())
+    return setting == "on" and not logs
+
+
+def find_plugins(
+    binary: TerraformBinary, configuration: Callable[[], Configuration]
+) -> list[Plugin]:
+    """Return the plugins to relay. Terraform starts the others, or says what is wrong with them.
+
+    Raises KilolockError and OSError if the directory is not initialised.
+    """
+    locked = read_lock_file(binary.directory) or {}
+    sources = [source for source in locked if without_default_host(source) in RELAYED]
+    if not sources or binary.has_development_providers:
+        return []
+    found = []
+    for source in sources:
+        name, version = without_default_host(source), locked[source].version
+        package = binary.data / "providers" / source / version / os_arch()
+        executable = find_executable(package, parse_source(source))
+        digest = package_hash(package, user_cache())
+        if (digest in locked[source].hashes or not locked[source].hashes) and all(
+            satisfies(version, text) for text in _constraints(configuration(), name)
+        ):
+            found.append(Plugin(source, executable, digest, RELAYED[name]))
+    return found
+
+
+def satisfies(version: str, constraints: str) -> bool:
+    """Tell whether a version certainly meets constraints such as ">= 5.1, < 7"."""
+    if not _RELEASE.fullmatch(version):
+        return False
+    have = [int(part) for part in version.split(".")]
+    for text in constraints.split(","):
+        match = _CONSTRAINT.fullmatch(text)
+        if match is None:
+            return False
+        given = [int(part) for part in match[2].split(".")]
+        fixed = max(len(given) - 1, 1) if match[1] == "~>" else 0
+        if have[:fixed] != given[:fixed] or not _OPERATORS[match[1]](have, [*given, 0, 0][:3]):
+            return False
+    return True
+
+
+def _constraints(configuration: Configuration, source: str) -> Iterable[str]:
+    """Yield a provider's version constraints in all modules, overridden ones included."""
+    if configuration.unreadable or configuration.unknown:
+        yield "unknown"
+    for node in configuration.nodes("required", "provider"):
+        if _may_mean(configuration, node, source):
+            versions = (item.fact("version") for item in configuration.items(node))
+            yield from (text for text in versions if text is not None)
+
+
+def _may_mean(configuration: Configuration, node: Node, source: str) -> bool:
+    """An override can replace an entry of `required_providers` with one that has no source."""
+    name = node.key.split(".")[1]
+    return configuration.providers.source_of(node) == source or source.endswith(f"/{name}")

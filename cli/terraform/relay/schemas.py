@@ -1,0 +1,125 @@
+"""The schema responses of a plugin: cached in the user's cache directory, and cut to some types.
+
+A schema in the database could have been written by any token, so it is never used here.
+"""
+
+import hashlib
+import re
+import zlib
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+from msgspec import Struct
+
+from cli.terraform.relay.plugins import Plugin
+from pyengine.provider.client import Provider
+from pyengine.provider.discovery import user_cache
+from pyengine.provider.lockfile import write_cache_file
+from pyengine.provider.process import ProviderProcess
+from pyengine.provider.proto import tfplugin_pb2 as tfplugin
+
+_FORMAT: Final = 1  # of the cache
+_MOST_FILES: Final = 24  # of up to 10 MB each
+_SWITCH: Final = re.compile(r"(?i)true|false|yes|no|on|off|[01tf]")
+_MAPS: Final = (
+    "resource_schemas",
+    "data_source_schemas",
+    "ephemeral_resource_schemas",
+    "list_resource_schemas",
+    "action_schemas",
+)
+
+
+class _Cached(Struct, frozen=True, array_like=True):
+    protocol: int
+    schema: bytes
+    identities: bytes | None  # None: the provider does not have the call
+
+
+class Schemas:
+    """What a plugin returns for its schema and its identity schemas."""
+
+    def __init__(self, cached: _Cached) -> None:
+        self.protocol = cached.protocol
+        self._schema: Any = tfplugin.GetProviderSchema.Response.FromString(cached.schema)
+        self._maps = [getattr(self._schema, name) for name in _MAPS]
+        self._identities: Any = None
+        if cached.identities is not None:
+            response = tfplugin.GetResourceIdentitySchemas.Response
+            self._identities = response.FromString(cached.identities)
+            self._maps.append(self._identities.identity_schemas)
+        prefixes = {re.escape(name.partition("_")[0]) for each in self._maps for name in each}
+        self._type = re.compile(rf"(?:{'|'.join(prefixes) or '(?!)'})(?:_\w+)?".encode())
+
+    @property
+    def is_call_optional(self) -> bool:
+        """Tell whether a process works without being asked for the schema."""
+        return bool(self._schema.server_capabilities.get_provider_schema_optional)
+
+    def cut(self, texts: Iterable[bytes]) -> None:
+        """Remove the types that no text names. Functions and unknown fields stay."""
+        named = {name for text in texts for name in self._names(text)}
+        for types in self._maps:
+            for name in set(types) - named:
+                del types[name]
+
+    def missing(self, text: bytes) -> list[str]:
+        """Return the words of a text that look like types of this provider, and have no schema."""
+        names = (name for name in self._names(text) if "_" in name)
+        return sorted(name for name in names if not any(name in types for types in self._maps))
+
+    def responses(self) -> dict[str, bytes]:
+        """Return the encoded responses by the name of their call."""
+        name = "GetSchema" if self.protocol == 5 else "GetProviderSchema"
+        found = {name: self._schema.SerializeToString()}
+        if self._identities is not None:
+            found["GetResourceIdentitySchemas"] = self._identities.SerializeToString()
+        return found
+
+    def _names(self, text: bytes) -> set[str]:
+        return {name.decode() for name in set(self._type.findall(text))}
+
+
+def read_cached(plugin: Plugin, environ: Mapping[str, str]) -> Schemas | None:
+    """Return the cached schemas. None: there are none, or the file is corrupt."""
+    path = _path(plugin, environ)
+    with suppress(OSError, msgspec.DecodeError):
+        content = memoryview(path.read_bytes())
+        if content[:4] == _checksum(content[4:]):
+            cached = msgspec.msgpack.decode(content[4:], type=_Cached)
+            with suppress(OSError):
+                path.touch()  # the file that was used longest ago is removed first
+            return Schemas(cached)
+    return None
+
+
+async def fetch(plugin: Plugin, directory: Path, environ: Mapping[str, str]) -> Schemas:
+    """Ask the plugin for its schemas, and cache them. Raises ProviderError."""
+    process = await ProviderProcess.start(plugin.executable, directory, environ)
+    async with Provider(process) as provider:
+        schema, identities = await provider.schema_responses()
+        cached = _Cached(provider.protocol, schema, identities)
+    content = msgspec.msgpack.encode(cached)
+    write_cache_file(_path(plugin, environ), _checksum(content) + content, _MOST_FILES)
+    return Schemas(cached)
+
+
+def _path(plugin: Plugin, environ: Mapping[str, str]) -> Path:
+    """A schema can depend on whether a variable is set, and on the value of a switch.
+
+    Other values may be credentials, which change in each run.
+    """
+    shape = sorted(
+        (name, value if _SWITCH.fullmatch(value) else bool(value))
+        for name, value in environ.items()
+        if re.match(plugin.variables, name)
+    )
+    key = hashlib.sha256(repr((_FORMAT, plugin.hash, shape)).encode()).hexdigest()
+    return user_cache() / "schemas" / key
+
+
+def _checksum(content: bytes | memoryview) -> bytes:
+    return zlib.crc32(content).to_bytes(4)
