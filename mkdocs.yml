@@ -27,6 +27,7 @@ nav:
       - CI: ci.md
       - Terragrunt: terragrunt.md
       - OpenTofu: opentofu.md
+      - Provider relay: provider-relay.md
       - Scoped plans: scoped-plans.md
       - Plan only what changed: changed-plans.md
       - Slices: slices.md

@@ -132,7 +132,7 @@ def plan(
 ) -> int:
     """Show what Terraform would change, planning only what changed or what you name.
 
-    Without -changed, -f and -target, this is terraform plan.
+    Without -changed, -f and -target, this is terraform plan, made faster by the provider relay.
     """
     if more_files and not scope["files"]:
         raise click.UsageError(f"unexpected argument {more_files[0]!r}; a file needs -f", ctx)

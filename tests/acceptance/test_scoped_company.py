@@ -5,10 +5,12 @@ import pytest
 from cli.terraform.plan_file import read_plan
 from tests.support.cloud import running_cloud
 from tests.support.company import ALIAS, EDITS, FILES, PROVIDER, cloud_variables
+from tests.support.relay import shown, was_relayed
 from tests.support.scoped_plans import (
     block_of,
     files_of,
     install_providers,
+    kl,
     named,
     run,
     skip_checksums,
@@ -25,7 +27,7 @@ def prod(service, tmp_path_factory):
     terraform.point_at(service.backend().address)
     install_providers(terraform, "aws", "archive")
     with running_cloud() as url:
-        terraform.variables.update(cloud_variables(url), GOGC="400")
+        terraform.variables.update(cloud_variables(url), GOGC="400", KL_LOG="info")
         for name, text in (files_of(FILES, 1) | {"providers.tf": PROVIDER + ALIAS}).items():
             terraform.write(text, name)
         terraform("init")
@@ -54,8 +56,11 @@ def test_an_edit(prod, request, name, old, new, is_complete):
     done = run(prod, f"plan -f {name} -refresh=false -allow-incomplete -out=file.plan")
     automatic = run(prod, "plan -changed -out=changed.plan")
     prod("plan", "-refresh=false", "-out=full.plan")
+    whole = run(prod, "plan -refresh=false -out=whole.plan")
     full, scoped = _changes(prod, "full.plan"), _changes(prod, "file.plan")
 
+    assert all(was_relayed(each, "aws") for each in (done, automatic, whole))
+    assert shown(kl(prod), "whole.plan") == shown(kl(prod), "full.plan")
     assert "fallback" not in done.err + automatic.err
     assert "planning again" not in done.err + automatic.err
     assert _changes(prod, "changed.plan") == full != {}
@@ -63,3 +68,26 @@ def test_an_edit(prod, request, name, old, new, is_complete):
     left_out = {block_of(address) for address in full.keys() - scoped.keys()}
     assert named(done.err, left_out) == left_out, done.err
     assert (not left_out) == is_complete, left_out
+
+
+def test_a_move_to_another_type_through_the_relay(prod, request):
+    path = prod.folder / "rule.tf"
+    request.addfinalizer(lambda: prod("state", "rm", "aws_security_group_rule.ssh"))
+    request.addfinalizer(path.unlink)
+    common = "security_group_id = aws_security_group.web.id\nfrom_port = 22\nto_port = 22\n"
+    path.write_text(
+        f'resource "aws_security_group_rule" "ssh" {{\n{common}'
+        'type = "ingress"\nprotocol = "tcp"\ncidr_blocks = ["10.0.0.0/8"]\n}\n'
+    )
+    prod.apply(None, "-refresh=false")
+    path.write_text(
+        f'resource "aws_vpc_security_group_ingress_rule" "ssh" {{\n{common}'
+        'ip_protocol = "tcp"\ncidr_ipv4 = "10.0.0.0/8"\n}\n'
+        "moved {\nfrom = aws_security_group_rule.ssh\n"
+        "to = aws_vpc_security_group_ingress_rule.ssh\n}\n"
+    )
+    done = run(prod, "plan -refresh=false -out=whole.plan")
+    prod("plan", "-refresh=false", "-out=full.plan")
+    assert was_relayed(done, "aws")
+    assert "moved from aws_security_group_rule.ssh" in done.out
+    assert shown(kl(prod), "whole.plan") == shown(prod, "full.plan")

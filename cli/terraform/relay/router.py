@@ -4,53 +4,58 @@ The first provider call on a connection chooses its destination, so the order of
 does not matter:
 
 - Schema calls go to a server that has the cached responses.
-- Calls that need no configuration go to one shared process, which is never configured. Terraform
-  does not close its connections to an attached provider, so a process for each would stay.
-- The call that configures a provider gets a new process, which no other connection ever reaches.
+- Calls that need no configuration share one unconfigured process. Terraform does not close its
+  connections to an attached provider, so a process for each of them would stay in memory.
+- The call that configures a provider gets a process that no other connection reaches from then on:
+  the shared one if it is idle, or else a new one.
 
-If a later call needs a destination further down this list, we send HTTP/2's GOAWAY instead of
-passing the call on. gRPC then repeats that call on a new connection.
+If a later call needs another destination, we send HTTP/2's GOAWAY instead of passing the call on.
+gRPC then repeats that call on a new connection.
 """
 
 import asyncio
 import re
 import socket
-import struct
 import sys
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Mapping
 from contextlib import suppress
+from dataclasses import dataclass, field
 from enum import IntEnum
 from pathlib import Path
 from typing import Final
 
 import hpack
 
+from cli.terraform.relay import http2
 from pyengine.provider.errors import ProviderError
 from pyengine.provider.process import ProviderProcess
 
-# HTTP/2, RFC 9113. A frame starts with its length (3 bytes), type, flags and stream (4 bytes).
-_PREFACE_LENGTH: Final = 24
-_HEADER_LENGTH: Final = 9
-_HEADERS: Final = 1
-_END_STREAM, _END_HEADERS = 1, 4
-_EMPTY_SETTINGS: Final = bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
-_SETTINGS_ACK: Final = bytes([0, 0, 0, 4, 1, 0, 0, 0, 0])
-_GOAWAY: Final = bytes([0, 0, 8, 7, 0, 0, 0, 0, 0])
+
+class _Need(IntEnum):
+    """What a call needs. A destination also serves the lower needs."""
+
+    SCHEMA = 0
+    PROCESS = 1
+    OWN_PROCESS = 2
 
 
-class _Destination(IntEnum):
-    CACHE = 0
-    SHARED = 1
-    OWN = 2
-
-
-_CALLS: Final = {
-    _Destination.CACHE: re.compile(r"Get(Provider)?Schema|GetResourceIdentitySchemas"),
-    _Destination.SHARED: re.compile(
+_NEEDS: Final = {
+    _Need.SCHEMA: re.compile(r"Get(Provider)?Schema|GetResourceIdentitySchemas"),
+    _Need.PROCESS: re.compile(
         r"Validate\w+|PrepareProviderConfig|GetMetadata|GetFunctions|CallFunction|Stop(Provider)?"
     ),
-    _Destination.OWN: re.compile(r"Configure(Provider)?"),
+    _Need.OWN_PROCESS: re.compile(r"Configure(Provider)?"),
 }
+_Frames = AsyncIterator[tuple[bytes, _Need | None]]
+
+
+@dataclass
+class _Destination:
+    """A gRPC server. calls: the connection and stream of each unfinished call, while shared."""
+
+    serves: _Need
+    socket: Awaitable[str]
+    calls: set[tuple[asyncio.StreamWriter, int]] = field(default_factory=set)
 
 
 class _RelayError(Exception):
@@ -66,88 +71,98 @@ class Router:
         """directory, environ: as Terraform would pass them. cache: the schema server's socket."""
         self.failure: str | None = None
         self._executable, self._directory, self._environ = executable, directory, environ
-        self._cache = cache
+        self._cache = _Destination(_Need.SCHEMA, asyncio.create_task(asyncio.sleep(0, cache)))
+        self._shared: _Destination | None = None
         self._processes: list[ProviderProcess] = []
-        self._connections: set[asyncio.Task[None]] = set()
-        self._shared: asyncio.Task[str] | None = None
+        self._tasks: set[asyncio.Task[object]] = set()
         self._client: bytes | None = None
 
     def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve a new connection in the background."""
-        self._connections.add(asyncio.create_task(self._serve(reader, writer)))
+        self._tasks.add(asyncio.create_task(self._serve(reader, writer)))
 
     async def close(self) -> str:
         """End all connections and processes. Return the panic message of one that crashed."""
-        tasks = [*self._connections, *filter(None, [self._shared])]
-        for task in tasks:
+        for task in self._tasks:
             task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await asyncio.gather(*self._tasks, return_exceptions=True)
         await asyncio.gather(*(process.kill() for process in self._processes))
         outputs = (process.output for process in self._processes)
         panics = (re.search(r"(?ms)^(?:panic|fatal error): .*", output) for output in outputs)
         return next((panic[0] for panic in panics if panic), "")
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve(self, reader: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
         try:
             # go-plugin first connects without sending anything, and Terraform just exits.
             with suppress(asyncio.IncompleteReadError, ConnectionResetError, BrokenPipeError):
-                await self._route(reader, writer)
+                await self._route(reader, client)
         except (_RelayError, ProviderError) as exc:
             self.failure = self.failure or str(exc)
         except Exception as exc:  # noqa: BLE001 - whatever it was, a plain run follows
             self.failure = self.failure or repr(exc)
         finally:
-            writer.close()
+            client.close()
 
-    async def _route(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        held = [await reader.readexactly(_PREFACE_LENGTH)]
-        self._require_first_client(writer)
-        writer.write(_EMPTY_SETTINGS)  # gRPC waits for the server's settings before its first call
-        calls, destination = _calls(reader), None
-        while destination is None:
-            frame, destination = await anext(calls)
+    async def _route(self, reader: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
+        held = [await reader.readexactly(http2.PREFACE_LENGTH)]
+        self._require_first_client(client)
+        client.write(http2.EMPTY_SETTINGS)  # gRPC waits for settings before its first call
+        frames, need = _frames(reader), None
+        while need is None:
+            frame, need = await anext(frames)
             held.append(frame)
         with suppress(ValueError):  # the destination did not send those settings
-            held.remove(_SETTINGS_ACK)
-        far_reader, far_writer = await asyncio.open_unix_connection(await self._find(destination))
-        far_writer.write(b"".join(held))
-        if destination is _Destination.OWN:
-            requests, responses = _copy(reader, far_writer), _copy(far_reader, writer)
+            held.remove(http2.SETTINGS_ACK)
+        destination, stream = self._choose(need), http2.stream_of(held[-1])
+        destination.calls.add((client, stream))
+        responses, server = await asyncio.open_unix_connection(await destination.socket)
+        server.write(b"".join(held))
+        if need is _Need.OWN_PROCESS:
+            up, down = _copy(reader, server), _copy(responses, client)
         else:
-            requests = _pass_calls(calls, destination, _stream(held[-1]), writer, far_writer)
-            responses = _copy_frames(far_reader, writer)
-        asking, responding = asyncio.create_task(requests), asyncio.create_task(responses)
+            up = _pass_calls(frames, destination, stream, client, server)
+            down = _pass_responses(responses, destination, client)
+        asking, responding = asyncio.create_task(up), asyncio.create_task(down)
         try:
             await asyncio.wait([asking, responding], return_when=asyncio.FIRST_COMPLETED)
             if not asking.done():
-                responding.exception()
-                raise _RelayError("the plugin closed its connection")
+                raise _RelayError("the plugin closed its connection") from responding.exception()
             asking.result()
         finally:
             asking.cancel()
             responding.cancel()
-            far_writer.close()
+            server.close()
 
-    def _require_first_client(self, writer: asyncio.StreamWriter) -> None:
-        """Refuse a Terraform that an `external` program starts. It inherits our address, but its
-        providers need its own directory and credentials.
+    def _require_first_client(self, client: asyncio.StreamWriter) -> None:
+        """Refuse a Terraform that an `external` program starts.
+
+        It inherits our address, but its providers need its own directory and credentials.
         """
         option = (0, 2) if sys.platform == "darwin" else (socket.SOL_SOCKET, socket.SO_PEERCRED)
-        pid = writer.get_extra_info("socket").getsockopt(*option, 12)[:4]
+        pid = client.get_extra_info("socket").getsockopt(*option, 12)[:4]
         self._client = self._client or pid
         if pid != self._client:
             raise _RelayError("a second Terraform process connected")
 
-    async def _find(self, destination: _Destination) -> str:
-        """Return the socket for a connection."""
+    def _choose(self, need: _Need) -> _Destination:
+        """Return the destination for a connection's first call."""
         if self.failure:
             raise _RelayError(self.failure)
-        if destination is _Destination.CACHE:
+        if need is _Need.SCHEMA:
             return self._cache
-        if destination is _Destination.OWN:
-            return await self._start()
-        self._shared = self._shared or asyncio.create_task(self._start())
-        return await asyncio.shield(self._shared)
+        if need is _Need.PROCESS:
+            self._shared = self._shared or self._new(need)
+            return self._shared
+        if self._shared is None or self._shared.calls:
+            return self._new(need)
+        taken, self._shared = self._shared, None
+        taken.serves = need
+        return taken
+
+    def _new(self, need: _Need) -> _Destination:
+        task = asyncio.create_task(self._start())
+        self._tasks.add(task)
+        return _Destination(need, task)
 
     async def _start(self) -> str:
         process = await ProviderProcess.start(self._executable, self._directory, self._environ)
@@ -158,33 +173,25 @@ class Router:
         return handshake.target.removeprefix("unix:")
 
 
-_Calls = AsyncIterator[tuple[bytes, _Destination | None]]
-
-
-async def _calls(reader: asyncio.StreamReader) -> _Calls:
-    """Yield each frame, with a destination if it starts a provider call."""
+async def _frames(reader: asyncio.StreamReader) -> _Frames:
+    """Yield each of Terraform's frames, with a need if it starts a provider call."""
     decoder = hpack.Decoder()
     while True:
-        frame, destination = await _read_frame(reader), None
-        if frame[3] == _HEADERS:
-            if frame[4] & ~_END_STREAM != _END_HEADERS:
-                raise _RelayError("Terraform sent padded or continued headers")
-            path = dict(decoder.decode(frame[_HEADER_LENGTH:], raw=True))[b":path"].decode()
-            destination = _destination(path) if path.startswith("/tfplugin") else None
-        yield frame, destination
+        frame = await http2.read_frame(reader)
+        service, _, call = http2.path_of(frame, decoder).rpartition("/")
+        yield frame, _need(call) if service.startswith("/tfplugin") else None
 
 
-def _destination(path: str) -> _Destination:
-    name = path.rpartition("/")[2]
-    for destination, names in _CALLS.items():
-        if names.fullmatch(name):
-            return destination
+def _need(call: str) -> _Need:
+    for need, names in _NEEDS.items():
+        if names.fullmatch(call):
+            return need
     # For example, gRPC connected again after the configured process had ended.
-    raise _RelayError(f"Terraform called {name} on a connection without a configuration")
+    raise _RelayError(f"Terraform called {call} on a connection without a configuration")
 
 
 async def _pass_calls(
-    calls: _Calls,
+    frames: _Frames,
     destination: _Destination,
     last_stream: int,
     client: asyncio.StreamWriter,
@@ -192,31 +199,31 @@ async def _pass_calls(
 ) -> None:
     """Pass frames on until a call needs another destination. Then let the earlier calls finish."""
     is_open = True
-    async for frame, needed in calls:
-        if is_open and needed is not None and needed > destination:
-            is_open = False
-            client.write(_GOAWAY + struct.pack(">II", last_stream, 0))
-        if is_open or _stream(frame) <= last_stream:
-            last_stream = max(last_stream, _stream(frame))
+    async for frame, need in frames:
+        stream = http2.stream_of(frame)
+        if is_open and need is not None:
+            is_open = need <= destination.serves < _Need.OWN_PROCESS
+            if is_open:
+                destination.calls.add((client, stream))
+            else:
+                client.write(http2.goaway(last_stream))
+        if is_open or stream <= last_stream:
+            last_stream = max(last_stream, stream)
             server.write(frame)
 
 
-# HTTP/2's flow control bounds what is buffered, so these need not wait for a slow reader.
+async def _pass_responses(
+    reader: asyncio.StreamReader, destination: _Destination, client: asyncio.StreamWriter
+) -> None:
+    """Pass whole frames, so that a GOAWAY never lands inside one."""
+    while True:
+        frame = await http2.read_frame(reader)
+        if http2.ends_call(frame):
+            destination.calls.discard((client, http2.stream_of(frame)))
+        client.write(frame)
+
+
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """HTTP/2's flow control bounds what is buffered, so this need not wait for a slow reader."""
     while data := await reader.read(1 << 18):
         writer.write(data)
-
-
-async def _copy_frames(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Copy whole frames, so that a GOAWAY never lands inside one."""
-    while True:
-        writer.write(await _read_frame(reader))
-
-
-async def _read_frame(reader: asyncio.StreamReader) -> bytes:
-    header = await reader.readexactly(_HEADER_LENGTH)
-    return header + await reader.readexactly(int.from_bytes(header[:3]))
-
-
-def _stream(frame: bytes) -> int:
-    return int.from_bytes(frame[5:_HEADER_LENGTH])
