@@ -18,7 +18,7 @@ from typing import Any, BinaryIO
 from cli.planning.hints import print_output
 from cli.planning.relaying import run_relayed, texts_of_file, texts_of_plan
 from cli.planning.root_module import RootModule
-from cli.planning.rounds import CHANGES
+from cli.planning.rounds import CHANGES, pass_progress
 from cli.terraform import flags
 
 
@@ -44,8 +44,10 @@ def run_whole(root: RootModule, args: Sequence[str]) -> int:
             return texts_of_file(root.directory / args[-1])
         return texts_of_plan(root, root.configuration, root.state.slice_name)
 
-    run_relayed(root, attempt, texts, variables=variables)
     stream = sys.stdout if is_json else sys.stderr
+    if not stream:  # it is closed
+        return root.binary.run(args, variables=variables)
+    run_relayed(root, attempt, texts, variables=variables)
     stream.buffer.write(held)
     stream.flush()
     return code
@@ -53,20 +55,11 @@ def run_whole(root: RootModule, args: Sequence[str]) -> int:
 
 @contextmanager
 def _holding_json(held: bytearray) -> Iterator[dict[str, Any]]:
-    """Pass on the lines of standard output up to the first error."""
+    """Pass on the progress lines of standard output, and collect the others."""
     # Not a pipe: if kl is killed, Terraform must still be able to release its lock.
     with tempfile.NamedTemporaryFile() as file, Path(file.name).open("rb") as unread:
-
-        def watch(_: object) -> None:
-            held.extend(unread.read())
-            error = held.find(b'"@level":"error"')
-            end = held.rfind(b"\n", 0, len(held) if error < 0 else error) + 1
-            with suppress(OSError):  # a closed pipe must not end the relay before Terraform
-                print_output(bytes(held[:end]))
-            del held[:end]
-
-        yield {"stdout": file, "watch": watch}
-        watch(None)
+        yield {"stdout": file, "watch": lambda _: pass_progress(unread, print_output)}
+        held.extend(unread.read())
 
 
 @contextmanager

@@ -3,7 +3,6 @@
 import logging
 import re
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 from zipfile import BadZipFile, ZipFile
@@ -13,6 +12,7 @@ from cli.configuration.graph import Configuration
 from cli.planning.hints import print_notice
 from cli.planning.root_module import RootModule
 from cli.terraform.relay.plugins import find_plugins, is_enabled
+from pyengine.errors import KilolockError
 
 # Runs Terraform with more environment variables. Returns its errors if it has failed.
 Attempt = Callable[[Mapping[str, str]], bytes]
@@ -35,28 +35,30 @@ def run_relayed(
     directory, variables: as the attempt passes them to `TerraformBinary.run`.
     """
     binary = root.binary
-    environ = binary.environment(variables)
-    if not is_enabled(environ):
+    environ, before = binary.environment(variables), len(binary.interrupts)
+    is_wanted = is_enabled(environ)
+    try:
+        plugins = find_plugins(binary, lambda: root.configuration) if is_wanted else []
+        named = texts() if plugins else None
+    except (KilolockError, OSError, ValueError) as exc:  # Terraform says what the user must know
+        plugins = []
+        _LOG.info("not used: %s", exc)
+    if not plugins:
         attempt({})
         return
-    with ExitStack() as stack:
-        session = None
-        try:
-            if plugins := find_plugins(binary, lambda: root.configuration):
-                from cli.terraform.relay.session import Session  # gRPC takes time to import
+    from cli.terraform.relay.session import Session  # gRPC takes time to import
 
-                session = Session(directory or binary.directory, environ)
-                stack.enter_context(session.serving(plugins, texts()))
-                _LOG.info("serving %s", ", ".join(session.addresses) or "no provider")
-        except Exception as exc:  # noqa: BLE001 - Terraform reports what the user must know
-            session = None
-            _LOG.info("not used: %r", exc)
-        errors = attempt(session.variables if session else {})
-        failure = session and session.failure(errors)
-    if session and failure and not binary.interrupts:
+    session = Session(directory or binary.directory, environ)
+    with session.serving(plugins, named):
+        failure = session.failure(attempt(session.variables))
+    _LOG.info("served %s", ", ".join(session.attached) or "no provider")
+    if failure and not binary.interrupts[before:]:
         for line in "\n".join(session.panics).splitlines():
             print_notice(line.expandtabs())
-        print_notice(f"running {binary.name} again without the provider relay: {failure}")
+        print_notice(
+            f"ignore the output above; running {binary.name} again without the provider relay:"
+            f" {failure}"
+        )
         attempt({})
 
 

@@ -194,7 +194,7 @@ class Workplace:
                 args,
                 self._directory,
                 self._variables | dict(attach),
-                progress and (lambda _: _pass_progress(unread, progress)),
+                progress and (lambda _: pass_progress(unread, progress)),
                 stdin=subprocess.DEVNULL,
                 stdout=file,
                 stderr=None if terraform_flags.is_on(args, "-json") else subprocess.STDOUT,
@@ -244,7 +244,7 @@ class Workplace:
         return texts_of_plan(root, copy, self.run.name)
 
 
-def _pass_progress(unread: BinaryIO, progress: Callable[[bytes], None]) -> None:
+def pass_progress(unread: BinaryIO, progress: Callable[[bytes], None]) -> None:
     """Pass on all that ends in a line of progress. The rest may be a plan that is not final."""
     start, text = unread.tell(), unread.read(1 << 22)
     length = passed = 0

@@ -139,7 +139,11 @@ class TerraformBinary:
         """Return what a command prints. Raises `terraform_failed`."""
         quiet = {**(variables or {}), "CHECKPOINT_DISABLE": "1", f"TF_CLI_ARGS_{args[0]}": None}
         with tempfile.TemporaryFile() as file:
-            if self.run(args, directory, quiet, stdin=subprocess.DEVNULL, stdout=file):
+            before = len(self.interrupts)
+            code = self.run(args, directory, quiet, stdin=subprocess.DEVNULL, stdout=file)
+            if self.interrupts[before:]:  # a short command may finish regardless
+                raise KeyboardInterrupt
+            if code:
                 raise KilolockError("terraform_failed", f"{self.name} {args[0]} failed")
             file.seek(0)
             return file.read()

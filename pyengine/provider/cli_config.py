@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -32,9 +33,8 @@ def read_cli_config(environ: Mapping[str, str], home: str) -> CliConfig:
     xdg = environ.get("XDG_CONFIG_HOME") or f"{home}/.config"
     usual = (f"{home}/.tofurc", f"{home}/.terraformrc", f"{xdg}/opentofu/tofurc")
     directories = (Path(home, ".terraform.d"), Path(xdg, "opentofu"))
-    more = [str(path) for each in directories for path in sorted(each.glob("*.tfrc*"))]
-    more = [path for path in more if path.endswith((".tfrc", ".tfrc.json"))]
-    paths = (named,) if named else (*usual, *more)
+    more = [path for each in directories for path in sorted(each.glob("*.tfrc*"))]
+    paths = (named,) if named else (*usual, *map(str, filter(_is_about_providers, more)))
     config = hcl.Body([entry for path in paths for entry in _read(Path(path)).entries])
     caches = [
         _VARIABLE.sub(lambda name: environ.get(name[1] or name[2], ""), path)
@@ -50,6 +50,15 @@ def read_cli_config(environ: Mapping[str, str], home: str) -> CliConfig:
             if isinstance(folder, str)
         },
     )
+
+
+def _is_about_providers(path: Path) -> bool:
+    """The other files, such as those with credentials, may be unreadable without harm."""
+    with suppress(OSError):
+        return path.name.endswith((".tfrc", ".tfrc.json")) and bool(
+            re.search(rb"provider_installation|plugin_cache_dir", path.read_bytes())
+        )
+    return False
 
 
 def _read(path: Path) -> hcl.Body:

@@ -30,8 +30,8 @@ _LONGEST_SOCKET_PATH: Final = 107
 _SHORTEST_CERTIFICATE: Final = 50
 _LOG: Final = logging.getLogger("kilolock.provider")
 
-# $1 is the socket folder, $2 the program. $$ is its process ID, also in the inner shells, and the
-# ID of its process group if it has its own.
+# $1 is the socket folder, $2 the program, $3 its input. $$ is its process ID, also in the inner
+# shells, and the ID of its process group if it has its own.
 _START: Final = """
 exec 3<&0
 ( (
@@ -41,7 +41,7 @@ exec 3<&0
     rm -rf -- "$1"
     kill -KILL -$$
 ) >/dev/null 2>&1 & )
-exec "$2" </dev/null 3<&-
+exec "$2" <"$3" 3<&-
 """
 
 
@@ -73,12 +73,13 @@ class ProviderProcess:
         """Start a program in `folder`, by default the current one. Does not wait for it.
 
         environ: start it as Terraform would, with this environment and in our process group, so
-        that a credential helper can prompt on the terminal.
+        that a credential helper can prompt on the terminal. Its children then outlive it.
         """
         sockets = socket_directory()
+        stdin = os.ttyname(0) if environ is not None and _has_terminal() else os.devnull
         try:
             process = await asyncio.create_subprocess_exec(
-                *("/bin/sh", "-c", _START, "sh", sockets, executable),
+                *("/bin/sh", "-c", _START, "sh", sockets, executable, stdin),
                 stdin=asyncio.subprocess.PIPE,
                 stdout=asyncio.subprocess.PIPE,
                 stderr=asyncio.subprocess.PIPE,
@@ -160,6 +161,10 @@ class ProviderProcess:
                 _LOG.debug("%s: %s", self._name, text)
         if has_handshake and not self._first_line.done():
             self._first_line.set_result("")
+
+
+def _has_terminal() -> bool:
+    return os.isatty(0) and os.access(os.ttyname(0), os.R_OK)
 
 
 def socket_directory() -> str:

@@ -170,7 +170,7 @@ def test_errors_are_terraforms_own(pet):
     assert "random_pet" in own.err.rpartition("Did you mean")[2]
     assert (done.exit_code, done.err.count("Error:"), done.err.endswith(own.err)) == (1, 1, True)
 
-    pet.write('resource "random_pet" "a" { lenght = 1 }\n')
+    pet.write('resource "random_pet" "a" { lenght = random_seed }\n')
     own, done = pet.attempt("plan"), relaying(pet).attempt("plan")
     assert (done.exit_code, was_relayed(done, "random"), done.err.endswith(own.err)) == (1, 1, 1)
     own, done = pet.attempt("plan", "-json"), relaying(pet).attempt("plan", "-json")

@@ -18,6 +18,7 @@ import pytest
 from cli.terraform.relay.plugins import satisfies
 from tests.support.relay import relaying, running_api, was_relayed
 from tests.support.scoped_plans import install_providers
+from tests.support.terraform import OLD_BINARIES, Terraform, programs
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.slow
@@ -150,23 +151,63 @@ def test_errors_have_the_width_of_the_terminal(pet):
 
     pet.write('resource "random_pet" "a" { lenght = 1 }\n')
     own, relayed = on_terminal(pet), on_terminal(relaying(pet))
-    assert b"serving" in relayed
+    assert b"served registry" in relayed
     assert b"not expected here" not in own  # it is wrapped
     assert relayed.endswith(own)
 
 
-def test_a_nested_terraform_gets_its_own_provider(terraform):
+@pytest.mark.parametrize(
+    "outer", [PET, "# It has no random_pet any more.\n"], ids=["used", "unused"]
+)
+def test_a_nested_terraform_gets_its_own_provider(terraform, outer):
     install_providers(terraform, "random", "external")
     terraform.write(PET, "inner/main.tf")
-    terraform.write(f"""{PET}
+    terraform.write(f"""
         data "external" "a" {{
           program = ["sh", "-c", "{terraform.program[0]} -chdir=inner plan >&2 && echo {{}}"]
         }}
     """)
+    terraform.write(PET, "outer.tf")
     terraform("init")
+    terraform.write(outer, "outer.tf")
     terraform("-chdir=inner", "init")
     done = relaying(terraform).attempt("plan")
     assert (done.exit_code, "a second Terraform process" in done.err) == (0, True), done
+
+
+@pytest.mark.parametrize(
+    "binary",
+    [programs().get("terraform"), *OLD_BINARIES[:1]],
+    ids=["new", "old"][: 1 + bool(OLD_BINARIES)],
+)
+def test_a_socket_that_terraform_cannot_reach(binary, backend, tmp_path):
+    terraform = Terraform(tmp_path / "root", binary or pytest.skip("terraform is not installed"))
+    terraform.point_at(backend.address)
+    install_providers(terraform, "random")
+    terraform.write(PET)
+    terraform("init")
+    terraform.write(
+        "#!/bin/sh\n"
+        '[ -z "$TF_REATTACH_PROVIDERS" ] ||\n'
+        'TF_REATTACH_PROVIDERS=$(echo "$TF_REATTACH_PROVIDERS" | sed \'s|/0"|/absent"|\')\n'
+        f'exec {binary[0]} "$@"\n',
+        "container",
+    )
+    (terraform.folder / "container").chmod(0o755)
+    done = relaying(terraform, KL_IAC_BIN=str(terraform.folder / "container")).attempt("plan")
+    assert (done.exit_code, "cannot reach its socket" in done.err) == (0, True), done
+
+
+@pytest.mark.parametrize("name", ["SIGINT", "SIGTERM"])
+def test_a_signal_before_the_plan_stops_an_apply(pet, backend, name):
+    fault = f"""
+import os, signal
+from cli.http_client import HttpClient
+read = HttpClient.read_state
+HttpClient.read_state = lambda *args: (os.kill(os.getpid(), signal.{name}), read(*args))[1]
+"""
+    done = relaying(pet, fault).attempt("apply", "-f", "main.tf", "-auto-approve")
+    assert (done.exit_code > 128, backend.get().status_code) == (True, 404), done
 
 
 @pytest.fixture
@@ -184,6 +225,7 @@ def waiting(terraform, backend, request):
             wait_for(lambda: not any(map(_is_alive, processes)))
             assert backend.lock({"ID": "probe"}).is_success
             wait_for(lambda: not list(Path(temporary).glob("*/plugin*")))
+            wait_for(lambda: not list(Path(temporary).glob("*/0")))
 
 
 def _is_alive(process):

@@ -77,6 +77,8 @@ def find_plugins(
         name, version = without_default_host(source), locked[source].version
         package = binary.data / "providers" / source / version / os_arch()
         executable = find_executable(package, parse_source(source))
+        if not all(path.is_file() for path in package.rglob("*") if path.is_symlink()):
+            continue  # Terraform cannot hash it
         digest = package_hash(package, user_cache())
         if (digest in locked[source].hashes or not locked[source].hashes) and all(
             satisfies(version, text) for text in _constraints(configuration(), name)

@@ -16,6 +16,7 @@ gRPC then repeats that call on a new connection.
 import asyncio
 import re
 import socket
+import subprocess
 import sys
 from collections.abc import AsyncIterator, Awaitable, Mapping
 from contextlib import suppress
@@ -28,7 +29,7 @@ import hpack
 
 from cli.terraform.relay import http2
 from pyengine.provider.errors import ProviderError
-from pyengine.provider.process import ProviderProcess
+from pyengine.provider.process import MAGIC_COOKIE, ProviderProcess
 
 
 class _Need(IntEnum):
@@ -75,7 +76,7 @@ class Router:
         self._shared: _Destination | None = None
         self._processes: list[ProviderProcess] = []
         self._tasks: set[asyncio.Task[object]] = set()
-        self._client: bytes | None = None
+        self.client: int | None = None  # the process ID of Terraform
 
     def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve a new connection in the background."""
@@ -105,7 +106,7 @@ class Router:
 
     async def _route(self, reader: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
         held = [await reader.readexactly(http2.PREFACE_LENGTH)]
-        self._require_first_client(client)
+        self._require_our_terraform(client)
         client.write(http2.EMPTY_SETTINGS)  # gRPC waits for settings before its first call
         frames, need = _frames(reader), None
         while need is None:
@@ -133,15 +134,17 @@ class Router:
             responding.cancel()
             server.close()
 
-    def _require_first_client(self, client: asyncio.StreamWriter) -> None:
+    def _require_our_terraform(self, client: asyncio.StreamWriter) -> None:
         """Refuse a Terraform that an `external` program starts.
 
         It inherits our address, but its providers need its own directory and credentials.
         """
         option = (0, 2) if sys.platform == "darwin" else (socket.SOL_SOCKET, socket.SO_PEERCRED)
-        pid = client.get_extra_info("socket").getsockopt(*option, 12)[:4]
-        self._client = self._client or pid
-        if pid != self._client:
+        credentials = client.get_extra_info("socket").getsockopt(*option, 12)
+        pid = int.from_bytes(credentials[:4], sys.byteorder)
+        if self.client is None and not _is_below_plugin(pid):
+            self.client = pid
+        if pid != self.client:
             raise _RelayError("a second Terraform process connected")
 
     def _choose(self, need: _Need) -> _Destination:
@@ -171,6 +174,15 @@ class Router:
         if handshake.certificate or not handshake.target.startswith("unix:"):
             raise _RelayError("the plugin does not listen on a plain Unix socket")
         return handshake.target.removeprefix("unix:")
+
+
+def _is_below_plugin(pid: int) -> bool:
+    """Tell whether a process has inherited the environment of a provider plugin."""
+    if sys.platform == "darwin":
+        environment = subprocess.check_output(["/bin/ps", "-Eww", "-p", str(pid)])
+    else:
+        environment = Path(f"/proc/{pid}/environ").read_bytes()
+    return MAGIC_COOKIE.encode() in environment
 
 
 async def _frames(reader: asyncio.StreamReader) -> _Frames:

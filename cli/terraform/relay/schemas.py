@@ -24,6 +24,7 @@ from pyengine.provider.proto import tfplugin_pb2 as tfplugin
 _FORMAT: Final = 1  # of the cache
 _MOST_FILES: Final = 24  # of up to 10 MB each
 _SWITCH: Final = re.compile(r"(?i)true|false|yes|no|on|off|[01tf]")
+_INVALID_TYPE: Final = re.compile(rb"Invalid (resource|data|ephemeral|action|list)")
 _MAPS: Final = (
     "resource_schemas",
     "data_source_schemas",
@@ -51,6 +52,7 @@ class Schemas:
             response = tfplugin.GetResourceIdentitySchemas.Response
             self._identities = response.FromString(cached.identities)
             self._maps.append(self._identities.identity_schemas)
+        self._removed: set[str] = set()
         prefixes = {re.escape(name.partition("_")[0]) for each in self._maps for name in each}
         self._type = re.compile(rf"(?:{'|'.join(prefixes) or '(?!)'})(?:_\w+)?".encode())
 
@@ -65,11 +67,17 @@ class Schemas:
         for types in self._maps:
             for name in set(types) - named:
                 del types[name]
+                self._removed.add(name)
 
-    def missing(self, text: bytes) -> list[str]:
-        """Return the words of a text that look like types of this provider, and have no schema."""
-        names = (name for name in self._names(text) if "_" in name)
-        return sorted(name for name in names if not any(name in types for types in self._maps))
+    def missing(self, errors: bytes) -> list[str]:
+        """Return the types in Terraform's errors that were cut, or that may be misspelt.
+
+        For a misspelt type, Terraform suggests a name from the whole schema.
+        """
+        names = self._names(errors)
+        if not _INVALID_TYPE.search(errors):
+            return sorted(names & self._removed)
+        return sorted(n for n in names if "_" in n and not any(n in types for types in self._maps))
 
     def responses(self) -> dict[str, bytes]:
         """Return the encoded responses by the name of their call."""

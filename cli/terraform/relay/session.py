@@ -1,13 +1,15 @@
 """The relay for one run of Terraform. It works in a thread, while the main thread waits."""
 
 import asyncio
-import os
-import shutil
+import logging
+import re
+import resource
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack, contextmanager
+from contextlib import AsyncExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import Any
+from subprocess import PIPE
+from typing import Any, Final
 
 import grpc
 import msgspec
@@ -17,33 +19,40 @@ from cli.terraform.relay.plugins import Plugin
 from cli.terraform.relay.router import Router
 from pyengine.provider.process import socket_directory
 
+_LOG: Final = logging.getLogger("kilolock.relay")
+_OPEN_FILES: Final = 10_000  # each provider configuration takes about ten
+
 
 class Session:
-    """The relayed providers of a run.
-
-    addresses: how Terraform reaches each source. panics: of plugins that crashed, after the run.
-    """
+    """The relayed providers of a run. panics: of plugins that crashed, known after the run."""
 
     def __init__(self, directory: Path, environ: Mapping[str, str]) -> None:
         """directory, environ: of the Terraform process."""
         self.panics: list[str] = []
         self._directory, self._environ = directory, environ
-        self.addresses: dict[str, dict[str, Any]] = {}
-        self._served: list[tuple[Router, schemas.Schemas]] = []
+        self._addresses: dict[str, dict[str, Any]] = {}
+        self._served: dict[str, tuple[Router, schemas.Schemas]] = {}
 
     @property
     def variables(self) -> dict[str, str]:
         """Return the environment variable that makes Terraform attach."""
-        addresses = msgspec.json.encode(self.addresses).decode()
-        return {"TF_REATTACH_PROVIDERS": addresses} if self.addresses else {}
+        addresses = msgspec.json.encode(self._addresses).decode()
+        return {"TF_REATTACH_PROVIDERS": addresses} if self._addresses else {}
+
+    @property
+    def attached(self) -> list[str]:
+        """Return the sources of the providers that Terraform has connected to."""
+        return [source for source, (router, _) in self._served.items() if router.client]
 
     def failure(self, errors: bytes) -> str | None:
         """Return why the run must be repeated without the relay. errors: of a failed run."""
-        for router, served in self._served:
+        for router, served in self._served.values():
             if router.failure:
                 return router.failure
             if missing := served.missing(errors):
                 return f"the error names {missing[0]}, which is not in the relay's schema"
+        if self._served and re.search(rb"(?i)reattach", errors):  # as from inside a container
+            return "Terraform cannot reach its socket"
         return None
 
     @contextmanager
@@ -54,7 +63,9 @@ class Session:
             thread.submit(loop.run_forever)
             start = asyncio.run_coroutine_threadsafe(self._start(stack, plugins, texts), loop)
             try:
-                start.result()
+                if error := start.exception():
+                    self._addresses.clear()
+                    _LOG.info("not used: %r", error)
                 yield
             finally:
                 start.cancel()  # after Ctrl-C
@@ -67,8 +78,17 @@ class Session:
     async def _start(
         self, stack: AsyncExitStack, plugins: Sequence[Plugin], texts: Sequence[bytes] | None
     ) -> None:
+        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        with suppress(OSError, ValueError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(_OPEN_FILES, hard)), hard))
         sockets = socket_directory()  # mode 0700: a configured provider holds credentials
-        stack.callback(shutil.rmtree, sockets, ignore_errors=True)
+        # It removes the sockets even if kl is killed, and is the process that Terraform may kill.
+        cleaner = await asyncio.create_subprocess_exec(
+            *("/bin/sh", "-c", 'read -r _; rm -rf -- "$0"', sockets),
+            stdin=PIPE,
+            start_new_session=True,
+        )
+        stack.push_async_callback(cleaner.communicate, b"\n")
         for number, plugin in enumerate(plugins):
             served = await self._find_schemas(plugin, texts)
             if served is None or not served.is_call_optional:
@@ -80,11 +100,11 @@ class Session:
             router = Router(plugin.executable, self._directory, self._environ, cache)
             stack.push_async_callback(self._close, router)
             stack.callback((await asyncio.start_unix_server(router.accept, front)).close)
-            self._served.append((router, served))
-            self.addresses[plugin.source] = {
+            self._served[plugin.source] = router, served
+            self._addresses[plugin.source] = {
                 "Protocol": "grpc",
                 "ProtocolVersion": served.protocol,
-                "Pid": os.getpid(),
+                "Pid": cleaner.pid,
                 "Test": True,  # or Terraform would kill that process, and assume protocol 5
                 "Addr": {"Network": "unix", "String": front},
             }
