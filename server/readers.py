@@ -38,6 +38,7 @@ REPORTS: Final = frozenset(
         "list_current_drift",
         "list_deleted_states",
         "list_drift",
+        "list_drift_rules",
         "list_environments",
         "list_resources",
         "list_rules",

@@ -6,7 +6,7 @@ from typing import Any, Final
 import click
 
 from cli.client import call
-from cli.options import Group, exact_option, format_of, shared_options, with_formats
+from cli.options import TEXT, Group, exact_option, format_of, shared_options, with_formats
 from cli.output import cell, count, print_csv, print_json, print_table, title
 from cli.state_options import ADDRESS, state_argument, state_of, state_option, state_or_all
 
@@ -23,7 +23,9 @@ class _Group(Group):
         return super().parse_args(ctx, args)
 
 
-@click.group(cls=_Group, subcommand_metavar="[STATE] | accept [ADDRESS...]")
+@click.group(
+    cls=_Group, subcommand_metavar="[STATE] | accept [ADDRESS...] | ignore ADDRESS ATTRIBUTE"
+)
 def drift() -> None:
     """Show what was changed outside of Terraform, as refreshes found it."""
 
@@ -34,7 +36,7 @@ def drift() -> None:
     "-all",
     "with_all",
     is_flag=True,
-    help="Also show changes that no plan would show, such as computed values.",
+    help="Also show changes that no plan would show, such as ignored and computed values.",
 )
 @click.option(
     "-n",
@@ -122,6 +124,53 @@ def accept(ctx: click.Context, addresses: tuple[str, ...], reason: str, *, older
         print_json({"state": state, "address": only, "addresses": addresses, "objects": accepted})
     else:
         click.echo(f"{cell(state)}: accepted {count(accepted, 'change')}")
+
+
+@drift.command()
+@click.argument("address", type=TEXT, required=False)
+@click.argument("attribute", type=TEXT, required=False)
+@state_option
+@click.option("-reason", help="Why these changes are expected. Needed to add a rule.")
+@click.option("-list", "listing", is_flag=True, help="List the rules and the ignore_changes.")
+@click.option("-remove", is_flag=True, help="Remove the rule for ADDRESS and ATTRIBUTE.")
+@shared_options
+@click.pass_context
+def ignore(
+    ctx: click.Context,
+    address: str | None,
+    attribute: str | None,
+    reason: str | None,
+    *,
+    listing: bool,
+    remove: bool,
+) -> None:
+    """Ignore all changes to an attribute, such as: 'aws_autoscaling_group.*' desired_capacity.
+
+    In both arguments, * is a wildcard. The changes get the kind ignored: only kl drift -all lists
+    them, and they send no webhook.
+    """
+    given = sum(argument is not None for argument in (address, attribute))
+    if [listing, remove, reason is not None].count(True) != 1 or given != (0 if listing else 2):
+        raise click.UsageError("give ADDRESS and ATTRIBUTE with -reason or -remove, or -list", ctx)
+    state = state_of(ctx)
+    if listing:
+        _print_rules(ctx, call(ctx, "list_drift_rules", state=state))
+        return
+    rule = {"state": state, "address": address, "attribute": attribute}
+    moved = call(ctx, "remove_drift_rule" if remove else "ignore_drift", **rule, reason=reason)
+    if format_of(ctx) == "json":
+        print_json(rule | {"objects": moved})
+    else:
+        done, now = ("removed", "listed again") if remove else ("added", "now ignored")
+        click.echo(f"{cell(state)}: {done} the rule, {count(moved, 'change')} {now}")
+
+
+def _print_rules(ctx: click.Context, rules: list[dict[str, Any]]) -> None:
+    if format_of(ctx) == "json":
+        print_json(rules)
+        return
+    columns = ("address", "attribute", "source", "reason", "actor", "created_at")
+    print_table((*columns[:4], "by", "added"), [[rule[name] for name in columns] for rule in rules])
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (drift,)

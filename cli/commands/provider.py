@@ -44,7 +44,7 @@ class _Checked(Struct):
 
 @click.group(cls=Group)
 def provider() -> None:
-    """Configure the providers for refreshes.
+    """Configure the providers for refreshes outside the root module.
 
     SOURCE is hashicorp/aws, HOST/NAMESPACE/TYPE, or the complete address in the state, such as
     'module.net.provider["registry.terraform.io/hashicorp/aws"].west'. With OpenTofu's for_each, the
@@ -135,20 +135,15 @@ def _read_object(file: BinaryIO) -> bytes:
 def _configure_all(ctx: click.Context, search_path: tuple[Path, ...]) -> int:
     """Store all provider blocks of the current folder. Name those that cannot be stored."""
     from cli.planning.provider_blocks import store_blocks
-    from cli.planning.rounds import PlanFailedError
 
     state = state_of(ctx)
-    try:
-        stored = store_blocks(
-            root_module_of(ctx),
-            lambda work: use(ctx, work),
-            state,
-            flags_of(ctx),
-            SearchPath.from_environment(search_path),
-        )
-    except PlanFailedError as exc:
-        click.echo(exc.output, nl=False, err=True)
-        return EXIT_FAILED
+    stored = store_blocks(
+        root_module_of(ctx),
+        lambda work: use(ctx, work),
+        state,
+        flags_of(ctx),
+        SearchPath.from_environment(search_path),
+    )
     if format_of(ctx) == "json":
         print_json([{"state": state, "provider": name, "problem": stored[name]} for name in stored])
     else:
@@ -217,7 +212,7 @@ def remove(ctx: click.Context, source: str, alias: str | None) -> None:
 def verify(
     ctx: click.Context, name: str | None, concurrency: int, search_path: tuple[Path, ...]
 ) -> int:
-    """Start and configure every provider that a state needs.
+    """Start and configure every provider that a state needs, as kl refresh -all does.
 
     The exit code is 1 if one of them is not ready.
     """

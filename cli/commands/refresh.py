@@ -4,7 +4,7 @@ import asyncio
 import os
 import sys
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -13,14 +13,17 @@ import click
 import msgspec
 
 from cli.client import Client, use
-from cli.options import Command, Time, format_of, shared_options
+from cli.commands.terraform_options import TerraformCommand, flags_of, variable_flags
+from cli.options import Time, format_of, settings_of, shared_options
 from cli.output import cell, count, print_json, print_list, print_pairs
-from cli.state_options import state_argument, state_of
+from cli.state_options import slice_of, state_argument
+from cli.terraform.backend import slice_in
 from pyengine import times
 from pyengine.errors import EXIT_FAILED
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.result import Message, Options, Progress, Result
 from pyengine.settings import load, split_state_url
+from pyengine.settings.trust import same_server
 
 
 class _Seconds(click.IntRange):
@@ -53,13 +56,13 @@ concurrency_option = click.option(
 )
 
 
-@click.command(cls=Command)
+@click.command(cls=TerraformCommand)
 @state_argument
 @click.option("-dry-run", is_flag=True, help="Show what would change. Write nothing.")
 @click.option(
     "-accept-deletions",
     is_flag=True,
-    help="Remove gone objects from the state, even if nothing else of their type was found.",
+    help="Remove gone objects from the state, even if nothing confirms their deletion.",
 )
 @click.option(
     "-upgrade",
@@ -76,6 +79,7 @@ concurrency_option = click.option(
     show_default=True,
     help="How many objects each provider reads at the same time.",
 )
+@variable_flags
 @search_path_option
 @click.option(
     "-timeout",
@@ -129,55 +133,92 @@ def refresh(
 
     Nothing in the cloud is touched. Outputs keep their values until the next apply. If one object
     fails, nothing is stored, and the exit code is 1.
+
+    In a root module, providers get the arguments of their blocks unless a configuration is stored,
+    and changes that ignore_changes covers are not listed as drift.
     """
-    search = SearchPath.from_environment(search_path)
     if every:
         from cli.commands.refresh_all import refresh_all
 
         if name is not None:
             raise click.UsageError("-all and the name of a state exclude each other", ctx)
-        return refresh_all(
-            ctx, Options(**options), search, older_than=older_than, jobs=jobs, webhook=webhook
-        )
-    return _refresh_one(ctx, state_of(ctx, name), search, options)
+        if flags_of(ctx):
+            raise click.UsageError("-all uses stored configurations, and takes no variables", ctx)
+        chosen = Options(**options, skip_relative_paths=True)
+        search = SearchPath.from_environment(search_path)
+        return refresh_all(ctx, chosen, search, older_than=older_than, jobs=jobs, webhook=webhook)
+    return _refresh_one(ctx, name, search_path, Options(**options))
 
 
 def _refresh_one(
-    ctx: click.Context, state: str, search: SearchPath, options: dict[str, Any]
+    ctx: click.Context, name: str | None, search_path: tuple[Path, ...], options: Options
 ) -> int:
+    from cli.refreshing import Work, refresh_root_module
     from pyengine.refresh.providers import Session
     from pyengine.refresh.run import refresh as run_refresh
 
-    options["upgrade"] |= _is_folder_of(state)
+    def connect(work: Work) -> Any:  # noqa: ANN401 - the result of `work`
+        async def announced(client: Client) -> Any:  # noqa: ANN401
+            try:
+                return await work(client)
+            except asyncio.CancelledError:
+                click.echo("kl: cancelled: the refresh was interrupted and wrote nothing", err=True)
+                raise
 
-    async def work(client: Client) -> Result:
-        try:
-            return await run_refresh(
-                Session(client), state, Options(**options), search, os.environ, progress
-            )
-        except asyncio.CancelledError:
-            click.echo("kl: cancelled: the refresh was interrupted and wrote nothing", err=True)
-            raise
+        return use(ctx, announced, pool=True)
 
+    state, slice_name = slice_of(ctx, name)
     with _progress_bar() as progress:
-        result = use(ctx, work, pool=True)
+        if _is_root_module_of(ctx, state, slice_name):
+            given = ctx.ensure_object(dict)
+            result = refresh_root_module(
+                Path.cwd(),
+                flags_of(ctx),
+                options,
+                started_in=given.get("started_in"),
+                given={key: given.get(key) for key in ("state_url", "actor")},
+                search_path=search_path,
+                progress=progress,
+                use=connect,
+            )
+        elif flags_of(ctx):
+            raise click.UsageError(
+                f"-var and -var-file need the root module of {state}, after terraform init", ctx
+            )
+        else:
+            search = SearchPath.from_environment(search_path)
+            options = msgspec.structs.replace(options, slice=slice_name)
+            result = connect(
+                lambda c: run_refresh(Session(c), state, options, search, os.environ, progress)
+            )
+    _report(ctx, result)
+    return 0 if result.status == "succeeded" else EXIT_FAILED
+
+
+def _is_root_module_of(ctx: click.Context, state: str, slice_name: str) -> bool:
+    """Tell whether `terraform init` has recorded this state here, on the server that is used."""
+    url, used = load(of_folder=True).state_url, settings_of(ctx)
+    return (
+        url is not None
+        and split_state_url(url)[1] == state
+        and slice_name in ("", slice_in(url))
+        and (used.transport == "sql" or same_server(used.state_url, url))
+    )
+
+
+def _report(ctx: click.Context, result: Result) -> None:
     if format_of(ctx) == "json":
         print_json(_as_json(result))
     else:
         _print_result(result)
+        if result.slice:
+            click.echo(f"kl: this refresh covers only the slice {cell(result.slice)}", err=True)
     if kept := sum(change.is_kept for change in result.changes):
         click.echo(
-            f"kl: {count(kept, 'deleted object')} stayed in the state, because no other object of"
-            " the same type was found; check region and account, then add -accept-deletions",
+            f"kl: {count(kept, 'deleted object')} stayed in the state, because nothing confirms"
+            " the deletion; check directory, region and account, then add -accept-deletions",
             err=True,
         )
-    return 0 if result.status == "succeeded" else EXIT_FAILED
-
-
-def _is_folder_of(state: str) -> bool:
-    """Tell whether `terraform init` has recorded this state here."""
-    url = load(of_folder=True).state_url
-    return url is not None and split_state_url(url)[1] == state
 
 
 def _as_json(result: Result) -> dict[str, Any]:
@@ -222,19 +263,19 @@ def _print_result(result: Result) -> None:
     print_list("deleted", deleted, elsewhere)
     if others:
         click.echo("not drift: " + ", ".join(f"{others[kind]} {kind}" for kind in sorted(others)))
-    print_list("failed", _merged(result.failures), "-json")
-    print_list("warnings", _merged(result.warnings), "-json")
+    print_list("failed", merged(result.failures), "-json")
+    print_list("warnings", merged(result.warnings), "-json")
     for provider, output in result.outputs.items():
         click.echo(f"kl: {cell(provider)} crashed. Its last output:", err=True)
         for line in output.splitlines():
             click.echo(f"  {cell(line.expandtabs(4))}", err=True)
 
 
-def _merged(messages: list[Message]) -> list[str]:
+def merged(messages: Iterable[Message]) -> list[str]:
     """Return a line for each message, even if many objects have it."""
     places: dict[str, list[str]] = {}
     for item in messages:
-        places.setdefault(item.message, []).append(item.address or item.provider)
+        places.setdefault(item.message, []).append(item.address or item.provider or "kl")
     return [
         f"{first}{f' and {len(others)} more' if others else ''}: {_line(message)}"
         for message, (first, *others) in places.items()

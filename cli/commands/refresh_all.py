@@ -6,19 +6,20 @@ import os
 import re
 import time
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, Self
 
 import click
 import httpx
 from msgspec import Struct
 
 from cli.client import Client, use
+from cli.commands.refresh import merged
 from cli.options import format_of
 from cli.output import count, escaped, print_json, print_table, shorten
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.providers import Session
-from pyengine.refresh.result import Options
+from pyengine.refresh.result import Options, Result
 from pyengine.refresh.run import refresh
 
 PAUSES: Final = (0, 0.1, 1, 10, 60)  # seconds before each attempt to reach the webhook
@@ -33,12 +34,30 @@ class _Stale(Struct):
 
 
 class Outcome(Struct):
-    """What a refresh of one state found. Without an error, `drift` has what a person must see."""
+    """What a refresh of one state found. Without an error, `drift` has what a person must see.
+
+    warnings: only those of kl itself, since a provider's may hold secrets.
+    """
 
     state: str
     checked: int = 0
     drift: Sequence[str] = ()
     error: str | None = None
+    warnings: Sequence[str] = ()
+
+    @classmethod
+    def of(cls, result: Result) -> Self:
+        """Summarize the result of a refresh."""
+        drift = [
+            f"{one} (not confirmed)" if one.is_kept else str(one)
+            for one in result.changes
+            if one.is_drift
+        ]
+        failures = [f"{one.address or one.provider}: {one.message}" for one in result.failures]
+        has_failed = result.status != "succeeded"
+        error = shorten(failures, 1) or result.error_summary if has_failed else None
+        warnings = merged(one for one in result.warnings if one.code != "warning")
+        return cls(result.state, result.resources_checked, drift, error, warnings)
 
 
 def refresh_all(
@@ -63,7 +82,13 @@ def refresh_all(
 
         return await asyncio.gather(*(one(item.name) for item in stale))
 
-    outcomes = use(ctx, work, pool=True)
+    return report(ctx, use(ctx, work, pool=True), dry_run=options.dry_run, webhook=webhook)
+
+
+def report(
+    ctx: click.Context, outcomes: Sequence[Outcome], *, dry_run: bool, webhook: str | None
+) -> int:
+    """Print the outcomes, post drift and failures to the webhook, and return the exit status."""
     if format_of(ctx) == "json":
         print_json(outcomes)
     else:
@@ -74,8 +99,11 @@ def refresh_all(
                 for one in outcomes
             ],
         )
-        if options.dry_run:
+        if dry_run:
             click.echo("dry run: nothing is saved")
+    for one in outcomes:
+        for warning in one.warnings:
+            click.echo(f"kl: {escaped(one.state)}: {escaped(warning)}", err=True)
     told = any(one.drift or one.error for one in outcomes)
     if webhook and told:
         _tell(webhook, _summary(outcomes))
@@ -89,14 +117,7 @@ async def _refresh(session: Session, state: str, options: Options, search: Searc
         )
     except KilolockError as exc:
         return Outcome(state, error=exc.message)
-    drift = [
-        f"{one} (not confirmed)" if one.is_kept else str(one)
-        for one in result.changes
-        if one.is_drift
-    ]
-    failures = [f"{one.address or one.provider}: {one.message}" for one in result.failures]
-    error = None if result.status == "succeeded" else shorten(failures, 1) or result.error_summary
-    return Outcome(state, result.resources_checked, drift, error)
+    return Outcome.of(result)
 
 
 def _summary(outcomes: Sequence[Outcome]) -> str:

@@ -48,7 +48,9 @@ class TerraformCommand(Command):
         ctx.meta[_FLAGS_KEY] = [
             f"-{name}={left[option.name].pop(0)}" if _FLAGS[name] else f"-{name}"
             for option in order
-            if option.name and (name := option.name.replace("_", "-")) in _FLAGS
+            if not option.expose_value  # kl refresh has its own -parallelism and -lock-timeout
+            and option.name
+            and (name := option.name.replace("_", "-")) in _FLAGS
         ]
         return rest
 

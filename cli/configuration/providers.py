@@ -1,79 +1,109 @@
 """Let Terraform evaluate provider blocks: add a resource with the same arguments for each."""
 
-from dataclasses import dataclass
+import re
+from collections.abc import Iterator, Mapping
+from collections.abc import Set as AbstractSet
 from typing import Any, Final
 
 import msgspec
 
 from cli.configuration.addresses import Node, show
+from cli.configuration.arguments import read_arguments
+from cli.configuration.directory import File
 from cli.configuration.graph import Configuration
-from cli.configuration.json_syntax import JsonFile
-from cli.configuration.syntax import NativeFile, read_arguments
+from cli.configuration.items import OBJECTS
+from cli.configuration.json_syntax import JsonElement, JsonFile
+from cli.configuration.syntax import NativeElement, NativeFile, blank, edited
 
 Json = Any
 
 _ADDED: Final = "zz_kl_providers.tf.json"
 # Arguments for Terraform itself.
 _META: Final = frozenset({"alias", "version", "for_each", "//"})
+_PROVIDER_KINDS: Final = ("provider", "required", "meta", "passed")
 
 
-@dataclass(frozen=True)
-class ProviderBlock:
-    """A provider block as it is written.
+def find_problem(configuration: Configuration, block: Node) -> str | None:
+    """Return why a plan cannot have the values of a provider block."""
+    todo, seen = [block], {block}
+    for node in todo:
+        if node.kind == "ephemeral":
+            return f"it needs {show(node)}, which is an ephemeral resource"
+        # A resource or data source passes no ephemeral value on.
+        if not node.is_object:
+            needed = {other for other, _ in configuration.edges(node)} - seen
+            seen |= needed
+            todo += sorted(needed)
+    return None
 
-    key: its key in Terraform's plans, such as "aws.west" or "module.net:aws". arguments: in
-    Terraform's JSON syntax. problem: why Terraform cannot evaluate them.
+
+def add_resources(copy: Configuration, blocks: Mapping[str, Node]) -> dict[str, dict[str, Json]]:
+    """Write a resource for each block into a copy of a configuration.
+
+    blocks: by the names of their resources. Returns their arguments in Terraform's JSON syntax.
     """
-
-    key: str
-    arguments: dict[str, Json]
-    problem: str | None
-
-
-def add_resources(configuration: Configuration) -> dict[str, ProviderBlock]:
-    """Write resources into a copy of a configuration. Return the provider blocks by their names."""
-    blocks: dict[str, ProviderBlock] = {}
+    found: dict[str, dict[str, Json]] = {}
     added: dict[str, dict[str, Json]] = {}
-    for number, node in enumerate(configuration.nodes("provider")):
-        module, key = node.module, node.key
-        written = _read_block(configuration, node)
-        arguments = {name: value for name, value in written.items() if name not in _META}
-        problem = _find_problem(configuration, node, arguments)
-        name = f"kl_{number}"
-        place = f"{show(Node(module))}:" if module else ""
-        blocks[name] = ProviderBlock(place + key.removeprefix("provider."), arguments, problem)
-        if problem is None:
-            for_each = {key: written[key] for key in ("for_each",) if key in written}
-            added.setdefault(module, {})[name] = {"input": arguments, **for_each}
+    for name, node in blocks.items():
+        written: dict[str, Json] = {}
+        for element in _elements(copy, node):  # override files replace arguments one by one
+            written |= read_arguments(element)
+        found[name] = {key: value for key, value in written.items() if key not in _META}
+        for_each = {key: written[key] for key in ("for_each",) if key in written}
+        added.setdefault(node.module, {})[name] = {"input": found[name], **for_each}
+    _simplify(copy)
     for module, resources in added.items():
         text = msgspec.json.encode({"resource": {"terraform_data": resources}})
-        (configuration.module(module).path / _ADDED).write_bytes(text)
-    return blocks
+        (copy.module(module).path / _ADDED).write_bytes(text)
+    return found
 
 
-def _read_block(configuration: Configuration, node: Node) -> dict[str, Json]:
-    """Return the arguments of a block. Override files replace them one by one."""
+def _elements(configuration: Configuration, node: Node) -> Iterator[NativeElement | JsonElement]:
     directory = configuration.module(node.module)
-    arguments: dict[str, Json] = {}
     for file in directory.files_of(node.key):
         source = directory.sources[file.name]
         for item in file.items("provider"):
             if item.key == node.key and file.is_json:
-                (block,) = (
-                    each for each in JsonFile(source).elements() if each.start == item.start
-                )
-                arguments |= msgspec.json.decode(block.json)
+                yield from (e for e in JsonFile(source).elements() if e.start == item.start)
             elif item.key == node.key:
-                arguments |= read_arguments(*NativeFile(source[item.start : item.end]).elements())
-    return arguments
+                yield from NativeFile(source[item.start : item.end]).elements()
 
 
-def _find_problem(
-    configuration: Configuration, node: Node, arguments: dict[str, Json]
-) -> str | None:
-    if b'"dynamic":' in msgspec.json.encode(arguments):
-        return "it has a dynamic block"
-    for needed in configuration.closure([node]):
-        if needed.kind == "ephemeral" or configuration.fact(needed, "ephemeral") == "true":
-            return f"it needs {show(needed)}, which is ephemeral"
-    return None
+def _simplify(copy: Configuration) -> None:
+    """Let ephemeral variables and outputs be sensitive ones, which a plan can hold.
+
+    If the values need no provider, remove all of them: loading a schema can take seconds.
+    """
+    needs_providers = bool(copy.nodes(*OBJECTS, "ephemeral")) or any(
+        re.search(rb"provider\s*::", source)
+        for module in copy.modules
+        for source in copy.module(module).sources.values()
+    )
+    for module in copy.modules:
+        directory = copy.module(module)
+        for file in directory.files:
+            unused = () if needs_providers else file.items(*_PROVIDER_KINDS)
+            ranges = {(item.start, item.end) for item in unused}
+            path = directory.path / file.name
+            path.unlink()  # a file that was added meanwhile is a link to the real one
+            path.write_bytes(_rewrite(file, directory.sources[file.name], ranges))
+
+
+def _rewrite(file: File, source: bytes, removed: AbstractSet[tuple[int, int]]) -> bytes:
+    edits = []
+    if any(item.fact("ephemeral") for item in file.items("var")) or (
+        "output" in file.keys and b"ephemeral" in source
+    ):
+        for block in (JsonFile(source) if file.is_json else NativeFile(source)).elements():
+            members = block.members() if block.name in ("variable", "output") else []
+            flags = [each for each in members if each.name in ("ephemeral", "sensitive")]
+            if any(each.name == "ephemeral" and each.value == "true" for each in flags):
+                first, *others = flags
+                line = b'"sensitive": true' if file.is_json else b"sensitive = true"
+                edits.append((first.start, first.end, line))
+                edits += [(e.start, e.end, b'"//": ""' if file.is_json else b"") for e in others]
+    if file.is_json:
+        edits += JsonFile(source).without({start for start, _ in removed}) if removed else []
+    else:
+        edits += [blank(source, *each) for each in removed]
+    return edited(source, edits)

@@ -8,7 +8,7 @@ import re
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cli.configuration.expressions import (
     DOTTED,
@@ -148,17 +148,6 @@ class NativeElement:
 
     def _text_of(self, node: "Node") -> str:
         return self._file.text[node.start_byte : node.end_byte].decode(errors="replace")
-
-
-def read_arguments(block: NativeElement) -> dict[str, Any]:
-    """Return the arguments of a block in Terraform's JSON syntax. Inner blocks are lists."""
-    found: dict[str, Any] = {}
-    for member in block.members():
-        if member.is_block:
-            found.setdefault(member.name, []).append(read_arguments(member))
-        else:  # the end of a heredoc needs a line of its own
-            found[member.name] = f"${{{member.expression}\n}}"
-    return found
 
 
 def edited(source: bytes, edits: Iterable[Edit]) -> bytes:

@@ -3,13 +3,15 @@
 1. Cut the configuration to the provider blocks and what they need.
 2. Let the real binary plan a resource with the same arguments for each block. The plan has their
    values, and says which of them are secret.
-3. Ask the provider's schema for more secrets, and put variables of the environment in their place.
+3. To store a block, ask the provider's schema for more secrets, and put variables of the
+   environment in their place.
 """
 
 import os
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import reduce
 from operator import getitem
 from typing import Any, Final
@@ -18,27 +20,61 @@ import msgspec
 from msgspec import Struct
 
 from cli.client import Client
+from cli.configuration.addresses import Node, show
 from cli.configuration.cut import Scope, cut
 from cli.configuration.graph import Configuration
 from cli.configuration.items import FallbackError
-from cli.configuration.provider_graph import without_default_host
-from cli.configuration.providers import ProviderBlock, add_resources
+from cli.configuration.provider_graph import ProviderAddress, without_default_host
+from cli.configuration.providers import add_resources, find_problem
+from cli.configuration.variables import Variables
 from cli.planning.root_module import RootModule
-from cli.planning.rounds import scratch_workplace
+from cli.planning.rounds import PlanFailedError, scratch_workplace
 from cli.terraform import flags as terraform_flags
 from cli.terraform.plan_file import marked
 from pyengine.codec import ProviderConfig
 from pyengine.errors import KilolockError
-from pyengine.provider.address import parse_config_address
+from pyengine.provider.address import REGISTRIES, parse_config_address
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.providers import Providers, RequiredProvider, Session
+from pyengine.refresh.result import Block
 
 Json = Any
 Steps = tuple[str | int, ...]  # to a value, such as ("assume_role", 0, "external_id")
 
-_PLAN_FLAGS: Final = ("-refresh=false", "-lock=false")
+_PLAN_FLAGS: Final = ("-refresh=false", "-lock=false", "-no-color")
 _BY_HAND: Final = "to store this block, use -from-json"
 _VARIABLE: Final = re.compile(r"\$\{\s*var\s*\.\s*([\w-]+)\s*\}")
+
+
+def evaluate_blocks(
+    root: RootModule, providers: Sequence[str], flags: Sequence[str]
+) -> dict[str, Block]:
+    """Return the arguments for some provider addresses of a state, secrets included.
+
+    flags: variables for Terraform. Raises KilolockError if the configuration cannot be read.
+    """
+    configuration = _readable(root)
+    found: dict[str, Block] = {}
+    nodes: dict[str, Node] = {}
+    for provider in providers:
+        found[provider] = Block(problem="the configuration does not have it")
+        address = ProviderAddress.parse(provider)
+        with suppress(KeyError):
+            items = configuration.providers.blocks_of_state(address) if address else []
+            blocks = [node for node in items if node.kind == "provider"]
+            if len(blocks) > 1:
+                found[provider] = Block(problem=f"both {' and '.join(map(show, blocks))} fit")
+            elif blocks:
+                nodes[provider] = blocks[0]
+            elif address:  # Terraform gives a default provider without a block no arguments
+                found[provider] = Block(b"{}")
+    for each in _evaluate(root, sorted(set(nodes.values())), flags):
+        config = None if each.problem else msgspec.json.encode(each.values)
+        for provider, node in nodes.items():
+            _, bracket, key = provider.partition('"]')[2].partition("[")
+            if node == each.node and (each.key == bracket + key or (each.problem and not each.key)):
+                found[provider] = Block(config, each.problem, each.defaults)
+    return found
 
 
 def store_blocks(
@@ -51,38 +87,32 @@ def store_blocks(
     """Store the provider blocks of a root module, also those in modules.
 
     use: runs a coroutine function with a client of the state. flags: variables for Terraform.
-    Returns the address of each block, with the reason if it cannot be stored. Raises
-    PlanFailedError.
+    Returns the address of each block, with the reason if it cannot be stored.
     """
-
-    async def find_sources(client: Client) -> dict[str, str]:
-        required = await Session(client).call(
-            list[RequiredProvider], "required_providers", state=state
-        )
-        sources = [source for item in required for source in item.provider.split('"')[1:2]]
-        return {without_default_host(source): source for source in sources}
-
-    blocks = _evaluate(root, flags, use(find_sources))
+    blocks = _evaluate(root, _readable(root).nodes("provider"), flags)
 
     async def store(client: Client) -> dict[str, str | None]:
         session = Session(client)
+        required = await session.call(list[RequiredProvider], "required_providers", state=state)
+        sources = [source for item in required for source in item.provider.split('"')[1:2]]
         providers = Providers(session, search, os.environ)
         schemas: dict[str, ProviderConfig] = {}
         stored: dict[str, str | None] = {}
         for block in blocks:
-            address = parse_config_address(block.address)
+            name = _address(root, block, sources)
+            address = parse_config_address(name)
             source = str(address.source)
             try:
                 if source not in schemas:
                     schemas[source] = await providers.arguments_of(address)
-                config = block.config(schemas[source], os.environ)
+                config = block.storable(schemas[source], os.environ)
             except KilolockError as exc:
-                stored[block.address] = exc.message
+                stored[name] = exc.message
                 continue
             await session.call(
-                object, "configure_provider", state=state, provider=block.address, config=config
+                object, "configure_provider", state=state, provider=name, config=config
             )
-            stored[block.address] = None
+            stored[name] = None
         return stored
 
     return dict(use(store))
@@ -100,45 +130,38 @@ class _Resource(Struct, frozen=True):
     index: str | int | None = None
 
 
-class _Provider(Struct, frozen=True):
-    full_name: str
-    module_address: str = ""
-    alias: str = ""
-
-
-class _Configuration(Struct, frozen=True):
-    provider_config: dict[str, _Provider] = {}  # missing if there is no block
-
-
 class _Plan(Struct, frozen=True):
-    configuration: _Configuration
     resource_changes: list[_Resource] = []
 
 
-class _Block(Struct, frozen=True):
-    """A provider block with its planned values, if Terraform could evaluate it."""
+class _Evaluated(Struct, frozen=True):
+    """A provider block with its values, or the reason why it has none.
 
-    address: str
-    written: ProviderBlock
-    planned: _Change | None = None
+    key: of OpenTofu's for_each, in brackets. written: the arguments in Terraform's JSON syntax.
+    """
 
-    def config(self, schema: ProviderConfig, environ: Mapping[str, str]) -> dict[str, Json]:
+    node: Node
+    problem: str = ""
+    key: str = ""
+    values: dict[str, Json] = {}
+    written: dict[str, Json] = {}
+    sensitive: Sequence[Steps] = ()
+    defaults: Sequence[str] = ()
+
+    def storable(self, schema: ProviderConfig, environ: Mapping[str, str]) -> dict[str, Json]:
         """Return the arguments, with the names of variables in place of secrets.
 
         Raises `invalid_request` if there is none for a secret, or if a value is unknown.
         """
-        if self.planned is None:
-            raise _refusal(f"{self.written.problem}; {_BY_HAND}")
-        for steps in marked(self.planned.after_unknown.get("input")):
-            raise _refusal(f"{_show(steps)} is known only after an apply; {_BY_HAND}")
-        config: dict[str, Json] = self.planned.after["input"]
-        sensitive = marked(self.planned.after_sensitive.get("input"))
-        secrets = {steps for steps in sensitive if _find(config, steps) is not None}
+        if self.problem:
+            raise _refusal(f"{self.problem}; {_BY_HAND}")
+        config = self.values
+        secrets = {steps for steps in self.sensitive if _find(config, steps) is not None}
         secrets |= set(map(_steps, schema.check(msgspec.json.encode(config))))
         for steps in secrets:
-            value, written = _find(config, steps), _find(self.written.arguments, steps)
+            value, written = _find(config, steps), _find(self.written, steps)
             variable = _VARIABLE.fullmatch(str(written))
-            if not (variable and isinstance(value, str)) or self.address.startswith("module."):
+            if not (variable and isinstance(value, str)) or self.node.module:
                 raise _refusal(f"{_show(steps)} is secret; {_BY_HAND}")
             name = f"TF_VAR_{variable[1]}"
             if environ.get(name) != value:
@@ -148,41 +171,96 @@ class _Block(Struct, frozen=True):
         return config
 
 
-def _evaluate(root: RootModule, flags: Sequence[str], sources: Mapping[str, str]) -> list[_Block]:
-    """Return the provider blocks with their values.
-
-    sources: how the state names providers, by their names without a default registry.
-    """
-    plan, written = _plan(root, [*terraform_flags.collect("plan", flags), *_PLAN_FLAGS])
-    found = []
-    for name, block in written.items():
-        provider = plan.configuration.provider_config[block.key]
-        source = sources.get(without_default_host(provider.full_name), provider.full_name)
-        steps = [provider.module_address, f'provider["{source}"]', provider.alias]
-        address = ".".join(filter(None, steps))
-        if block.problem:
-            found.append(_Block(address, block))
-        for resource in plan.resource_changes:
-            if resource.name == name:  # with OpenTofu's for_each, there is one for each key
-                key = "" if resource.index is None else f'["{resource.index}"]'
-                planned = msgspec.json.decode(resource.change, type=_Change)
-                found.append(_Block(address + key, block, planned))
-    return found
+def _readable(root: RootModule) -> Configuration:
+    """Return the configuration. A file that cannot be read may hide a provider block."""
+    if unreadable := root.configuration.unreadable:
+        raise KilolockError("invalid_configuration", f"{unreadable[0]} cannot be read")
+    if not root.configuration.module("").files:
+        raise KilolockError("invalid_configuration", "the directory has no configuration files")
+    return root.configuration
 
 
-def _plan(root: RootModule, flags: Sequence[str]) -> tuple[_Plan, dict[str, ProviderBlock]]:
-    """Plan a resource for each provider block. Return the blocks by the names of the resources."""
-    configuration = root.configuration
-    scope = Scope(frozenset(), also=frozenset(configuration.nodes("provider")))
+def _address(root: RootModule, block: _Evaluated, sources: Sequence[str]) -> str:
+    """Return the provider address of a block. sources: how the state names its providers."""
+    source = root.configuration.providers.source_of(block.node)
+    full = source if source.count("/") > 1 else f"{REGISTRIES[root.binary.is_tofu]}/{source}"
+    full = next((each for each in sources if without_default_host(each) == source), full)
+    alias = ".".join(block.node.key.split(".")[2:])
+    return f"{ProviderAddress(block.node.module, full, alias)}{block.key}"
+
+
+def _evaluate(root: RootModule, nodes: Sequence[Node], flags: Sequence[str]) -> list[_Evaluated]:
+    """Return the values of provider blocks. A block that fails does not stop the others."""
+    found, planned = [], []
+    for node in nodes:
+        if problem := find_problem(root.configuration, node):
+            found.append(_Evaluated(node, problem))
+        elif root.configuration.providers.is_empty(node):
+            found.append(_Evaluated(node))
+        else:
+            planned.append(node)
     try:
-        chosen = cut(configuration, root.statements, scope)
-        with scratch_workplace(root, chosen, set(), flags) as (workplace, scratch):
-            copy = Configuration(scratch.mirror.root, scratch.data, tofu=root.binary.is_tofu)
-            blocks = add_resources(copy)
+        return found + (_plan(root, planned, flags) if planned else [])
+    except (PlanFailedError, FallbackError) as exc:
+        if len(planned) > 1:
+            return found + [each for node in planned for each in _evaluate(root, [node], flags)]
+        text = exc.output.decode(errors="replace") if isinstance(exc, PlanFailedError) else str(exc)
+        problem = " ".join(text.split("Error: ", 1)[-1].split()).rstrip(".")
+        return [*found, _Evaluated(planned[0], problem or f"{root.binary.name} plan failed")]
+
+
+def _plan(root: RootModule, nodes: Sequence[Node], flags: Sequence[str]) -> list[_Evaluated]:
+    """Plan a resource for each provider block. Raises FallbackError and PlanFailedError."""
+    configuration = root.configuration
+    chosen = cut(configuration, root.statements, Scope(frozenset(), also=frozenset(nodes)))
+    # An unused variable is removed, not given a value: if it is used after all, the plan fails.
+    declared = set(configuration.root("var"))
+    unused = declared - configuration.closure(chosen.keep - declared)
+    chosen = replace(chosen, keep=chosen.keep - unused)
+    flags = [
+        flag
+        for flag in terraform_flags.collect("plan", flags)
+        if flag.startswith("-var-file=")
+        or (flag.startswith("-var=") and Node("", f"var.{flag.split('=')[1]}") not in unused)
+    ]
+    # A block that reads a resource gets the values in the state, not those of a pending change.
+    held = {node for node in chosen.keep if node.kind == "resource"}
+    named = {f"kl_provider_{number}": node for number, node in enumerate(nodes)}
+    with scratch_workplace(root, chosen, held, [*flags, *_PLAN_FLAGS]) as (workplace, scratch):
+        copy = Configuration(scratch.mirror.root, scratch.data, tofu=root.binary.is_tofu)
+        written = add_resources(copy, named)
+        try:
             workplace.plan()
-            return msgspec.json.decode(workplace.show(), type=_Plan), blocks
-    except FallbackError as exc:
-        raise _refusal(f"{exc}; store each provider block with -from-json") from exc
+        except PlanFailedError as exc:
+            if b"Interrupt received" in exc.output:
+                raise KeyboardInterrupt from exc
+            raise
+        plan = msgspec.json.decode(workplace.show(), type=_Plan)
+    given = Variables(root.directory, flags).texts
+    return [
+        _read_change(node, resource, written[resource.name], _defaults(configuration, node, given))
+        for resource in plan.resource_changes
+        if (node := named.get(resource.name))
+    ]
+
+
+def _defaults(configuration: Configuration, block: Node, given: Mapping[str, object]) -> list[str]:
+    return sorted(
+        node.key
+        for node in configuration.closure([block], guesses=False)
+        if node.kind == "var" and not node.module and node.name not in given
+    )
+
+
+def _read_change(
+    node: Node, resource: _Resource, written: dict[str, Json], defaults: Sequence[str]
+) -> _Evaluated:
+    change = msgspec.json.decode(resource.change, type=_Change)
+    key = "" if resource.index is None else msgspec.json.encode([resource.index]).decode()
+    for steps in marked(change.after_unknown.get("input")):
+        return _Evaluated(node, f"{_show(steps)} is known only after an apply", key)
+    sensitive = list(marked(change.after_sensitive.get("input")))
+    return _Evaluated(node, "", key, change.after["input"], written, sensitive, defaults)
 
 
 def _find(value: Json, steps: Steps) -> Json:

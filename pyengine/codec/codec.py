@@ -73,21 +73,35 @@ class Codec:
         return write_json(known)
 
     def merge_sensitive(
-        self, attributes: bytes | str, stored: bytes | str | None, sent: Iterable[Path] = ()
+        self,
+        attributes: bytes | str,
+        stored: bytes | str | None,
+        sent: Iterable[Path] = (),
+        *,
+        earlier: bytes | None = None,
     ) -> bytes:
         """Return the `sensitive_attributes` of a new value.
 
         These are the stored paths, those of the schema, and those that the provider sent, if they
-        exist in the value.
+        exist in the value. earlier: the value that `stored` belongs to. The schema's paths then
+        count only if `stored` shows that its writer records them. Terraform before 1.8 does not,
+        and plans an update for each mark that the configuration lacks.
         """
         paths = [_read_path(form) for form in read_json(stored or "[]") or []]
+        with_schema = self.type.has_sensitive
+        if with_schema and earlier is not None:
+            old = read_json(earlier)
+            expected = self._write_paths(old, _schema_paths(self.type, old))
+            with_schema = bool(expected) and expected <= self._write_paths(old, paths)
         paths.extend(sent)
-        if not paths and not self.type.has_sensitive:
+        if not paths and not with_schema:
             return b"[]"
         value = read_json(attributes)
-        paths.extend(_schema_paths(self.type, value))
-        written = {write_json(_write_path(self.type, value, path)) for path in paths}
-        return b"[" + b",".join(sorted(written - {b"null"})) + b"]"
+        paths.extend(_schema_paths(self.type, value) if with_schema else ())
+        return b"[" + b",".join(sorted(self._write_paths(value, paths))) + b"]"
+
+    def _write_paths(self, value: Any, paths: Iterable[Path]) -> set[bytes]:
+        return {write_json(_write_path(self.type, value, path)) for path in paths} - {b"null"}
 
 
 def _unpack(data: bytes) -> Any:

@@ -103,6 +103,8 @@ class _Arguments:
     def _nested_block(self, nested: NestedBlock, value: Any, path: str) -> Any:
         if nested.nesting in ("LIST", "SET") and isinstance(value, dict):
             value = [value]  # as in Terraform's JSON syntax, a single block needs no list
+        if nested.nesting in ("SINGLE", "GROUP") and isinstance(value, list) and len(value) < 2:
+            value = value[0] if value else None  # without the schema, every block looks repeatable
         if nested.nesting != "MAP":
             count = len(value) if isinstance(value, list) else int(value is not None)
             least, most = nested.min_items, nested.max_items

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
+import msgpack
 import msgspec
 from msgspec import Raw, Struct
 
@@ -18,11 +19,16 @@ from pyengine.provider.client import Provider
 from pyengine.provider.discovery import FoundProvider, SearchPath
 from pyengine.provider.errors import Diagnostic, ProviderError
 from pyengine.refresh.reading import ResourceType
+from pyengine.refresh.result import Block, Root
 
 T = TypeVar("T")
 
 _SURROGATES: Final = re.compile(rb"\\\\|\\u[dD][89abAB]..\\u[dD][c-fC-F]..|\\u[dD][89a-fA-F]..")
 _CONFIGURE: Final = "run in the root module: kl provider configure -from ."
+_NEXT_STEP: Final = (
+    "run kl refresh in the root module, or store its arguments there: kl provider configure -from ."
+)
+_UNEVALUATED: Final = Block(problem="the state changed while the blocks were evaluated")
 # Cached with the provider's schema. GetMetadata reports it too, but after that call the AWS
 # provider fails reads with "Invalid Provider Server Combination".
 _CALL_OPTIONAL: Final = "get_provider_schema_optional"
@@ -73,12 +79,19 @@ class RequiredProvider(Struct, frozen=True):
 
 
 class ReadyProvider(Struct, frozen=True):
-    """A running, configured provider. `types` lacks resource types that it does not have."""
+    """A running, configured provider. `types` lacks resource types that it does not have.
+
+    guess: why its configuration may be wrong, with the next step. notices: kl's own, by code.
+    is_local: it takes no arguments, so it has no API to talk to.
+    """
 
     found: FoundProvider
     client: Provider
     types: Mapping[str, ResourceType]
     warnings: tuple[Diagnostic, ...]
+    guess: str = ""
+    notices: Mapping[str, str] = {}
+    is_local: bool = False
 
 
 class Schemas(Struct, frozen=True):
@@ -98,7 +111,8 @@ class StoredConfig(Struct, frozen=True):
 class Providers:
     """Starts the providers of one command.
 
-    state: where schemas are cached if the caller may not write to the shared cache.
+    state: where schemas are cached if the caller may not write to the shared cache. root: the
+    root module that the providers run in.
     """
 
     def __init__(
@@ -107,7 +121,9 @@ class Providers:
         search: SearchPath,
         environ: Mapping[str, str],
         state: str | None = None,
+        root: Root | None = None,
     ) -> None:
+        self._root = root
         self._state = state
         self._session = session
         self._search = search
@@ -118,20 +134,30 @@ class Providers:
     async def ready(
         self, required: RequiredProvider, *, validate: bool = False
     ) -> AsyncIterator[ReadyProvider]:
-        """Run a provider with its stored configuration, or an empty one.
+        """Run a provider with its stored configuration, its block, or an empty configuration.
 
         Raises ProviderError, and CodecError if the configuration does not fit the schema.
         """
         found = await self._find(parse_config_address(required.provider))
-        async with await Provider.start(found.executable) as client:
+        directory = self._root.directory if self._root else None
+        async with await Provider.start(found.executable, directory) as client:
             try:
                 schemas = await self._schemas(found, required.types, client)
-                warnings = await self._configure(required, schemas, client, validate=validate)
+                accepted = ProviderConfig(bytes(schemas.provider))
+                config, guess, notices = self._choose_config(required, accepted)
+                try:
+                    warnings = await client.configure(config, validate=validate)
+                except ProviderError as exc:
+                    if not guess or exc.code != "provider_failed":
+                        raise
+                    raise ProviderError(exc.code, f"{exc.message} ({guess})", exc.details) from exc
                 name = f"{found.address} {found.version}"
                 types = {
                     key: ResourceType(bytes(text), name) for key, text in schemas.resources.items()
                 }
-                yield ReadyProvider(found, client, types, warnings)
+                yield ReadyProvider(
+                    found, client, types, warnings, guess, notices, accepted.is_empty
+                )
             except BaseException:
                 await client.stop()
                 raise
@@ -176,27 +202,42 @@ class Providers:
         # In a thread, since the program may have to be hashed.
         return await asyncio.to_thread(self._search.find, str(address.source))
 
-    async def _configure(
-        self, required: RequiredProvider, schemas: Schemas, client: Provider, *, validate: bool
-    ) -> tuple[Diagnostic, ...]:
-        accepted = ProviderConfig(bytes(schemas.provider))
-        missing = f"no configuration is stored for {required.provider}; {_CONFIGURE}"
-        is_default = parse_config_address(required.provider).is_default
-        if not (required.is_configured or is_default or accepted.is_empty):
-            # With the arguments of another block, it could look in another region.
-            raise ProviderError("provider_unconfigured", missing)
-        config = bytes(required.config) if required.is_configured else b"{}"
+    def _choose_config(
+        self, required: RequiredProvider, accepted: ProviderConfig
+    ) -> tuple[bytes, str, dict[str, str]]:
+        """Return the encoded configuration, with `guess` and `notices` of a ReadyProvider."""
+        name = required.provider
+        block = self._root.blocks.get(name, _UNEVALUATED) if self._root else None
+        if required.is_configured:
+            config = self._build(accepted, bytes(required.config), name, _CONFIGURE)
+            if block is None or accepted.is_empty:
+                return config, "", {}
+            return config, "", _compare(accepted, config, block)
+        if accepted.is_empty:
+            return accepted.build(b"{}", {}), "", {}
+        if block is None:
+            guess = f"no configuration is stored for {name}; {_NEXT_STEP}"
+            if not parse_config_address(name).is_default:
+                # With the arguments of another block, it could look in another region.
+                raise ProviderError("provider_unconfigured", guess)
+            notice = f"it got an empty configuration, so it confirms no deletion; {_NEXT_STEP}"
+            config = self._build(accepted, b"{}", name, _NEXT_STEP)
+            return config, guess, {"provider_unconfigured": notice}
+        if block.config is None:
+            raise ProviderError(
+                "provider_unconfigured",
+                f"cannot evaluate the block of {name}: {block.problem}; correct that, or store its"
+                " arguments with kl provider configure -from-json",
+            )
+        return self._build(accepted, block.config, name, "check its block"), "", _defaults(block)
+
+    def _build(self, accepted: ProviderConfig, config: bytes, name: str, advice: str) -> bytes:
         try:
-            return await client.configure(accepted.build(config, self._environ), validate=validate)
+            return accepted.build(config, self._environ)
         except CodecError as exc:
             raise CodecError(
-                f"the configuration of {required.provider} does not fit: {exc.message};"
-                f" {_CONFIGURE}"
+                f"the configuration of {name} does not fit: {exc.message}; {advice}"
             ) from exc
-        except ProviderError as exc:
-            if required.is_configured or exc.code != "provider_failed":
-                raise
-            raise ProviderError(exc.code, f"{exc.message} ({missing})", exc.details) from exc
 
     async def _schemas(self, found: FoundProvider, types: list[str], client: Provider) -> Schemas:
         """Return schemas from the cache, or from the provider if its plugin is new there."""
@@ -246,6 +287,29 @@ class Providers:
             if self._state is not None:
                 await cache(resources=needed, state=self._state)
         return Schemas(Raw(answer.provider), needed)
+
+
+def _compare(accepted: ProviderConfig, stored: bytes, block: Block) -> dict[str, str]:
+    """Return the notices about an encoded stored configuration that differs from its block."""
+    unchecked = "its stored configuration is used, and was not compared with its block"
+    if block.config is None:
+        return {"provider_config_differs": f"{unchecked}: {block.problem}"}
+    try:
+        used, written = map(msgpack.unpackb, (stored, accepted.build(block.config, {})))
+    except CodecError as exc:
+        return {"provider_config_differs": f"{unchecked}: {exc.message}"}
+    names = ", ".join(name for name in used if used[name] != written[name])
+    notice = (
+        f"its stored configuration is used, but its block has another value for {names}; run"
+        " kl provider configure -from . again, or kl provider remove"
+    )
+    return {"provider_config_differs": notice} | _defaults(block) if names else {}
+
+
+def _defaults(block: Block) -> dict[str, str]:
+    names = ", ".join(block.defaults)
+    notice = f"its block took the default of {names}; to change that, add -var or -var-file"
+    return {"variable_defaults": notice} if names else {}
 
 
 def _texts(value: Any, path: str) -> list[str]:  # noqa: ANN401

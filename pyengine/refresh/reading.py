@@ -2,17 +2,21 @@
 
 import base64
 import binascii
-from collections.abc import Mapping
+import re
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import msgspec
 from msgspec import Raw, Struct
 
-from pyengine.codec import Codec, CodecError
+from pyengine.codec import Codec, CodecError, DynamicValue
 from pyengine.provider.client import Provider, ReadAnswer
 from pyengine.provider.errors import Diagnostic, ProviderError
 
 _EMPTY: Final = (b"null", b'""', b"[]")
+# An attribute such as "filename" or "output_path", whose value has no root, drive or scheme.
+_PATH_NAME: Final = re.compile(r"(?:^|_)(?:filename|file|path|dir|directory)$")
+_RELATIVE: Final = re.compile(rb'"(?!["/\\~]|\w+:)')
 _encode: Final = msgspec.json.Encoder().encode
 
 
@@ -50,12 +54,26 @@ class ResourceType:
         self.identity = Codec(bytes(identity)) if identity else None
 
 
+def has_relative_path(stored: StoredObject) -> bool:
+    """Tell whether an attribute of an object names a file relative to the root module."""
+    [instance] = msgspec.json.decode(stored.resource["instances"], type=list[dict[str, Raw]])
+    text = instance.get("attributes_flat") or instance["attributes"]
+    attributes = msgspec.json.decode(text, type=dict[str, Raw] | None) or {}
+    return any(_PATH_NAME.search(k) and _RELATIVE.match(bytes(v)) for k, v in attributes.items())
+
+
 async def read_object(
-    provider: Provider, type_: ResourceType, stored: StoredObject, *, may_upgrade: bool
+    provider: Provider,
+    type_: ResourceType,
+    stored: StoredObject,
+    *,
+    may_upgrade: bool,
+    keep_identity: bool = False,
 ) -> CurrentObject:
     """Ask the provider for the current object. Raises ProviderError and CodecError.
 
     may_upgrade: it may get a newer schema version. An older provider then refuses it.
+    keep_identity: raise `provider_unconfigured` if it has another ID, ARN or identity now.
     """
     name = msgspec.json.decode(stored.resource["type"], type=str)
     [instance] = msgspec.json.decode(stored.resource["instances"], type=list[dict[str, Raw]])
@@ -67,18 +85,19 @@ async def read_object(
     )
     before = type_.state.decode(upgrade.value)
     wire = type_.state.encode(before)
-    answer = await provider.read_resource(
-        name,
-        wire,
-        private=_private(instance),
-        identity=await _identity(provider, type_, name, instance),
-    )
+    private, identity = _private(instance), await _identity(provider, type_, name, instance)
+    answer = await provider.read_resource(name, wire, private=private, identity=identity)
     warnings = upgrade.warnings + answer.warnings
     if answer.new_state is None:
         return CurrentObject(warnings, is_gone=True)
 
     is_same = answer.new_state.msgpack == wire
     after = before if is_same else type_.state.decode(answer.new_state)
+    if keep_identity:
+        _require_same(before, after, ("id", "arn"))
+        if identity and type_.identity and answer.identity is not None:
+            decode = type_.identity.decode
+            _require_same(decode(DynamicValue(identity)), decode(answer.identity))
     is_upgraded = flat is not None or version != type_.state.version
     if not may_upgrade and (is_upgraded or _has_older_identity(instance, type_)):
         if after == before:
@@ -88,7 +107,7 @@ async def read_object(
             f"it has changed, and {type_.provider} would store it with a newer schema version, so"
             " that older providers refuse it; refresh in the root module, or add -upgrade",
         )
-    current = _current_instance(instance, type_, answer, after)
+    current = _current_instance(instance, type_, answer, before, after)
     if not is_upgraded:
         current["attributes"] = _keep_form(instance["attributes"], before, after)
     if current == instance:
@@ -99,23 +118,43 @@ async def read_object(
     )
 
 
+def _require_same(before: bytes, after: bytes, names: Sequence[str] = ()) -> None:
+    """Compare attributes, by default all fields of an identity. An empty one may be filled in."""
+    if before == after:
+        return
+    was, now = (
+        msgspec.json.decode(text, type=dict[str, Raw] | None) or {} for text in (before, after)
+    )
+    for name in names or was:
+        if bytes(was.get(name, b"null")) not in _EMPTY and was[name] != now.get(name):
+            raise ProviderError(
+                "provider_unconfigured",
+                f"the provider returned another {name if names else 'identity'}, so it may have"
+                " read another account or region",
+            )
+
+
 def _current_instance(
-    stored: dict[str, Raw], type_: ResourceType, answer: ReadAnswer, attributes: bytes
+    stored: dict[str, Raw], type_: ResourceType, answer: ReadAnswer, before: bytes, after: bytes
 ) -> dict[str, Raw]:
     """Return the instance with what the provider answered. Everything else stays as it is."""
     found = {
-        "attributes": attributes,
-        "sensitive_attributes": type_.state.merge_sensitive(
-            attributes, bytes(stored.get("sensitive_attributes", b"")), answer.sensitive_paths
-        ),
+        "attributes": after,
         "private": _encode(base64.b64encode(answer.private).decode())
         if answer.private
         else b"null",
         "identity": b"null",
         "identity_schema_version": b"null",
     }
-    if _number(stored, "schema_version") != type_.state.version:
+    is_upgraded = _number(stored, "schema_version") != type_.state.version
+    if is_upgraded:
         found["schema_version"] = b"%d" % type_.state.version
+    # Terraform plans an update if marks differ from its own, so an unchanged value keeps them.
+    if is_upgraded or after != before or answer.sensitive_paths:
+        marks = bytes(stored.get("sensitive_attributes", b""))
+        found["sensitive_attributes"] = type_.state.merge_sensitive(
+            after, marks, answer.sensitive_paths, earlier=before
+        )
     if answer.identity is not None:
         if type_.identity is None:
             raise ProviderError(

@@ -1,6 +1,7 @@
 """The options and the result of a refresh."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 from typing import Literal
 from uuid import UUID
 
@@ -16,6 +17,7 @@ class Options(Struct, frozen=True):
     """How to refresh. `timeout` and `lock_timeout` are seconds; no `timeout` means no limit.
 
     upgrade: write objects with the schema version of the provider, if theirs is an older one.
+    skip_relative_paths: outside the root module, skip a missing file that has a relative path.
     """
 
     concurrency: int
@@ -26,10 +28,35 @@ class Options(Struct, frozen=True):
     upgrade: bool = False
     timeout: int | None = None
     lock_timeout: int = 60
+    slice: str = ""
+    skip_relative_paths: bool = False
+
+
+class Block(Struct, frozen=True):
+    """The arguments of a provider block as JSON, or the reason why they are unknown.
+
+    defaults: the variables that it needs and that took their default values.
+    """
+
+    config: bytes | None = None
+    problem: str = ""
+    defaults: Sequence[str] = ()
+
+
+class Root(Struct, frozen=True):
+    """What a refresh takes from the root module of its state.
+
+    blocks: by provider address. ignore_changes: attribute paths by the address of their resource
+    block, or None if the configuration cannot be read.
+    """
+
+    directory: Path
+    blocks: Mapping[str, Block]
+    ignore_changes: Mapping[str, Sequence[str]] | None
 
 
 class Change(Struct, frozen=True):
-    """An object that changed. `kind`: changed, deleted, computed, normalized, or settled drift.
+    """An object that changed. `kind`: changed, deleted, ignored, computed, normalized or settled.
 
     is_kept: it is gone, but stays in the state, because nothing confirms the deletion.
     """
@@ -92,3 +119,4 @@ class Result(Struct):
     outputs: dict[str, str] = field(default_factory=dict)
     error_summary: str | None = None
     crashes: list[Crash] = field(default_factory=list)
+    slice: str = ""

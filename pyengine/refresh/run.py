@@ -16,8 +16,8 @@ from pyengine.errors import KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.provider.errors import Diagnostic, ProviderError
 from pyengine.refresh.providers import Providers, ReadyProvider, RequiredProvider, Session
-from pyengine.refresh.reading import StoredObject, read_object
-from pyengine.refresh.result import Change, Crash, Message, Options, Progress, Result, Status
+from pyengine.refresh.reading import StoredObject, has_relative_path, read_object
+from pyengine.refresh.result import Change, Crash, Message, Options, Progress, Result, Root, Status
 
 T = TypeVar("T")
 
@@ -50,18 +50,24 @@ async def refresh(
     search: SearchPath,
     environ: Mapping[str, str],
     progress: Progress,
+    root: Root | None = None,
 ) -> Result:
-    """Refresh the current version of a state.
+    """Refresh the current version of a state. root: its root module, if the refresh has one.
 
     Failed objects are in the result. Errors of the whole refresh and cancellations are raised, and
     the database keeps the reason.
     """
-    begun = await session.call(_Begun, "begin_refresh", state=state, folder=str(Path.cwd()))
-    result = Result(state, begun.run_id, begun.version_no, begun.serial, options.dry_run)
+    folder = str(root.directory if root else Path.cwd())
+    begun = await session.call(
+        _Begun, "begin_refresh", state=state, folder=folder, slice=options.slice
+    )
+    result = Result(
+        state, begun.run_id, begun.version_no, begun.serial, options.dry_run, slice=options.slice
+    )
     renewal = asyncio.create_task(_renew(session, result))
     try:
-        providers = Providers(session, search, environ, state)
-        await _Refresh(session, providers, options, result, progress).run()
+        providers = Providers(session, search, environ, state, root)
+        await _Refresh(session, providers, options, result, progress, root).run()
     finally:
         renewal.cancel()
     return result
@@ -85,7 +91,9 @@ class _Refresh:
         options: Options,
         result: Result,
         progress: Progress,
+        root: Root | None,
     ) -> None:
+        self._root = root
         self._session = session
         self._providers = providers
         self._options = options
@@ -94,6 +102,8 @@ class _Refresh:
         self._total = 0
         self._changed: list[Raw] = []
         self._gone: list[int] = []
+        self._doubtful: list[int] = []
+        self._skipped: list[int] = []
         self._upgraded: list[int] = []
 
     async def run(self) -> None:
@@ -116,10 +126,10 @@ class _Refresh:
 
     async def read_all(self) -> None:
         """Read the objects of all providers, some providers at a time."""
-        version = f"v{self._result.from_version_no}"
         required = await self._session.call(
-            list[RequiredProvider], "required_providers", state=self._result.state, version=version
-        )
+            list[RequiredProvider], "required_providers", state=self._result.state,
+            version=f"v{self._result.from_version_no}", slice=self._options.slice,
+        )  # fmt: skip
         asked = [provider for provider in required if not provider.is_builtin]
         self._total = sum(len(provider.objects) for provider in asked)
         self._result.resources_skipped = sum(len(p.objects) for p in required) - self._total
@@ -141,6 +151,8 @@ class _Refresh:
         try:
             async with self._providers.ready(required) as provider:
                 self._result.providers[str(provider.found.address)] = provider.found.version
+                for code, notice in provider.notices.items():
+                    self._warn(required, None, Diagnostic("warning", notice), code)
                 for warning in provider.warnings:
                     self._warn(required, None, warning)
                 await self._read_objects(required, provider)
@@ -158,6 +170,8 @@ class _Refresh:
                     raise crash[0]
                 await self._read_object(required, provider, stored)
             except (ProviderError, CodecError) as exc:
+                if provider.guess and exc.code in ("provider_failed", "provider_unconfigured"):
+                    exc.message += f" ({provider.guess})"
                 self._fail(required, stored, exc)
                 if exc.code == "provider_crashed":
                     crash.append(ProviderError(exc.code, "not read, since the provider had ended"))
@@ -179,17 +193,32 @@ class _Refresh:
                 f"{provider.found.address} {provider.found.version} has no resource type {name}",
             )
         current = await read_object(
-            provider.client, provider.types[name], stored, may_upgrade=self._options.upgrade
-        )
+            provider.client, provider.types[name], stored,
+            may_upgrade=self._options.upgrade, keep_identity=bool(provider.guess),
+        )  # fmt: skip
         for warning in current.warnings:
             self._warn(required, stored, warning)
         if current.is_gone:
-            self._gone.append(stored.id)
+            self._note_gone(required, provider, stored)
         if current.is_upgraded:
             self._upgraded.append(stored.id)
         if current.resource is not None:
             self._changed.append(current.resource)
         self._count()
+
+    def _note_gone(
+        self, required: RequiredProvider, provider: ReadyProvider, stored: StoredObject
+    ) -> None:
+        is_elsewhere = self._root is None and provider.is_local and has_relative_path(stored)
+        if is_elsewhere and self._options.skip_relative_paths:
+            self._skipped.append(stored.id)
+            self._result.resources_skipped += 1
+            notice = "skipped: it has a relative path; run kl refresh in the root module"
+            self._warn(required, stored, Diagnostic("warning", notice), "relative_path")
+            return
+        self._gone.append(stored.id)
+        if is_elsewhere or provider.guess:
+            self._doubtful.append(stored.id)
 
     async def _stored(self, required: RequiredProvider) -> AsyncIterator[StoredObject]:
         for start in range(0, len(required.objects), _PAGE):
@@ -213,11 +242,15 @@ class _Refresh:
             raise _FailedError
 
     def _warn(
-        self, required: RequiredProvider, stored: StoredObject | None, warning: Diagnostic
+        self,
+        required: RequiredProvider,
+        stored: StoredObject | None,
+        warning: Diagnostic,
+        code: str = "warning",
     ) -> None:
         address = None if stored is None else str(stored)
         self._result.warnings.append(
-            Message(required.provider, address, "warning", str(warning), (warning,))
+            Message(required.provider, address, code, str(warning), (warning,))
         )
 
     def _count(self) -> None:
@@ -263,6 +296,9 @@ class _Refresh:
             dry_run=result.dry_run,
             accept_deletions=self._options.accept_deletions,
             providers=result.providers,
+            doubtful=self._doubtful,
+            skipped=self._skipped,
+            ignore_changes=self._root.ignore_changes if self._root else None,
         )
         return written
 

@@ -36,6 +36,13 @@ _ACCEPTED_DRIFT: Final = """
     order by h.settled_at desc
     limit %(most)s
 """
+_IGNORED: Final = """
+    select count(*) as total
+    from kl.drift as d
+    join kl.states as s on s.state_id = d.state_id
+    where d.drift_kind = 'ignored' and s.short_name ilike all (%(patterns)s)
+        and (%(id)s::uuid is null or d.state_id = %(id)s)
+"""
 _NEVER_REFRESHED: Final = """
     select s.short_name as name, count(*) over () as total
     from kl.states as s
@@ -72,5 +79,6 @@ async def show_drift(reader: Reader, arguments: Arguments) -> Page:
         "skipped": skipped,
         "page_size": _PAGE_OBJECTS,
         "accepted": await reader.rows(_ACCEPTED_DRIFT, most=_ACCEPTED, **selected),
+        "ignored": (await reader.rows(_IGNORED, **selected))[0].total,
         "never_refreshed": await reader.rows(_NEVER_REFRESHED, most=_NAMED_STATES, **selected),
     }

@@ -157,10 +157,13 @@ def test_refresh(reader: Reader, server: Server, tmp_path: Path) -> None:
 
     def add_others() -> None:
         sample.add_buckets(server, "network")
+        server.call(
+            "configure_provider", state="network", provider=f'provider["{source}"]', config={}
+        )
         server.backend("staging").post(state(1, resource("terraform_data")))
 
     before = {
-        "prepare-the-providers": lambda: sample.move_to_west(server, "prod"),
+        "store-a-configuration": lambda: sample.move_to_west(server, "prod"),
         "on-a-schedule": add_others,
     }
     reader.read("docs/refresh.md", before)

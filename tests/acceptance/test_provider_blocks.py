@@ -11,7 +11,7 @@ from tests.support.client import Done, start
 from tests.support.cloud import find_mirror, provider_block, running_cloud
 from tests.support.documents import Json, state
 from tests.support.refreshing import PROVIDER as WIDGET
-from tests.support.refreshing import widget
+from tests.support.refreshing import Refreshing, widget
 from tests.support.scoped_plans import kl
 from tests.support.service import Backend
 from tests.support.terraform import Folders, Terraform
@@ -148,7 +148,9 @@ def test_blocks_of_all_kinds(terraform: Terraform, backend: Backend, tmp_path: P
     words = ("provider", "configure", "-from", str(terraform.folder), "-json")
     done = _kl(terraform, *words)
     assert done.exit_code == 1
-    assert "No value for required variable" in done.err
+    problems = {row["provider"]: row["problem"] for row in done.json}
+    assert "No value for required variable" in problems[WIDGET]
+    assert problems[f"{WIDGET}.json"] is None
 
     done = _kl(terraform, *words, "-var=region=eu")
     assert done.exit_code == 1
@@ -159,8 +161,8 @@ def test_blocks_of_all_kinds(terraform: Terraform, backend: Backend, tmp_path: P
         f"{WIDGET}.marked": "region is secret; set it with TF_VAR_token in the environment",
         f"{WIDGET}.composed": f"token is secret; {by_hand}",
         f"{WIDGET}.unknown": f"region is known only after an apply; {by_hand}",
-        f"{WIDGET}.dynamic": f"it has a dynamic block; {by_hand}",
-        f"{WIDGET}.ephemeral": f"it needs var.short, which is ephemeral; {by_hand}",
+        f"{WIDGET}.dynamic": None,
+        f"{WIDGET}.ephemeral": "token is secret; set it with TF_VAR_short in the environment",
         f"{WIDGET}.json": None,
         f"module.net.{WIDGET}": None,
     }
@@ -172,6 +174,7 @@ def test_blocks_of_all_kinds(terraform: Terraform, backend: Backend, tmp_path: P
             "assume": [{"role": "admin\n", "password": password}, {}],
         },
         f"{WIDGET}.empty": {},
+        f"{WIDGET}.dynamic": {"assume": [{"role": "a"}]},
         f"{WIDGET}.json": {"region": "us", "token": password},
         f"module.net.{WIDGET}": {"region": "net"},
     }
@@ -189,7 +192,8 @@ def test_opentofu_for_each(backend: Backend, tmp_path: Path) -> None:
     """The state still has the provider's name from Terraform, which a refresh looks for."""
     tofu = Folders(tmp_path, ("tofu",))(backend)
     source = "registry.opentofu.org/acme/widget"
-    install_stub(tmp_path / "mirror", {"tls": True, "provider_schema": SCHEMA}, source=source)
+    at = Refreshing(backend.server.database, tmp_path / "mirror", backend.name)
+    at.provider(source, tls=True, provider_schema=SCHEMA)
     tofu.find_providers_in(tmp_path / "mirror")
     backend.post(state(1, widget("a")))
     tofu.write(SETTINGS.replace("registry.terraform.io/", "") + FOR_EACH)
@@ -199,6 +203,14 @@ def test_opentofu_for_each(backend: Backend, tmp_path: Path) -> None:
     assert _stored(backend) == {
         f'{WIDGET}.by["{key}"]': {"region": f"{key}-1"} for key in ("eu", "us")
     }
+
+    keyed = {key: widget(key, provider=f'{WIDGET}.by["{key}"]') for key in ("eu", "ap")}
+    backend.post(state(2, *keyed.values()))
+    backend.server.call("remove_provider_config", state=at.name, provider=keyed["eu"]["provider"])
+    [failure] = _kl(tofu, f"-chdir={tofu.folder}", "refresh", "-json").json["failures"]
+    assert failure["address"] == "widget_thing.ap"
+    [call] = at.calls("Configure")
+    assert b"eu-1" in bytes.fromhex(call["config"])
 
 
 def test_refresh_needs_no_more_setup(terraform: Terraform, backend: Backend) -> None:

@@ -341,7 +341,8 @@ def test_invalid_configurations(
 
 def test_verify(both: Kl, stub: Refreshing, monkeypatch: pytest.MonkeyPatch) -> None:
     stub.provider(provider_schema=SCHEMA)
-    stub.provider("acme/refusing", configure=error("no credentials"))
+    optional = {"block": {"attributes": ARGUMENTS[1:]}}
+    stub.provider("acme/refusing", provider_schema=optional, configure=error("no credentials"))
     refusing, nowboth = (
         f'provider["registry.terraform.io/acme/{n}"]' for n in ("refusing", "nowboth")
     )

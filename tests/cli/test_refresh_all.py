@@ -12,8 +12,8 @@ import pytest
 from cli.commands import refresh_all
 from tests.support.client import Kl
 from tests.support.clusters import Cluster, Database
-from tests.support.documents import ENCRYPTED
-from tests.support.refreshing import Refreshing, error, thing, widget
+from tests.support.documents import ENCRYPTED, instance
+from tests.support.refreshing import SCHEMA, Refreshing, error, thing, widget
 from tests.support.writing import put
 
 
@@ -83,7 +83,7 @@ def test_all_states_that_were_not_refreshed_lately(
 
     states["web"].provider()
     again = kl("refresh", "-all", "-older-than", "24h", "-json").json
-    assert again == [{"state": "broken", "checked": 1, "drift": [], "error": None}]
+    assert again == [{"state": "broken", "checked": 1, "drift": [], "error": None, "warnings": []}]
     assert len(texts) == 1
 
     monkeypatch.setattr(refresh_all, "PAUSES", (0, 0))
@@ -92,3 +92,41 @@ def test_all_states_that_were_not_refreshed_lately(
     failed = kl("refresh", "-all")
     assert (failed.exit_code, "did not take the summary" in failed.err) == (1, True)
     assert "secret" not in failed.err
+
+
+@pytest.mark.slow
+def test_ignored_changes_and_relative_paths_send_no_webhook(
+    kl: Kl,
+    database: Database,
+    tmp_path: Path,
+    chat: tuple[str, list[str]],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    url, texts = chat
+    monkeypatch.setenv("KL_DATABASE_URL", database.conninfo())
+    monkeypatch.setenv("KL_PROVIDER_PATH", str(tmp_path))
+    at = Refreshing(database, tmp_path, "web")
+    attributes = [{"name": name, "type": "string", "optional": True} for name in ("id", "filename")]
+    at.provider(
+        schemas={"widget_thing": SCHEMA, "widget_file": {"block": {"attributes": attributes}}},
+        reads_by_id={"w": {"new_state_json": thing("w", size=2)}, "f": {"new_state_json": None}},
+    )
+    at.put(widget("w"), widget("f", instance({"id": "f", "filename": "f.txt"}), type="widget_file"))
+    ignore = ("drift", "ignore", "-state", "web")
+    rule = (*ignore, "widget_thing.*", "size")
+    assert kl(*rule).exit_code == kl(*ignore, "-remove").exit_code == 2
+    assert kl(*rule, "-reason", "autoscaling", "-actor", "ann").exit_code == 0
+    [listed] = kl(*ignore, "-list", "-json").json
+    assert (listed["source"], listed["reason"], listed["actor"]) == ("user", "autoscaling", "ann")
+
+    done = kl("refresh", "-all", "-webhook", url)
+    assert (done.exit_code, texts) == (0, [])
+    assert done.err.startswith("kl: web: widget_file.f: skipped: it has a relative path")
+    assert kl("drift", "web").lines == ["no drift"]
+    assert [row["drift_kind"] for row in kl("drift", "web", "-all", "-json").json] == ["ignored"]
+
+    assert kl(*rule, "-remove").lines == ["web: removed the rule, 1 change listed again"]
+    assert kl(*rule, "-remove").err.startswith("kl: address_not_found: ")
+    assert at.drift() == {"widget_thing.w": ["size"]}
+    for words in (("-all",), ("web",)):
+        assert kl("refresh", *words, "-var", "a=b").exit_code == 2

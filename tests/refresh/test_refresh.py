@@ -208,13 +208,30 @@ def test_identities(at: Refreshing) -> None:
 
 
 def test_sensitive_paths(at: Refreshing) -> None:
-    """Those stored, those of the schema, and those that the provider sends."""
+    """Those stored and those that the provider sends, but none that the last writer left out."""
     at.provider(reads=[{"new_state_json": thing("a", secret="s"), "sensitive_paths": [["size"]]}])
     stored = [[{"type": "get_attr", "value": "id"}]]
     at.put(widget("a", instance(thing("a"), schema_version=1, sensitive_attributes=stored)))
     at.refresh()
     paths = [path[-1]["value"] for path in at.instances()["a"]["sensitive_attributes"]]
-    assert paths == ["id", "secret", "size"]
+    assert paths == ["id", "size"]
+
+
+@pytest.mark.parametrize("has_marks", [True, False])
+def test_marks_of_the_schema_follow_the_last_writer(at: Refreshing, has_marks: bool) -> None:
+    """Terraform 1.5 records none and plans an update for each. Newer ones record all."""
+    pin = {"name": "pin", "type": "string", "optional": True, "sensitive": True}
+    user = {"type_name": "user", "nesting": "LIST", "block": {"attributes": [pin]}}
+    at.provider(
+        schema={"version": 1, "block": SCHEMA["block"] | {"block_types": [user]}},
+        reads_by_id={"b": {"new_state_json": thing("b", user=[{"pin": "1234"}])}},
+    )
+    members = PLAIN | {"sensitive_attributes": [SECRET] * has_marks}
+    at.put(*(widget(name, instance(thing(name, user=[]), **members)) for name in "ab"))
+    assert changes(at.refresh()) == {"widget_thing.b": "changed"}
+    marked = [path[-1]["value"] for path in at.instances()["b"]["sensitive_attributes"]]
+    assert marked == ["secret", "pin"] * has_marks
+    assert "1234" not in str(at.rows("select * from kl.drift where state_name = %(name)s"))
 
 
 def test_each_provider_block_has_its_own_arguments(at: Refreshing) -> None:
@@ -270,7 +287,8 @@ def test_one_provider_and_one_object_at_a_time(at: Refreshing) -> None:
 
 def test_a_provider_that_is_not_ready_fails_its_own_objects(at: Refreshing) -> None:
     at.provider()
-    at.provider("acme/broken", configure=error("no credentials"))
+    arguments = {"block": {"attributes": [{"name": "key", "type": "string", "optional": True}]}}
+    at.provider("acme/broken", provider_schema=arguments, configure=error("no credentials"))
     broken = 'provider["registry.terraform.io/acme/broken"]'
     at.put(
         widget("a"),

@@ -1,6 +1,7 @@
 create or replace function kl.begin_refresh(
     p_state  text,
     p_folder text default null,
+    p_slice  text default '',
     out run_id uuid,
     out version_no bigint,
     out serial numeric
@@ -13,10 +14,11 @@ declare
     v_version kl_internal.state_versions%rowtype := kl_internal.native_version(v_state.id);
 begin
     perform kl_internal.require_release();  -- it could not save what it finds
-    insert into kl_internal.refresh_runs (state_id, from_no, actor, principal, folder)
+    perform kl_internal.find_slice(v_state.id, p_slice);
+    insert into kl_internal.refresh_runs (state_id, from_no, actor, principal, folder, slice)
     values (
         v_state.id, v_version.version_no, kl_internal.actor(), (kl_internal.caller()).principal,
-        p_folder
+        p_folder, p_slice
     )
     returning id into run_id;
     version_no := v_version.version_no;
@@ -24,14 +26,14 @@ begin
 end;
 $$;
 
-comment on function kl.begin_refresh(text, text) is
+comment on function kl.begin_refresh(text, text, text) is
 'Begin a refresh of the current version of a state.
 
-p_folder: where the providers run, for the history.
+p_folder: where the providers run, for the history. p_slice: refresh only this slice.
 Read the objects with kl.required_providers and kl.refresh_page. End with kl.commit_refresh or
 kl.finish_refresh. Until then, call kl.renew_refresh every few seconds: after 15 seconds without it,
 the refresh counts as failed.
-Raises: KL001, KL002 (encrypted by the client), KL003, KL101, KL102, KL201, KL206, KL309.';
+Raises: KL001, KL002 (encrypted by the client), KL003, KL101, KL102, KL201, KL205, KL206, KL309.';
 
 create or replace function kl.renew_refresh(p_state text, p_run_id uuid)
 returns void

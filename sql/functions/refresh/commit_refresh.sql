@@ -8,7 +8,10 @@ create or replace function kl.commit_refresh(
     p_error            text default null,
     p_dry_run          boolean default false,
     p_accept_deletions boolean default false,
-    p_providers        jsonb default null
+    p_providers        jsonb default null,
+    p_doubtful         bigint[] default '{}',
+    p_skipped          bigint[] default '{}',
+    p_ignore_changes   jsonb default null
 )
 returns table (version_no bigint, serial numeric, changes json, superseded bigint)
 language plpgsql volatile security definer
@@ -21,13 +24,16 @@ declare
     v_run       kl_internal.refresh_runs%rowtype := kl_internal.running_refresh(v_state, p_run_id);
     v_base      kl_internal.state_versions%rowtype := kl_internal.native_version(v_state.id);
     v_writes    boolean := p_failed = 0 and not p_dry_run;
+    v_paths     kl_internal.paths := (kl_internal.find_slice(v_state.id, v_run.slice)).writes;
     v_unconfirmed   bigint[] := '{}';
     v_closed    bigint[];
     v_conflicts kl_internal.conflict[];
     v_version   kl_internal.state_versions%rowtype;
 begin
     if not p_accept_deletions then
-        v_unconfirmed := kl_internal.unconfirmed_deletions(v_state.id, v_run.from_no, p_gone);
+        v_unconfirmed := kl_internal.unconfirmed_deletions(
+            v_state.id, v_run.from_no, v_paths, p_gone, p_doubtful, p_skipped
+        );
     end if;
     select r.closed, r.superseded into v_closed, superseded
     from kl_internal.refreshed_objects(
@@ -49,21 +55,15 @@ begin
         where d.state_id = v_state.id and d.found_no = v_version.version_no
             and (d.before_id in (select unnest(p_upgraded))) is true;  -- keeps the lookup hashed
         perform kl_internal.record_unconfirmed(
-            v_state.id, v_version.version_no, v_run.from_no, v_unconfirmed
+            v_state.id, v_version.version_no, v_run.from_no, v_paths, v_unconfirmed, p_skipped
         );
         perform kl_internal.explain_drift(v_state.id);
-        changes := (
-            select coalesce(json_agg(json_build_object(
-                'address', d.address, 'deposed', d.deposed,
-                'kind', case when d.settled_no is null then d.kind else 'settled' end,
-                'is_kept', k.is_kept
-            ) order by d.path), '[]')
-            from kl_internal.drift as d
-            cross join lateral (
-                select d.settled_at is null and d.kind = 'deleted' and d.after_id is not null
-            ) as k (is_kept)
-            where d.state_id = v_state.id
-                and (k.is_kept or v_version.version_no in (d.found_no, d.settled_no))
+        if p_ignore_changes is not null then
+            perform kl_internal.record_ignore_changes(v_state.id, v_paths, p_ignore_changes);
+        end if;
+        perform kl_internal.apply_drift_rules(v_state.id);
+        changes := kl_internal.refresh_changes(
+            v_state.id, v_version.version_no, v_paths, p_skipped
         );
         if not v_writes then
             raise exception using errcode = 'KL999';
@@ -87,7 +87,8 @@ end;
 $$;
 
 comment on function kl.commit_refresh(
-    text, uuid, bigint[], bigint[], integer, integer, text, boolean, boolean, jsonb
+    text, uuid, bigint[], bigint[], integer, integer, text, boolean, boolean, jsonb, bigint[],
+    bigint[], jsonb
 ) is
 'Save what a refresh found as a new version, and end the refresh.
 
@@ -96,17 +97,56 @@ in the field "resources", as in a state document. p_gone, p_upgraded:
 ids of objects that the provider does not have any more, and of those that only a newer schema
 changed. p_checked, p_failed: how many objects were read or failed. If one failed, or with
 p_dry_run, nothing is written and version_no is null; the other columns are the same. p_providers:
-the version of each provider that ran, for the history.
+the version of each provider that ran, for the history. p_ignore_changes: the ignore_changes of the
+root module, as {"aws_instance.web": ["tags"]}; null keeps the recorded ones.
 
 With the wrong region or account, a provider reports everything as gone. So an object leaves the
-state only if the same refresh found another one of its type under the same provider address, or
-with p_accept_deletions. All others stay, and are listed as deleted.
+state only if the same refresh found another one of its type under the same provider address and
+in the same slice, or with p_accept_deletions. All others stay, and are listed as deleted.
+p_doubtful: gone objects that no other object can confirm. p_skipped: objects about which the
+refresh learned nothing.
 
 changes: address, deposed and kind of what changed; kind "settled" is drift that ended; is_kept: it
 is gone, but stays in the state. superseded: how many objects another client has written since; they
 stay.
-Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL204, KL206, KL301, KL303,
-KL306.';
+Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL204, KL205, KL206, KL301,
+KL303, KL306.';
+
+-- The column "changes" of kl.commit_refresh.
+create or replace function kl_internal.refresh_changes(
+    p_state_id   uuid,
+    p_version_no bigint,
+    p_paths      kl_internal.paths,
+    p_skipped    bigint[]
+)
+returns json
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce(json_agg(json_build_object(
+        'address', d.address, 'deposed', d.deposed, 'is_kept', k.is_kept,
+        'kind', case
+            when d.settled_no is not null then 'settled'
+            -- Drift that was reported before is no news if only ignored values have changed since.
+            when d.kind = 'changed' and (
+                select kl_internal.is_ignored(p_state_id, d.address, o.id, d.after_id)
+                from kl_internal.objects as o
+                where o.state_id = p_state_id and o.path = d.path and o.closed_no is not null
+                    and o.closed_no + 0 = p_version_no  -- by path, not among all that it closed
+                    and o.id <> d.before_id
+            ) then 'ignored'
+            else d.kind
+        end
+    ) order by d.path), '[]')
+    from kl_internal.drift as d
+    cross join lateral (
+        select d.settled_at is null and d.kind = 'deleted' and d.after_id is not null
+    ) as k (is_kept)
+    where d.state_id = p_state_id and (
+        p_version_no in (d.found_no, d.settled_no)
+        or k.is_kept and p_paths @> d.path and d.after_id not in (select unnest(p_skipped))
+    );
+$$;
 
 create or replace function kl_internal.running_refresh(p_state kl_internal.states, p_run_id uuid)
 returns kl_internal.refresh_runs

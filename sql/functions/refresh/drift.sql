@@ -36,7 +36,8 @@ was, or with kl.accept_drift. If the object moves, the row moves with it.';
 comment on column kl.drift.drift_kind is
 'changed: an argument that a configuration can set. deleted: the object is gone; it may still be in
 the state. computed: only values that the provider decides or that other resources of the state
-manage. normalized: only the form, private data or the version of the schema.';
+manage. normalized: only the form, private data or the version of the schema. ignored: only
+arguments that ignore_changes or a rule in kl.drift_rules covers.';
 comment on column kl.drift.is_older is 'Whether an apply has run since and left the object alone.';
 
 -- No join with the objects, so that counting and paging do not read them.
@@ -103,8 +104,8 @@ $$;
 comment on function kl.list_drift(text, boolean) is
 'List what was changed or deleted outside Terraform, in one state or in all.
 
-p_all: also what only the provider decides, and what differs only in form. The columns are those of
-kl.drift.
+p_all: also what is ignored, what only the provider decides, and what differs only in form. The
+columns are those of kl.drift.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- The masked attributes of an object.

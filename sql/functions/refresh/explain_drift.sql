@@ -12,7 +12,7 @@ as $$
         from kl_internal.drift as d
         cross join lateral kl_internal.object_of(p_state_id, d.after_id) as o
         cross join lateral kl_internal.block_of(p_state_id, o.block) as b
-        where d.open_state = p_state_id and d.kind = 'changed'
+        where d.open_state = p_state_id and d.kind in ('changed', 'ignored')
     ),
     edges as materialized (
         select s.digest, p.config_path
@@ -46,7 +46,7 @@ as $$
             offset 0
         ) as d on true
         cross join lateral kl_internal.echo_candidate(
-            p_state_id, case d.kind when 'changed' then d.before_id else o.id end
+            p_state_id, case when d.kind in ('changed', 'ignored') then d.before_id else o.id end
         ) as r
         where d.kind is distinct from 'deleted'
     ),

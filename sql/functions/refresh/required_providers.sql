@@ -1,4 +1,8 @@
-create or replace function kl.required_providers(p_state text, p_version text default 'current')
+create or replace function kl.required_providers(
+    p_state   text,
+    p_version text default 'current',
+    p_slice   text default ''
+)
 returns table (provider text, types text[], objects bigint[], config jsonb)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -6,6 +10,7 @@ as $$
 declare
     v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:write');
     v_no    bigint := kl_internal.find_version(v_state, p_version);
+    v_paths kl_internal.paths := (kl_internal.find_slice(v_state.id, p_slice)).writes;
 begin
     return query
     select p.provider, p.types, p.objects, c.config
@@ -14,7 +19,7 @@ begin
             coalesce(o.provider, b.provider, '') as provider,
             array_agg(distinct b.type) as types,
             array_agg(o.id order by o.path) as objects
-        from kl_internal.objects_at(v_state.id, v_no, '{(,)}') as o
+        from kl_internal.objects_at(v_state.id, v_no, v_paths) as o
         join kl_internal.blocks as b
             on b.state_id = o.state_id and b.digest = o.block and b.mode = 'managed'
         group by coalesce(o.provider, b.provider, '')
@@ -24,12 +29,12 @@ begin
 end;
 $$;
 
-comment on function kl.required_providers(text, text) is
+comment on function kl.required_providers(text, text, text) is
 'List the providers that a refresh of a state needs, with their stored configuration.
 
 provider: the full address. objects: the ids for kl.refresh_page, in the order of their addresses.
-config: null if none is stored.
-Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
+config: null if none is stored. p_slice: only the objects of this slice.
+Raises: KL001, KL101, KL102, KL201, KL202, KL205, KL206.';
 
 create or replace function kl.refresh_page(p_state text, p_objects bigint[])
 returns table (id bigint, address text, deposed text, resource json)

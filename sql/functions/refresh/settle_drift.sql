@@ -18,6 +18,7 @@ begin
         perform kl_internal.find_drift(p_state_id, p_version_no);
         if p_scopes <> '{}' then  -- a pushed document; commit_refresh first records its deletions
             perform kl_internal.explain_drift(p_state_id);
+            perform kl_internal.apply_drift_rules(p_state_id);
         end if;
     end if;
     if not exists (

@@ -1,27 +1,38 @@
 -- Return the gone objects that nothing confirms: the refresh of version p_from_no found no other
--- object of their type under the same provider address.
+-- object of their type under the same provider address. Each permanent slice has its own provider
+-- blocks, so an object of another slice confirms nothing.
 create or replace function kl_internal.unconfirmed_deletions(
     p_state_id uuid,
     p_from_no  bigint,
-    p_gone     bigint[]
+    p_paths    kl_internal.paths,
+    p_gone     bigint[],
+    p_doubtful bigint[],
+    p_skipped  bigint[]
 )
 returns bigint[]
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select coalesce(array_agg(a.id) filter (where a.all_gone and a.closed_no is null), '{}')
+    with slices as materialized (
+        select s.name, (kl_internal.find_slice(p_state_id, s.name)).writes as paths
+        from kl_internal.slices as s
+        where s.state_id = p_state_id and s.permanent
+    )
+    select coalesce(array_agg(a.id), '{}')
     from (
         select
             o.id, o.closed_no,
             bool_and(g.id is not null) over (
-                partition by b.type, coalesce(o.provider, b.provider)
+                partition by b.type, coalesce(o.provider, b.provider),
+                    (select min(s.name) from slices as s where s.paths @> o.path)
             ) as all_gone
-        from kl_internal.objects_at(p_state_id, p_from_no, '{(,)}') as o
+        from kl_internal.objects_at(p_state_id, p_from_no, p_paths) as o
         join kl_internal.blocks as b
             on b.state_id = o.state_id and b.digest = o.block and b.mode = 'managed'
         left join unnest(p_gone) as g (id) on g.id = o.id
-        where p_gone <> '{}'
-    ) as a;
+        where p_gone <> '{}' and o.id not in (select unnest(p_skipped))
+    ) as a
+    where a.closed_no is null and (a.all_gone or a.id in (select unnest(p_doubtful)));
 $$;
 
 -- List objects as deleted although they stay in the state: their drift has kind "deleted" and an
@@ -30,7 +41,9 @@ create or replace function kl_internal.record_unconfirmed(
     p_state_id   uuid,
     p_version_no bigint,
     p_from_no    bigint,
-    p_unconfirmed bigint[]
+    p_paths      kl_internal.paths,
+    p_unconfirmed bigint[],
+    p_skipped    bigint[]
 )
 returns void
 language plpgsql volatile
@@ -43,7 +56,7 @@ begin
         select m.id, m.kind, m.before_id, m.after_id
         from kl_internal.drift as m
         where m.open_state = p_state_id and m.kind = 'deleted' and m.after_id is not null
-            and m.after_id not in (select unnest(p_unconfirmed))
+            and p_paths @> m.path and m.after_id not in (select unnest(p_unconfirmed || p_skipped))
     ),
     found_again as materialized (
         select

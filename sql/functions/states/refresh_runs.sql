@@ -8,7 +8,8 @@ select
     r.resources_checked, r.resources_changed, r.resources_failed,
     r.resources_superseded, case when k.was_killed then 'failed' else r.status end as status,
     case when k.was_killed then 'the client was killed' else r.error_summary end as error_summary,
-    r.actor, r.folder, r.providers, r.id, r.started_at as created_at
+    r.actor, r.folder, r.providers, r.id, r.started_at as created_at,
+    nullif(r.slice, '') as slice
 from kl_internal.visible_states as s
 join kl_internal.refresh_runs as r on r.state_id = s.id
 left join kl_internal.state_versions as f on f.state_id = r.state_id and f.version_no = r.from_no
@@ -21,4 +22,5 @@ comment on view kl.refresh_runs is
 'One row for each refresh by Kilolock: running, succeeded, failed or cancelled.
 
 folder: where the providers ran. providers: the versions that ran. resources_changed: changes of
-every kind, including deletions. id and created_at repeat refresh_run_id and started_at.';
+every kind, including deletions. id and created_at repeat refresh_run_id and started_at. slice: null
+if it read the whole state.';

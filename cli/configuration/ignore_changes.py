@@ -1,0 +1,61 @@
+"""Find the attributes that each resource block names in `ignore_changes`."""
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from cli.configuration.addresses import Node, show
+from cli.configuration.directory import ModuleDirectory
+from cli.configuration.graph import Configuration
+from cli.configuration.json_syntax import JsonFile
+from cli.configuration.syntax import NativeFile
+
+_STRING: Final = r'"(?:[^"\\]|\\.)*"'
+# A path, or a path in quotes as JSON files and Terraform 0.11 write it.
+_ENTRY: Final = re.compile(rf"{_STRING}|[\w-]+(?:\s*(?:\.\s*[\w-]+|\[\s*(?:\d+|{_STRING})\s*\]))*")
+
+
+def find_ignore_changes(configuration: Configuration) -> dict[str, list[str]]:
+    """Return attribute paths by the address of their block. "*" stands for `all`."""
+    read: dict[ModuleDirectory, dict[str, list[str]]] = {}
+    found: dict[str, list[str]] = {}
+    for module in configuration.modules:
+        directory = configuration.module(module)
+        if directory not in read:
+            read[directory] = dict(_read_directory(directory))
+        found |= {show(Node(module, key)): paths for key, paths in read[directory].items()}
+    return found
+
+
+def _read_directory(directory: ModuleDirectory) -> Iterator[tuple[str, list[str]]]:
+    """Yield the lists that are not empty. That of an override file comes last, and wins."""
+    for file in directory.files:
+        source = directory.sources[file.name]
+        if b"ignore_changes" not in source:
+            continue
+        for block in (JsonFile(source) if file.is_json else NativeFile(source)).elements():
+            if block.name != "resource" or not block.contains(b"ignore_changes"):
+                continue
+            paths = [
+                path
+                for member in block.members(("lifecycle",))
+                if member.name == "lifecycle"
+                for setting in member.members()
+                if setting.name == "ignore_changes"
+                for path in _paths(setting.value)
+            ]
+            if paths:
+                yield ".".join(block.labels), paths
+
+
+def _paths(expression: str) -> Iterator[str]:
+    if expression == "all":
+        yield "*"
+        return
+    for entry in _ENTRY.findall(expression):
+        try:
+            yield msgspec.json.decode(entry, type=str) if entry.startswith('"') else entry
+        except msgspec.DecodeError:
+            continue  # Terraform refuses it, too

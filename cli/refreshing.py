@@ -1,0 +1,84 @@
+"""Refresh the state of a root module, with its provider blocks and its `ignore_changes`."""
+
+import os
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from cli.client import Client, run
+from cli.configuration.ignore_changes import find_ignore_changes
+from cli.http_client import open_http
+from cli.planning.provider_blocks import evaluate_blocks
+from cli.planning.root_module import RootModule
+from cli.terraform.backend import slice_in
+from pyengine.errors import KilolockError
+from pyengine.provider.discovery import SearchPath
+from pyengine.provider.errors import Diagnostic
+from pyengine.refresh.providers import RequiredProvider, Session
+from pyengine.refresh.result import Block, Message, Options, Progress, Result, Root
+from pyengine.refresh.run import refresh
+from pyengine.settings import Settings, load, split_state_url
+
+Work = Callable[[Client], Coroutine[Any, Any, Any]]
+
+
+def refresh_root_module(
+    directory: Path,
+    flags: Sequence[str],
+    options: Options,
+    *,
+    started_in: Path | None = None,
+    given: Mapping[str, object] | None = None,
+    search_path: Sequence[Path] = (),
+    progress: Progress = lambda _done, _total: None,
+    use: Callable[[Work], Any] | None = None,
+) -> Result:
+    """Refresh the state or slice that `init` recorded in a directory. Needs the main thread.
+
+    flags: -var and -var-file, as -name=value. started_in, given: as for `RootModule.open`. use:
+    runs a coroutine function with a client, by default one for the backend's server.
+    """
+    directory = directory.resolve()
+    settings = load(given, cwd=directory, of_folder=True)
+    if settings.state_url is None:
+        raise KilolockError(
+            "invalid_configuration",
+            f"{directory} has no initialized backend of Kilolock; run: terraform init",
+        )
+    state = split_state_url(settings.state_url)[1]
+    options = replace(options, upgrade=True, slice=slice_in(settings.state_url))
+    use = use or partial(_use_server, settings)
+    required: list[RequiredProvider] = use(
+        lambda client: Session(client).call(
+            list[RequiredProvider], "required_providers", state=state, slice=options.slice
+        )
+    )
+    providers = [each.provider for each in required if not each.is_builtin]
+    warnings = []
+    try:
+        module = RootModule.open(directory, started_in or directory, given)
+        with closing(module.runs):  # the plan has secrets, so it is deleted at once
+            blocks = evaluate_blocks(module, providers, flags)
+        root = Root(directory, blocks, find_ignore_changes(module.configuration))
+    except KilolockError as exc:  # stored configurations and providers without arguments still work
+        root = Root(directory, dict.fromkeys(providers, Block(problem=exc.message)), None)
+        notice = Diagnostic("warning", f"ignore_changes was not read: {exc.message}")
+        warnings.append(Message("", None, "configuration_unreadable", str(notice), (notice,)))
+    search = SearchPath.from_environment(search_path, folder=directory)
+    result: Result = use(
+        lambda client: refresh(Session(client), state, options, search, os.environ, progress, root)
+    )
+    result.warnings += warnings
+    return result
+
+
+def _use_server(settings: Settings, work: Work) -> Any:  # noqa: ANN401 - the result of `work`
+    async def connected() -> Any:  # noqa: ANN401
+        async with open_http(settings) as server:
+            return await work(server)
+
+    return run(connected)

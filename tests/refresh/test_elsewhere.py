@@ -1,0 +1,105 @@
+"""A refresh outside the root module, or of one slice, draws no conclusion that it cannot prove."""
+
+import msgpack
+import pytest
+
+from tests.support.documents import instance
+from tests.support.refreshing import PROVIDER, Refreshing, changes, error, thing, widget
+
+pytestmark = pytest.mark.slow
+
+GONE = {"new_state_json": None}
+REGION = {"block": {"attributes": [{"name": "region", "type": "string", "optional": True}]}}
+
+
+def _schema(*names):
+    attributes = [{"name": name, "type": "string", "optional": True} for name in ("id", *names)]
+    return {"version": 0, "block": {"attributes": attributes, "block_types": []}}
+
+
+def _kept(result):
+    return {change.address: change.is_kept for change in result.changes}
+
+
+def test_an_empty_configuration_confirms_no_deletion(at: Refreshing) -> None:
+    at.provider(provider_schema=REGION, reads_by_id={"b": GONE})
+    at.put(widget("a"), widget("b"))
+    result = at.refresh()
+    assert (_kept(result), at.instances().keys()) == ({"widget_thing.b": True}, {"a", "b"})
+    [warning] = result.warnings
+    assert (warning.provider, warning.code) == (PROVIDER, "provider_unconfigured")
+    assert "run kl refresh in the root module" in warning.message
+    at.configure(PROVIDER, {})
+    assert (at.refresh().warnings, at.instances().keys()) == ([], {"a"})
+
+
+def test_an_empty_configuration_changes_no_identity(at: Refreshing) -> None:
+    def answer(name, account="1", **changed):
+        identity = msgpack.packb({"account": account}).hex()
+        values = {"id": name, "arn": "arn:1"} | changed
+        return {"new_state_json": values, "identity_msgpack_hex": identity}
+
+    def stored(name, account="1", arn="arn:1"):
+        identity = {"identity": {"account": account}, "identity_schema_version": 0}
+        return widget(name, instance({"id": name, "arn": arn}, **identity))
+
+    fields = {"version": 0, "attributes": [{"name": "account", "type": "string"}]}
+    at.provider(
+        provider_schema=REGION,
+        schema=_schema("arn"),
+        identity_schemas={"widget_thing": fields},
+        reads_by_id={
+            "id": answer("id", id="other"),
+            "arn": answer("arn", arn="arn:2"),
+            "identity": answer("identity", account="2"),
+            "filled": answer("filled"),
+            "denied": error("access denied"),
+        },
+    )
+    at.put(*map(stored, ("id", "arn", "identity", "denied")), stored("filled", None, ""))
+    failures = {each.address.partition(".")[2]: each.message for each in at.refresh().failures}
+    assert failures.keys() == {"id", "arn", "identity", "denied"}
+    for name, message in failures.items():
+        assert f"another {name}," in message or name == "denied"
+        assert "kl provider configure -from ." in message
+    at.configure(PROVIDER, {})
+    assert [failure.address for failure in at.refresh().failures] == ["widget_thing.denied"]
+
+
+def test_relative_paths(at: Refreshing) -> None:
+    paths = {"relative": "out/a.txt", "absolute": "/srv/b.txt", "found": "/srv/c.txt"}
+    files = [widget(name, instance({"id": name, "filename": paths[name]})) for name in paths]
+    at.provider(schema=_schema("filename"), reads_by_id={"relative": GONE, "absolute": GONE})
+    at.put(*files[:2])
+    result = at.refresh(skip_relative_paths=True)
+    assert _kept(result) == {"widget_thing.absolute": True}  # a skipped file confirms nothing
+    assert [(each.address, each.code) for each in result.warnings] == [
+        ("widget_thing.relative", "relative_path")
+    ]
+    at.put(*files, serial=2)
+    assert _kept(at.refresh()) == {"widget_thing.absolute": False, "widget_thing.relative": True}
+    # What was listed is neither reported again nor taken as found.
+    assert at.refresh(skip_relative_paths=True).changes == []
+    assert at.drift()["widget_thing.relative"] == "deleted"
+
+
+def test_a_cloud_object_with_a_relative_path_can_be_deleted(at: Refreshing) -> None:
+    at.provider(provider_schema=REGION, schema=_schema("filename"), reads_by_id={"f": GONE})
+    at.put(widget("f", instance({"id": "f", "filename": "function.zip"})))
+    assert changes(at.refresh(skip_relative_paths=True)) == {"widget_thing.f": "deleted"}
+
+
+def test_slices(at: Refreshing) -> None:
+    """Slices have their own provider blocks, so one confirms no deletion in another."""
+    at.provider(reads_by_id={"a": GONE, "c": {"new_state_json": thing("c", size=2)}})
+    at.put(widget("a"), widget("b"), widget("c"))
+    at.rows("select kl.create_slice(%(name)s, 'one', '{widget_thing.a}')")
+    result = at.refresh(slice="one")
+    assert (result.resources_checked, _kept(result)) == (1, {"widget_thing.a": True})
+    assert changes(at.refresh(slice="rest")) == {"widget_thing.c": "changed"}
+    assert at.drift() == {"widget_thing.a": "deleted", "widget_thing.c": ["size"]}
+    assert at.last_run()["slice"] == "rest"
+    is_due = "select from kl.stale_states('1h') as s where s.name = %(name)s"
+    assert at.rows(is_due)
+    assert _kept(at.refresh()) == {"widget_thing.a": True}
+    assert not at.rows(is_due)
