@@ -169,6 +169,7 @@ begin
     ) then  -- nobody can undelete it
         delete from kl_internal.slices as s where s.state_id = p_state_id;
         delete from kl_internal.provider_configs as c where c.state_id = p_state_id;
+        delete from kl_internal.drift_rules as r where r.state_id = p_state_id;
         delete from kl_internal.sensitive_marks as m where m.state_id = p_state_id;
         perform kl_internal.drop_cache(p_state_id);
     end if;

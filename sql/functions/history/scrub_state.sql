@@ -184,7 +184,7 @@ begin
             values
                 ('apply_runs', 'error_summary', 'text'), ('apply_runs', 'info', 'jsonb'),
                 ('drift', 'reason', 'text'), ('events', 'detail', 'jsonb'),
-                ('refresh_runs', 'error_summary', 'text')
+                ('refresh_runs', 'error_summary', 'text'), ('drift_rules', 'reason', 'text')
         ) as n (place, name, type)
     loop
         execute format(

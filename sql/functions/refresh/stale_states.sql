@@ -15,7 +15,7 @@ begin
             max(r.finished_at) filter (where r.to_version_no is not null) as refreshed_at,
             coalesce(bool_or(r.status = 'running'), false) as is_running
         from kl.refresh_runs as r
-        where r.state_id = s.state_id
+        where r.state_id = s.state_id and r.slice is null
     ) as r
     where not s.encrypted and s.object_count > 0 and not r.is_running
         and (r.refreshed_at > now() - p_older_than) is not true
@@ -27,5 +27,5 @@ comment on function kl.stale_states(interval) is
 'List the states that no refresh has read for some time, those that waited longest first.
 
 Left out: states that are being refreshed, empty ones, and those that their client encrypts.
-refreshed_at: null if no refresh ever succeeded. Dry runs do not count.
+refreshed_at: null if no refresh ever succeeded. Dry runs and refreshes of a slice do not count.
 Raises: KL101, KL102.';
