@@ -13,6 +13,13 @@ from pyengine.errors import EXIT_FAILED
 
 _WIDEST: Final = 60
 _PROVEN: Final = "*"
+_AUTHOR: Final = {
+    "person": "",
+    "person_id": "ID ",
+    "token_name": "token ",
+    "git_commit": "commit ",
+    "ci_run": "run ",
+}
 
 
 @click.command(cls=Command)
@@ -66,11 +73,10 @@ def _author(change: dict[str, Any]) -> str:
     """Return who made a change, such as "ann*, token apply, commit 4f1c2d9*, run 812*"."""
     values = change | {"git_commit": (change.get("git_commit") or "")[:7]}
     values.setdefault("person", change["actor"])  # an older server
-    labels = {"person": "", "token_name": "token ", "git_commit": "commit ", "ci_run": "run "}
     return ", ".join(
         # A client must not be able to put the mark into its own name.
         label + values[key].replace(_PROVEN, "?") + _PROVEN * (key in change.get("proven", ()))
-        for key, label in labels.items()
+        for key, label in _AUTHOR.items()
         if values.get(key)
     )
 

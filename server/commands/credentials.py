@@ -4,6 +4,9 @@ Each command calls one function of schema kl on the database itself, as its admi
 """
 
 import asyncio
+import itertools
+import shlex
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import click
@@ -23,6 +26,7 @@ from server.commands.options import (
 _PERMISSIONS: Final = click.Choice(
     ["state:view", "state:read", "state:write", "outputs:read", "metrics:read", "admin"]
 )
+_LIMITS: Final = ("environment", "state_prefix", "slice")
 
 
 def call(context: click.Context, function: str, **arguments: object) -> Any:  # noqa: ANN401
@@ -61,21 +65,88 @@ def parse_lifetime(_: click.Context, parameter: click.Parameter, value: str | No
 
 
 def grant_options(command: Command) -> Command:
-    """Add the options that say what a token may do, and where."""
+    """Add the options that say what a token may do, and where. See `with_grants`."""
+    command = click.option(
+        "--grant",
+        "grants",
+        metavar="'PERMISSIONS LIMITS'",
+        multiple=True,
+        callback=_parse_grants,
+        help="Permissions with limits of their own, instead of the four options above, such as"
+        " 'state:read,state:write state-prefix=apps/'. Can be repeated.",
+    )(command)
     for name, metavar, text in (
         ("--slice", "NAME", "Only the slice of this name."),
         ("--state-prefix", "TEXT", "Only states whose name starts with this."),
-        ("--environment", "ENV", "Only states of this environment, ws_.../env_..."),
+        ("--environment", "ENV", "Only states of this environment, ws_.../env_... or by name."),
     ):
-        command = click.option(name, metavar=metavar, help=text)(command)
+        option = click.option(name, metavar=metavar, multiple=True, help=f"{text} Can be repeated.")
+        command = option(command)
     return click.option(
         "--permission",
         "permissions",
         type=_PERMISSIONS,
         multiple=True,
-        required=True,
         help="A permission of the token. Can be repeated.",
     )(command)
+
+
+def with_grants(arguments: Mapping[str, Any]) -> dict[str, Any]:
+    """Turn the values of a command with `grant_options` into the arguments of its function."""
+    given = {key: value for key, value in arguments.items() if value not in (None, (), [])}
+    permissions = given.pop("permissions", ())
+    limits = {name: given.pop(name) for name in _LIMITS if name in given}
+    if "grants" in given:
+        if permissions or limits:  # a limit beside a grant would seem to restrict it
+            raise click.UsageError("with --grant, put all permissions and limits into the grants")
+        return given
+    if not permissions:
+        raise click.UsageError("Missing option '--permission' or '--grant'.")
+    grants = _combinations(permissions, limits)
+    return given | (grants[0] if len(grants) == 1 else {"grants": grants})
+
+
+def _parse_grants(
+    context: click.Context, parameter: click.Parameter, texts: Sequence[str]
+) -> list[dict[str, Any]]:
+    grants = []
+    for text in texts:
+        permissions: list[str] = []
+        limits: dict[str, list[str]] = {}
+        try:
+            words = shlex.split(text)
+        except ValueError as exc:
+            raise click.BadParameter(f"{text!r}: {exc}") from exc
+        for word in words:
+            key, is_limit, value = word.partition("=")
+            if not is_limit:
+                names = filter(None, word.split(","))
+                permissions += [_PERMISSIONS.convert(name, parameter, context) for name in names]
+            elif (name := key.replace("-", "_")) in _LIMITS:
+                limits.setdefault(name, []).append(value)
+            else:
+                raise click.BadParameter(f"{key!r} is not environment, state-prefix or slice")
+        grants += _combinations(permissions, limits)
+    return grants
+
+
+def _combinations(
+    permissions: Sequence[str], limits: Mapping[str, Sequence[str]]
+) -> list[dict[str, Any]]:
+    """Return a grant for each combination of the values of the limits."""
+    return [
+        {"permissions": permissions, **dict(zip(limits, values, strict=True))}
+        for values in itertools.product(*limits.values())
+    ]
+
+
+def describe_grants(grants: Sequence[Mapping[str, Any]], everywhere: str) -> str:
+    """Return the grants of a token or rule for a listing. everywhere: for no environment."""
+    return "  +  ".join(
+        f"{grant['environment'] or everywhere}  {','.join(grant['permissions'])}"
+        f"  {grant['state_prefix'] or '*'}{'?slice=' + grant['slice'] if grant['slice'] else ''}"
+        for grant in grants
+    )
 
 
 @click.group()
@@ -102,8 +173,7 @@ def token() -> None:
 @click.pass_context
 def create_token(context: click.Context, /, *, as_json: bool, **arguments: object) -> None:
     """Create a token called NAME and print it. It is shown only once."""
-    given = {key: value for key, value in arguments.items() if value is not None}
-    (made,) = call(context, "create_token", **given)
+    (made,) = call(context, "create_token", **with_grants(arguments))
     if as_json:
         print_json(made)
     else:
@@ -124,13 +194,13 @@ def list_tokens(context: click.Context, *, as_json: bool) -> None:
         status = "revoked" if item["revoked_at"] else f"last used {item['last_used_at'] or 'never'}"
         if item["expires_at"] and not item["revoked_at"]:
             status += f", expires {item['expires_at']}"
-        if item["identity"]:
-            status += f", for {item['identity']['person']}"
-        limit = f"?slice={item['slice']}" if item["slice"] else ""
+        if identity := item["identity"]:
+            status += f", for {identity['person']}"
+            if "username" in identity:
+                status += f" (unproven: {identity['username']})"
         print_line(
             f"{item['token_id']}  {item['hint']}...  {item['name']}"
-            f"  {item['environment'] or 'everywhere'}  {','.join(item['permissions'])}"
-            f"  {item['state_prefix'] or '*'}{limit}  {status}"
+            f"  {describe_grants(item['grants'], 'everywhere')}  {status}"
         )
 
 

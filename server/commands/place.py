@@ -25,8 +25,8 @@ _FIND: Final = """
         e.id, e.public_id, e.database, e.is_guest,
         exists (select from kl_internal.placed_environments as p where p.id = e.id) as is_connected,
         json_build_object('environment', e, 'workspace', w)::text as rows,
-        row('kl_analyst', '{state:read}', array[e.id], null, null, null)::kl_internal.caller::text
-            as caller
+        row('kl_analyst', '{state:read}', array[e.id], null, null, null)
+            ::kl_internal.access_grant::text as caller
     from kl_internal.environments as e
     join kl_internal.workspaces as w on w.id = e.workspace_id
     where e.id = %s

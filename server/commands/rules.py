@@ -7,7 +7,14 @@ import click
 import msgspec
 
 from pyengine.textfile import read_text
-from server.commands.credentials import call, grant_options, parse_lifetime, print_line
+from server.commands.credentials import (
+    call,
+    describe_grants,
+    grant_options,
+    parse_lifetime,
+    print_line,
+    with_grants,
+)
 from server.commands.options import as_json, database_options, print_json
 
 _FILE: Final = click.Path(exists=True, dir_okay=False, path_type=Path)
@@ -19,6 +26,10 @@ def _claims(_: click.Context, __: click.Parameter, values: tuple[str, ...]) -> d
     if len(claims) < len(values) or not all(claims) or not all(claims.values()):
         raise click.BadParameter("use NAME=VALUE, once for each name")
     return claims
+
+
+def _scopes(_: click.Context, __: click.Parameter, values: tuple[str, ...]) -> str | None:
+    return " ".join(dict.fromkeys(" ".join(values).split())) if values else None
 
 
 def _keys(_: click.Context, __: click.Parameter, path: Path | None) -> dict[str, Any] | None:
@@ -53,7 +64,13 @@ def rule() -> None:
     callback=_secret,
     help="For people: the client secret, unless the client is public.",
 )
-@click.option("--scopes", metavar="TEXT", help=f"For people: the scopes to request [{_SCOPES}].")
+@click.option(
+    "--scopes",
+    metavar="TEXT",
+    multiple=True,
+    callback=_scopes,
+    help=f"For people: the scopes to request [{_SCOPES}]. Can be repeated.",
+)
 @click.option(
     "--claim",
     "claims",
@@ -73,7 +90,7 @@ def rule() -> None:
 @click.pass_context
 def create_rule(context: click.Context, /, client_id: str | None, **arguments: object) -> None:
     """Create a rule called NAME, which gives a short-lived token to matching identities."""
-    given = {key: value for key, value in arguments.items() if value is not None}
+    given = with_grants(arguments)
     if (client_id is None) != ("audience" in given):
         raise click.UsageError("use either --audience (for jobs) or --client-id (for people)")
     if client_id is not None:
@@ -98,8 +115,7 @@ def list_rules(context: click.Context, *, as_json: bool) -> None:
         claims = ",".join(f"{name}={value}" for name, value in item["claims"].items())
         print_line(
             f"{item['name']}  {'people' if item['scopes'] else 'jobs'}  {item['issuer']}  {claims}"
-            f"  {item['environment'] or 'all environments'}  {','.join(item['permissions'])}"
-            f"  {item['state_prefix'] or '*'}{'?slice=' + item['slice'] if item['slice'] else ''}"
+            f"  {describe_grants(item['grants'], 'all environments')}"
         )
 
 

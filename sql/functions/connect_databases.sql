@@ -58,7 +58,7 @@ begin
                         ' select u.* from ((%s) union all'
                         ' select %s from kl_internal.%I as r'
                         ' cross join kl_internal.readable_elsewhere(%L) as p'
-                        ' where starts_with(r.state_name, p.state_prefix)'
+                        ' where r.state_name ^@ any (p.prefixes)'
                         ' and not kl_internal.is_local()) as u',
                     v_view.name, rtrim(pg_get_viewdef(v_view.id), ';'), v_view.columns,
                     v_view.parent, v_server.id
@@ -169,12 +169,17 @@ $$;
 
 -- One row if the caller may read states of an environment in another database.
 create or replace function kl_internal.readable_elsewhere(p_environment_id uuid)
-returns table (state_prefix text)
+returns table (prefixes text[])
 language sql stable rows 1 security definer
 set search_path = pg_catalog, pg_temp
 as $$
-    select coalesce(r.state_prefix, '')
+    select p.prefixes
     from kl_internal.readable_places() as r
     join kl_internal.environments as e on e.id = p_environment_id and e.database is not null
-    where r.environment_ids is null or e.id = any (r.environment_ids);
+    cross join array_cat(r.prefixes, array(
+        select substr(o.prefix, length(e.id::text) + 1)
+        from unnest(r.placed_prefixes) as o (prefix)
+        where starts_with(o.prefix, e.id::text)
+    )) as p (prefixes)
+    where p.prefixes <> '{}';
 $$;

@@ -189,9 +189,46 @@ def test_routes_with_a_slice_token(guarded, asked):
     assert unexpected(responses, ()) == {}
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("backend")
-def test_views_have_no_rows_for_a_slice_token(guarded):
-    token, conn = guarded.token("state:read", slice="mine"), guarded.server.kl_server
+@pytest.mark.parametrize(
+    ("permissions", "slice_name", "hidden"),
+    [
+        (["metrics:read"], None, [SECRET, THEIRS]),
+        (["outputs:read"], None, [f"terraform_data.{THEIRS}", f"{SECRET}-1", "sensitive_attrib"]),
+        (["state:view"], None, [SECRET]),
+        (["state:read"], None, []),
+        (["state:read", "state:write"], "mine", [SECRET, THEIRS]),
+    ],
+    ids=["metrics", "outputs", "view", "read", "slice"],
+)
+def test_grants_for_other_states_add_nothing(guarded, permissions, slice_name, hidden):
+    environment = f"other-{uuid.uuid4()}"
+    guarded.server.call("create_environment", workspace="default", name=environment)
+    here = {"permissions": permissions, "state_prefix": "walk/", "slice": slice_name}
+    elsewhere = [
+        {"permissions": ["admin"], "state_prefix": "other/"},
+        {"permissions": ["admin"], "environment": f"default/{environment}"},
+    ]
+
+    def walk(grants):
+        token = guarded.server.call("create_token", name="walk", grants=grants)[0]["token"]
+        return walk_functions(guarded, token, "") | walk_routes(guarded, token)
+
+    alone, others, both = walk([here]), walk(elsewhere), walk([elsewhere[0], here, elsewhere[1]])
+    assert unexpected(both, alone | others) == {}
+    succeeded = [{name for name in each if each[name].is_success} for each in (alone, others, both)]
+    assert succeeded[2] == succeeded[0] | succeeded[1]
+    assert showing(both, *hidden) == []
+    assert showing(others, SECRET, THEIRS) == []
+
+
+@pytest.mark.usefixtures("backend")
+@pytest.mark.parametrize("more", [[], [{"permissions": ["outputs:read", "state:write"]}]])
+def test_views_have_no_rows_for_a_slice_token(guarded, more):
+    grants = [{"permissions": ["state:read"], "slice": "mine"}, *more]
+    token = guarded.server.call("create_token", name="walk", grants=grants)[0]["token"]
+    conn = guarded.server.kl_server
     views = guarded.server.rows("select viewname from pg_views where schemaname = 'kl'")
     filled = set()
     for (name,) in views:

@@ -89,6 +89,22 @@ def test_history_marks_only_what_is_proven(guarded, issuer, kl, monkeypatch):
         assert f"token {rule} · commit <code>{SHA[:12]}" in page
 
 
+def test_an_entra_user_has_a_proven_id_and_an_unproven_name(guarded, issuer, kl, kld, monkeypatch):
+    rule, backend, oid = create_rule(guarded, issuer), guarded.server.backend(), str(uuid.uuid4())
+    claims = MAIN | {"sub": "opaque", "oid": oid, "preferred_username": "ann*@example.com"}
+    token = exchange(guarded, rule, issuer.sign(guarded.server.url, **claims)).json()["token"]
+    guarded.request(token, "POST", backend.path, json=state(1, resource()))
+    (version,) = guarded.server.call("state_history", state=backend.name)
+    assert (version["actor"], version["proven"]) == (oid, ["person_id"])
+    monkeypatch.setenv("KL_TOKEN", token)
+    printed = kl("history", "-state-url", backend.address).out.decode()
+    assert f"ann?@example.com, ID {oid}*, token {rule}" in printed
+    cookie = {"Cookie": f"kilolock_token={token}"}
+    page = guarded.server.client.get(f"/ui/history?name={backend.name}", headers=cookie).text
+    assert f'ann*@example.com<span class="q"> · ID <code>{oid}</code> <abbr' in page
+    assert f"for {oid} (unproven: ann*@example.com)" in kld("token", "list")
+
+
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", None])
 def test_gitlab_and_token_files(guarded, issuer, kl, monkeypatch, tmp_path, encoding):
     rule = create_rule(guarded, issuer, claims={"project_id": "20", "groups_direct": "ops"})

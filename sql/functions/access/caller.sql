@@ -1,38 +1,60 @@
--- A token that expired recently has only the permission "finish" (expired_tokens.sql).
+-- Who calls. What the caller may do depends on the state: see kl_internal.may.
 create or replace function kl_internal.caller()
 returns kl_internal.caller
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
+    v_grant kl_internal.access_grant := (kl_internal.caller_grants())[1];
+begin
+    return (v_grant.principal, v_grant.identity)::kl_internal.caller;
+end;
+$$;
+
+-- At least one grant. A token that expired recently keeps only its grants for writing, and they
+-- have only the permission "finish" (expired_tokens.sql).
+create or replace function kl_internal.caller_grants()
+returns kl_internal.access_grant[]
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
     v_token  text := nullif(current_setting('kl.token', true), '');
-    v_caller kl_internal.caller;
+    v_sent   text := current_setting('kl.caller', true);
+    v_grants kl_internal.access_grant[];
+    v_caller kl_internal.access_grant;
 begin
     if kl_internal.is_sent_here() then
+        if starts_with(v_sent, '{') then
+            return v_sent::kl_internal.access_grant[];
+        end if;
         begin
-            return current_setting('kl.caller')::kl_internal.caller;
+            return array[v_sent::kl_internal.access_grant];  -- a foreign server
         exception when invalid_text_representation then
             -- Foreign servers that release 0.1 created send no slice and no identity.
-            return (left(current_setting('kl.caller'), -1) || ',,)')::kl_internal.caller;
+            return array[(left(v_sent, -1) || ',,)')::kl_internal.access_grant];
         end;
     end if;
     if v_token is not null then
-        select
+        select array_agg((
             'token:' || t.id,
-            case when t.expires_at <= clock_timestamp() then '{finish}' else t.permissions end,
-            case when t.environment_id is not null then array[t.environment_id] end, t.state_prefix,
-            t.slice, coalesce(t.identity, '{}') || jsonb_build_object('token_name', t.name)
-        into v_caller
+            case when t.expires_at <= n.now then '{finish}' else g.permissions end,
+            case when g.environment_id is not null then array[g.environment_id] end, g.state_prefix,
+            g.slice, coalesce(t.identity, '{}') || jsonb_build_object('token_name', t.name)
+        )::kl_internal.access_grant)
+        into v_grants
         from kl_internal.tokens as t
+        cross join clock_timestamp() as n (now)
+        cross join lateral kl_internal.stored_grants(t.grants) as g
         where t.hash = sha256(convert_to(v_token, 'UTF8')) and t.revoked_at is null
-            and (t.expires_at is null or t.expires_at > clock_timestamp() - case
-                when t.permissions && '{state:write,admin}' then interval '12 hours'
+            and (t.expires_at is null or t.expires_at > n.now - case
+                when g.permissions && '{state:write,admin}' then interval '12 hours'
                 else interval '0'
             end);
-        if not found then
+        if v_grants is null then
             perform kl_internal.refuse_token();
         end if;
-        return v_caller;
+        return v_grants;
     end if;
 
     v_caller.principal := session_user;
@@ -60,7 +82,7 @@ begin
             where a.login = session_user
         );
     end if;
-    return v_caller;
+    return array[v_caller];
 end;
 $$;
 
@@ -74,61 +96,6 @@ as $$
         pg_has_role(session_user, 'kl_server', 'member')
         or pg_has_role(session_user, 'kl_owner', 'member')
     );
-$$;
-
--- p_slice: the function stays inside this slice (slice_tokens.sql).
-create or replace function kl_internal.require_permission(
-    p_permission text,
-    p_everywhere boolean default false,
-    p_slice      text default ''
-)
-returns kl_internal.caller
-language plpgsql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_caller kl_internal.caller := kl_internal.caller();
-begin
-    if v_caller.permissions = '{finish}' then
-        if p_permission is distinct from 'finish' then
-            perform kl_internal.refuse_token();
-        end if;
-    elsif p_permission = 'finish' then
-        p_permission := 'state:write';
-    end if;
-    if v_caller.permissions = '{}' and current_setting('kl.auth', true) = 'database' then
-        raise exception using
-            errcode = 'KL101', detail = '{}',
-            message = 'a token is needed: as a bearer token, or as the password of HTTP Basic';
-    end if;
-    if not v_caller.permissions && array['admin', p_permission, case
-        when p_permission in ('state:view', 'outputs:read', 'metrics:read') then 'state:read'
-    end] then
-        raise exception using
-            errcode = 'KL102',
-            message = format(
-                '%s does not have the permission %s', v_caller.principal, p_permission
-            ) || case when p_permission = 'admin' and v_caller.principal = session_user
-                then '; use the role that runs `kld migrate`' else ''
-            end,
-            detail = json_build_object('permission', p_permission, 'principal', v_caller.principal);
-    end if;
-    if v_caller.slice <> coalesce(p_slice, '') then
-        perform kl_internal.refuse_slice_token(v_caller);
-    end if;
-    if p_everywhere
-        and (v_caller.environment_ids, v_caller.state_prefix) is distinct from (null, null)
-    then
-        raise exception using
-            errcode = 'KL102',
-            message = format(
-                '%s has the permission %s, but not for the whole installation',
-                v_caller.principal, p_permission
-            ),
-            detail = json_build_object('permission', p_permission, 'principal', v_caller.principal);
-    end if;
-    return v_caller;
-end;
 $$;
 
 -- The name for the audit trail: a proven one, or the one that the client gave, or the credential.

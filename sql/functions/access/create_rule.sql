@@ -3,14 +3,15 @@ create or replace function kl.create_rule(
     p_issuer        text,
     p_audience      text,
     p_claims        jsonb,
-    p_permissions   text[],
+    p_permissions   text[] default null,
     p_environment   text default null,
     p_state_prefix  text default null,
     p_slice         text default null,
     p_lifetime      interval default '4 hours',
     p_keys          jsonb default null,
     p_scopes        text default null,
-    p_client_secret text default null
+    p_client_secret text default null,
+    p_grants        jsonb default null
 )
 returns void
 language plpgsql volatile security definer
@@ -18,10 +19,13 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_problem text;
+    v_grants  jsonb;
 begin
     perform kl.require_admin();
     perform kl_internal.require_name(p_name);
-    perform kl_internal.check_permissions(p_permissions, p_slice);
+    v_grants := kl_internal.build_grants(
+        p_grants, p_permissions, p_environment, p_state_prefix, p_slice
+    );
     v_problem := case
         when coalesce(p_issuer, '')
             !~ '^(https://[^/?#@\s]+|http://(localhost|127\.0\.0\.1)(:\d+)?)(/[^?#\s]*)?$'
@@ -33,7 +37,6 @@ begin
             then 'a rule needs a claim besides iss and aud, or it admits every user of the issuer'
         when p_claims @? 'strict $.* ? (@.type() != "string" || @ == "")'
             then 'the value of each claim must be a string that is not empty'
-        when p_state_prefix = '' then 'the state prefix is empty; omit it to allow all states'
         when (p_lifetime > '0' and p_lifetime <= '7 days') is not true
             then 'the lifetime must be longer than 0, and at most 7 days'
         when not p_keys @? '$.keys[*].kty ? (@ like_regex "^(RSA|EC|OKP)$")'
@@ -47,13 +50,11 @@ begin
         raise exception using errcode = 'KL001', detail = '{}', message = v_problem;
     end if;
     insert into kl_internal.rules (
-        name, issuer, audience, claims, keys, scopes, client_secret, permissions, environment_id,
-        state_prefix, slice, lifetime, created_by
+        name, issuer, audience, claims, keys, scopes, client_secret, grants, lifetime, created_by
     )
     values (
-        p_name, p_issuer, p_audience, p_claims, p_keys, p_scopes, p_client_secret, p_permissions,
-        case when p_environment is not null then kl_internal.find_environment(p_environment) end,
-        p_state_prefix, p_slice, p_lifetime, kl_internal.actor()
+        p_name, p_issuer, p_audience, p_claims, p_keys, p_scopes, p_client_secret, v_grants,
+        p_lifetime, kl_internal.actor()
     )
     on conflict (name) do nothing;
     if not found then
@@ -68,13 +69,14 @@ end;
 $$;
 
 comment on function kl.create_rule(
-    text, text, text, jsonb, text[], text, text, text, interval, jsonb, text, text
+    text, text, text, jsonb, text[], text, text, text, interval, jsonb, text, text, jsonb
 ) is
 'Create a rule that gives a short-lived token to OpenID Connect identities with certain claims.
 
-p_claims: each must equal the identity''s claim, or be in it if that is a list. Permissions and
-limits are those of kl.create_token. p_keys: a JSON Web Key Set, if the server cannot fetch the
-issuer''s. p_scopes: makes it a rule for people with a browser; p_audience is then the client ID.
+p_claims: each must equal the identity''s claim, or be in it if that is a list. Permissions,
+limits and p_grants are those of kl.create_token. p_keys: a JSON Web Key Set, if the server cannot
+fetch the issuer''s. p_scopes: makes it a rule for people with a browser; p_audience is then the
+client ID.
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.list_rules()
@@ -90,7 +92,8 @@ returns table (
     slice         text,
     lifetime      interval,
     created_at    timestamptz,
-    created_by    text
+    created_by    text,
+    grants        jsonb
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -99,12 +102,10 @@ begin
     perform kl.require_admin();
     return query
     select
-        r.name, r.issuer, r.audience, r.claims, r.scopes, r.permissions,
-        w.public_id || '/' || e.public_id, r.state_prefix, r.slice, r.lifetime, r.created_at,
-        r.created_by
+        r.name, r.issuer, r.audience, r.claims, r.scopes, g.permissions, g.environment,
+        g.state_prefix, g.slice, r.lifetime, r.created_at, r.created_by, g.grants
     from kl_internal.rules as r
-    left join kl_internal.environments as e on e.id = r.environment_id
-    left join kl_internal.workspaces as w on w.id = e.workspace_id
+    cross join lateral kl_internal.describe_grants(r.grants) as g
     order by r.name;
 end;
 $$;
@@ -112,7 +113,7 @@ $$;
 comment on function kl.list_rules() is
 'List the OpenID Connect rules, without their client secrets.
 
-scopes: null in a rule for jobs.
+scopes: null in a rule for jobs. Permissions, limits and grants: as in kl.list_tokens.
 Raises: KL101, KL102.';
 
 create or replace function kl.delete_rule(p_name text, p_keep_tokens boolean default false)

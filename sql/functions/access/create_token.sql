@@ -1,44 +1,50 @@
 create or replace function kl.create_token(
     p_name         text,
-    p_permissions  text[],
+    p_permissions  text[] default null,
     p_environment  text default null,
     p_state_prefix text default null,
     p_lifetime     interval default null,
-    p_slice        text default null
+    p_slice        text default null,
+    p_grants       jsonb default null
 )
 returns table (token_id uuid, token text, expires_at timestamptz)
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
+declare
+    v_grants jsonb;
 begin
     perform kl.require_admin();
     perform kl_internal.require_name(p_name);
-    perform kl_internal.check_permissions(p_permissions, p_slice);
+    v_grants := kl_internal.build_grants(
+        p_grants, p_permissions, p_environment, nullif(p_state_prefix, ''), p_slice
+    );
     token := kl_internal.new_token();
     expires_at := clock_timestamp() + p_lifetime;
-    insert into kl_internal.tokens as t (
-        name, hash, hint, permissions, environment_id, state_prefix, slice, created_by, expires_at
-    )
+    insert into kl_internal.tokens as t (name, hash, hint, grants, created_by, expires_at)
     values (
-        p_name, sha256(convert_to(token, 'UTF8')), left(token, 9), p_permissions,
-        case when p_environment is not null then kl_internal.find_environment(p_environment) end,
-        nullif(p_state_prefix, ''), p_slice, kl_internal.actor(), create_token.expires_at
+        p_name, sha256(convert_to(token, 'UTF8')), left(token, 9), v_grants, kl_internal.actor(),
+        create_token.expires_at
     )
     returning t.id into token_id;
     perform kl_internal.record_event(null, 'create_token', json_build_object(
-        'token_id', token_id, 'name', p_name, 'permissions', p_permissions,
-        'environment', p_environment, 'state_prefix', p_state_prefix, 'slice', p_slice
-    ));
+        'token_id', token_id, 'name', p_name, 'permissions', g.permissions,
+        'environment', coalesce(p_environment, g.environment), 'state_prefix', g.state_prefix,
+        'slice', g.slice, 'grants', g.grants
+    ))
+    from kl_internal.describe_grants(v_grants) as g;
     return next;
 end;
 $$;
 
-comment on function kl.create_token(text, text[], text, text, interval, text) is
+comment on function kl.create_token(text, text[], text, text, interval, text, jsonb) is
 'Create a token for the server. Its text is shown only here; the database keeps a hash.
 
 p_permissions: state:view, state:read, state:write, outputs:read, metrics:read, admin.
 p_environment: only states of this environment. p_state_prefix: only states whose name starts with
 it. p_slice: only the slice of this name in them. p_lifetime: null for a token that never expires.
+p_grants: instead of the permissions and limits, several sets of them: [{"permissions",
+"environment", "state_prefix", "slice"}]. One grant must allow a request.
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.list_tokens()
@@ -56,7 +62,8 @@ returns table (
     revoked_at    timestamptz,
     scopes        text[],
     slice         text,
-    identity      jsonb
+    identity      jsonb,
+    grants        jsonb
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -65,12 +72,11 @@ begin
     perform kl.require_admin();
     return query
     select
-        t.id, t.name, t.hint, w.public_id || '/' || e.public_id, t.permissions, t.state_prefix,
-        t.created_at, t.created_by, t.expires_at, t.last_used_at, t.revoked_at, t.permissions,
-        t.slice, t.identity
+        t.id, t.name, t.hint, g.environment, g.permissions, g.state_prefix, t.created_at,
+        t.created_by, t.expires_at, t.last_used_at, t.revoked_at, g.permissions, g.slice,
+        t.identity, g.grants
     from kl_internal.tokens as t
-    left join kl_internal.environments as e on e.id = t.environment_id
-    left join kl_internal.workspaces as w on w.id = e.workspace_id
+    cross join lateral kl_internal.describe_grants(t.grants) as g
     order by t.created_at;
 end;
 $$;
@@ -79,7 +85,9 @@ comment on function kl.list_tokens() is
 'List all tokens without their text, revoked and expired ones included.
 
 hint: the first characters of the token. scopes: an older name for permissions. identity: for a
-token from a rule, what the identity provider has proven.
+token from a rule, what the identity provider has proven, and an unproven username. grants: as in
+kl.create_token. With several, permissions has those of any grant, and environment, state_prefix and
+slice are null unless all grants agree.
 Raises: KL101, KL102.';
 
 create or replace function kl.revoke_token(p_token text)
@@ -120,30 +128,6 @@ comment on function kl.revoke_token(text) is
 
 p_token: its id, its name, its hint or its text. Returns the id.
 Raises: KL001, KL101, KL102.';
-
-create or replace function kl_internal.check_permissions(p_permissions text[], p_slice text)
-returns void
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_problem text := case
-        when cardinality(p_permissions) > 0 is not true or not p_permissions
-            <@ '{state:view,state:read,state:write,outputs:read,metrics:read,admin}'
-            then 'a token needs permissions: state:view, state:read, state:write, outputs:read,'
-                ' metrics:read or admin'
-        when p_slice = '' then 'the name of the slice is empty'
-        when p_slice is not null and not p_permissions <@ '{state:read,state:write,outputs:read}'
-            then 'a token for a slice can have only state:read, state:write and outputs:read'
-    end;
-begin
-    if v_problem is not null then
-        raise exception using
-            errcode = 'KL001', detail = json_build_object('permissions', p_permissions),
-            message = v_problem;
-    end if;
-end;
-$$;
 
 create or replace function kl_internal.new_token()
 returns text

@@ -48,13 +48,9 @@ begin
 
     token := kl_internal.new_token();
     expires_at := clock_timestamp() + v_rule.lifetime;
-    insert into kl_internal.tokens (
-        name, hash, hint, permissions, environment_id, state_prefix, slice, identity, created_by,
-        expires_at
-    )
+    insert into kl_internal.tokens (name, hash, hint, grants, identity, created_by, expires_at)
     values (
-        p_rule, sha256(convert_to(token, 'UTF8')), left(token, 9), v_rule.permissions,
-        v_rule.environment_id, v_rule.state_prefix, v_rule.slice, v_identity,
+        p_rule, sha256(convert_to(token, 'UTF8')), left(token, 9), v_rule.grants, v_identity,
         v_identity ->> 'person', exchange_token.expires_at
     )
     returning * into v_token;
@@ -111,7 +107,7 @@ begin
         raise exception using
             errcode = 'KL002', detail = '{}',
             message = 'OpenID Connect needs: kld serve --auth database';
-    elsif (kl_internal.caller()).permissions <> '{}' then
+    elsif (kl_internal.caller_grants())[1].permissions <> '{}' then
         raise exception using
             errcode = 'KL102', detail = '{}', message = 'only the server may call this function';
     end if;
@@ -119,7 +115,9 @@ end;
 $$;
 
 -- What history keeps of the claims of GitHub Actions, GitLab, Kubernetes or a person. Users can
--- often edit their own name and an unverified address, so those prove nothing.
+-- often edit their own name and an unverified address, so those prove nothing: username is only
+-- shown, and only if the person has no proven name. Entra ID's sub differs for each application,
+-- while its oid finds the user.
 create or replace function kl_internal.identity_of(p_claims jsonb)
 returns jsonb
 language sql stable
@@ -128,15 +126,18 @@ as $$
     select jsonb_strip_nulls(jsonb_build_object(
         'issuer', p_claims ->> 'iss',
         'subject', p_claims ->> 'sub',
-        'person', coalesce(
-            p_claims ->> 'actor', p_claims ->> 'user_login',
-            case when p_claims ->> 'email_verified' = 'true' then p_claims ->> 'email' end,
-            p_claims ->> 'upn', p_claims ->> 'sub'
-        ),
+        'oid', p_claims ->> 'oid',
+        'person', coalesce(n.name, p_claims ->> 'oid', p_claims ->> 'sub'),
+        'username', case when n.name is null then nullif(p_claims ->> 'preferred_username', '') end,
         'repository', coalesce(p_claims ->> 'repository', p_claims ->> 'project_path'),
         'git_commit', p_claims ->> 'sha',
         'ci_run', coalesce(
             p_claims ->> 'run_id', p_claims ->> 'job_id', p_claims #>> '{kubernetes.io,pod,name}'
         )
-    ));
+    ))
+    from coalesce(
+        p_claims ->> 'actor', p_claims ->> 'user_login',
+        case when p_claims ->> 'email_verified' = 'true' then p_claims ->> 'email' end,
+        p_claims ->> 'upn'
+    ) as n (name);
 $$;

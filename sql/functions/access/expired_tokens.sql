@@ -8,13 +8,9 @@ returns void
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
-declare
-    v_caller kl_internal.caller := kl_internal.caller();
 begin
-    if v_caller.permissions = '{finish}' and not exists (
-        select
-        from kl_internal.held_by(v_caller, p_state_id) as h (holder)
-        where h.holder = p_holder
+    if kl_internal.is_expired() and not exists (
+        select from kl_internal.held_by(p_state_id) as h (holder) where h.holder = p_holder
     ) then
         perform kl_internal.refuse_token();
     end if;
@@ -24,7 +20,6 @@ $$;
 -- An expired token reaches only a state in which it holds a lock. It can read only an unwritten
 -- one: before the first save, Terraform checks again that there is no state. Raises: KL101.
 create or replace function kl_internal.require_locked_state(
-    p_caller         kl_internal.caller,
     p_environment_id uuid,
     p_name           text,
     p_permission     text
@@ -37,7 +32,7 @@ begin
     if not exists (
         select
         from kl_internal.states as s
-        cross join lateral kl_internal.held_by(p_caller, s.id)
+        cross join lateral kl_internal.held_by(s.id)
         where s.environment_id = p_environment_id and s.name = p_name and s.deleted_at is null
             and (p_permission = 'finish' or s.version_no = 0)
     ) then
@@ -46,30 +41,38 @@ begin
 end;
 $$;
 
-create or replace function kl_internal.held_by(p_caller kl_internal.caller, p_state_id uuid)
+create or replace function kl_internal.held_by(p_state_id uuid)
 returns setof text
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select r.holder
     from kl_internal.reservations as r
-    where r.state_id = p_state_id and r.principal = p_caller.principal and not r.waits
-        and (r.expires_at is null or r.expires_at > clock_timestamp());
+    where r.state_id = p_state_id and r.principal = (kl_internal.caller()).principal
+        and not r.waits and (r.expires_at is null or r.expires_at > clock_timestamp());
+$$;
+
+-- Inlined.
+create or replace function kl_internal.is_expired()
+returns boolean
+language sql stable
+as $$
+    select (kl_internal.caller_grants())[1].permissions = '{finish}';
 $$;
 
 -- For functions that need no particular permission. Raises: KL101.
-create or replace function kl_internal.unexpired_caller()
-returns kl_internal.caller
+create or replace function kl_internal.unexpired_grants()
+returns kl_internal.access_grant[]
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_caller kl_internal.caller := kl_internal.caller();
+    v_grants kl_internal.access_grant[] := kl_internal.caller_grants();
 begin
-    if v_caller.permissions = '{finish}' then
+    if v_grants[1].permissions = '{finish}' then
         perform kl_internal.refuse_token();
     end if;
-    return v_caller;
+    return v_grants;
 end;
 $$;
 

@@ -4,7 +4,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    perform kl_internal.find_place(p_state, p_permission, (kl_internal.caller()).slice);
+    perform kl_internal.find_place(p_state, p_permission, p_any_slice => true);
 end;
 $$;
 
@@ -37,16 +37,21 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_caller kl_internal.caller := kl_internal.require_permission('state:view');
+    v_grants kl_internal.access_grant[] := kl_internal.require_permission('state:view');
 begin
-    if not v_caller.permissions && '{state:view,admin}'
-        or (v_caller.environment_ids, v_caller.state_prefix) is distinct from (null, null)
-    then
+    if not exists (
+        select
+        from unnest(v_grants) as g
+        where g.permissions && '{state:view,admin}' and g.environment_ids is null
+            and g.state_prefix is null
+    ) then
         raise exception using
             errcode = 'KL102',
             message = 'SQL queries need the permission state:view or admin for the whole '
                 'installation, without an environment, prefix or slice limit',
-            detail = json_build_object('permission', 'state:view', 'principal', v_caller.principal);
+            detail = json_build_object(
+                'permission', 'state:view', 'principal', v_grants[1].principal
+            );
     end if;
 end;
 $$;
@@ -66,7 +71,7 @@ declare
     v_principal text := (kl_internal.caller()).principal;
 begin
     if not p_finishing then
-        perform kl_internal.unexpired_caller();
+        perform kl_internal.unexpired_grants();
     end if;
     if current_setting('transaction_read_only') = 'off' then  -- it is on in a replica
         update kl_internal.tokens as t
@@ -89,7 +94,7 @@ returns text
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
-    select kl_internal.unexpired_caller()::text;
+    select kl_internal.unexpired_grants()::text;
 $$;
 
 comment on function kl.checked_caller() is

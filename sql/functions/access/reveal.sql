@@ -9,10 +9,9 @@ declare
     v_address text;
     v_value   jsonb;
 begin
-    if not pg_has_role(session_user, 'kl_secrets', 'member') then
-        perform kl_internal.require_permission('admin');
-    end if;
-    v_state := kl_internal.find_state(p_state, 'state:read');
+    v_state := kl_internal.find_state(p_state, case
+        when pg_has_role(session_user, 'kl_secrets', 'member') then 'state:read' else 'admin'
+    end);
     perform kl_internal.keep_environment(v_state.environment_id);  -- for the event
     perform kl_internal.find_clear_version(v_state, 'current');
     v_path := kl_internal.find_path(v_state, p_address)

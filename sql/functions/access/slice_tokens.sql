@@ -1,5 +1,5 @@
--- A token for one slice is refused unless a function passes that slice to the permission check. A
--- function that does so must read and change nothing outside of the slice. Views refuse it.
+-- A grant for one slice is ignored unless a function passes that slice to the permission check. A
+-- function that does so must read and change nothing outside of the slice. Views ignore it.
 
 create or replace function kl.slice_access(p_state text, p_slice text)
 returns json
@@ -10,7 +10,12 @@ declare
     v_place record := kl_internal.find_place(p_state, 'state:read', p_slice);
 begin
     return json_build_object(
-        'limited', (kl_internal.caller()).slice is not null,
+        'limited', exists (
+            select
+            from unnest('{state:read,state:write}'::text[]) as p (name)
+            where kl_internal.may(p.name, v_place.environment_id, v_place.name, p_slice)
+                and not kl_internal.may(p.name, v_place.environment_id, v_place.name)
+        ),
         'locks', array(
             select json_build_object(
                 'lock_id', r.holder, 'who', r.info ->> 'Who', 'slice', r.slice, 'apply_id', a.id,
@@ -37,48 +42,38 @@ comment on function kl.slice_access(text, text) is
 Such a token cannot call kl.state_status.
 Raises: KL001, KL101, KL102, KL206.';
 
-create or replace function kl_internal.refuse_slice_token(p_caller kl_internal.caller)
+create or replace function kl_internal.refuse_slice_token(p_principal text, p_slice text)
 returns void
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    if p_caller.slice is not null then
+    if p_slice is not null then
         raise exception using
             errcode = 'KL102',
-            message = format('%s may use only the slice "%s"', p_caller.principal, p_caller.slice),
-            detail = json_build_object('principal', p_caller.principal, 'slice', p_caller.slice);
+            message = format('%s may use only the slice "%s"', p_principal, p_slice),
+            detail = json_build_object('principal', p_principal, 'slice', p_slice);
     end if;
 end;
 $$;
 
 -- Only a permanent slice counts: every reader can create a temporary one, with any name and scope.
-create or replace function kl_internal.require_own_slice(
-    p_caller         kl_internal.caller,
+create or replace function kl_internal.has_permanent_slice(
     p_environment_id uuid,
-    p_name           text
+    p_name           text,
+    p_slice          text
 )
-returns void
-language plpgsql stable
+returns boolean
+language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-begin
-    if not exists (
+    select exists (
         select
         from kl_internal.states as s
         join kl_internal.slices as c on c.state_id = s.id
         where s.environment_id = p_environment_id and s.name = p_name and s.deleted_at is null
-            and c.name = p_caller.slice and c.permanent
-    ) then
-        raise exception using
-            errcode = 'KL102',
-            message = format(
-                '%s may use only states that have the slice "%s"', p_caller.principal,
-                p_caller.slice
-            ),
-            detail = json_build_object('principal', p_caller.principal, 'slice', p_caller.slice);
-    end if;
-end;
+            and c.name = p_slice and c.permanent
+    );
 $$;
 
 -- A resource created through a slice joins it with all its instances. Without this check, a token
@@ -93,7 +88,11 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    if p_made <> '{}' and (kl_internal.caller()).slice is not null then
+    if p_made <> '{}' and exists (
+        select
+        from kl_internal.states as s
+        where s.id = p_state_id and not kl_internal.may('finish', s.environment_id, s.name)
+    ) then
         perform kl_internal.refuse_taken(p_state_id, array(
             select m.address
             from unnest(p_made) as m (address)

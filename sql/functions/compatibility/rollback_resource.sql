@@ -47,7 +47,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_caller kl_internal.caller := kl_internal.require_permission('state:write');
+    v_grants kl_internal.access_grant[] := kl_internal.require_permission('state:write');
     v_name   text;
 begin
     -- Not from kl.states: that view needs state:read.
@@ -56,8 +56,9 @@ begin
     join kl_internal.environments as e on e.id = s.environment_id
     join kl_internal.workspaces as w on w.id = e.workspace_id
     where s.id = p_state_id and s.deleted_at is null and s.version_no > 0
-        and e.id = any (coalesce(v_caller.environment_ids, array[e.id]))
-        and starts_with(s.name, coalesce(v_caller.state_prefix, ''));
+        and exists (
+            select from unnest(v_grants) as g where kl_internal.covers_state(g, e.id, s.name)
+        );
     if not found then
         raise exception using
             errcode = 'KL201', message = format('state %s not found', p_state_id),

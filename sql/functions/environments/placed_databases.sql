@@ -6,11 +6,11 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_caller constant kl_internal.caller := kl_internal.caller();
+    v_grants constant kl_internal.access_grant[] := kl_internal.caller_grants();
     v_prefix constant text := substring(p_state from '^ws_[^/]+/env_[^/]+/');
 begin
     return query
-    select distinct e.database, v_caller::text
+    select distinct e.database, v_grants::text
     from kl_internal.placed_environments as e
     join kl_internal.workspaces as w on w.id = e.workspace_id
     where case

@@ -27,7 +27,8 @@ returns table (
     person             text,
     git_commit         text,
     ci_run             text,
-    proven             text[]
+    proven             text[],
+    person_id          text
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -105,6 +106,6 @@ except the last one and those with a tag. versions: how many versions the row st
 from_version_no: the version before the first of them. added, changed and removed count the resource
 objects of this run alone; opened is added + changed, and closed is changed + removed. They are null
 if a version to compare was encrypted by the client, or pruned.
-token_name, person, git_commit, ci_run, proven: as in kl.version_author.
+token_name, person, git_commit, ci_run, proven, person_id: as in kl.version_author.
 p_every_save: a row for each version. p_limit: only so many rows.
 Raises: KL001, KL101, KL102, KL201, KL206.';

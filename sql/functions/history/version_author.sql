@@ -1,5 +1,7 @@
 create or replace function kl.version_author(p_state text, p_version text default 'current')
-returns table (token_name text, person text, git_commit text, ci_run text, proven text[])
+returns table (
+    token_name text, person text, git_commit text, ci_run text, proven text[], person_id text
+)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
@@ -19,12 +21,14 @@ comment on function kl.version_author(text, text) is
 'Show who wrote a version: the name of the token, the person, the git commit and the CI run.
 
 proven: the names of the columns that an identity provider has proven. The client reported the
-others.
+others. person_id: the proven oid or sub, if person is only a preferred_username.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
 
 -- Versions from before migration sign_in have only the ID of their token. Inlined.
 create or replace function kl_internal.author_of(p_version kl_internal.state_versions)
-returns table (token_name text, person text, git_commit text, ci_run text, proven text[])
+returns table (
+    token_name text, person text, git_commit text, ci_run text, proven text[], person_id text
+)
 language sql stable
 as $$
     select
@@ -33,7 +37,7 @@ as $$
             from kl_internal.tokens as t
             where t.id = kl_internal.uuid_or_null(substr(p_version.principal, length('token:') + 1))
         )),
-        coalesce(p_version.identity ->> 'person', case
+        coalesce(p_version.identity ->> 'username', p_version.identity ->> 'person', case
             when starts_with(p_version.actor, 'token:') and p_version.identity is not null
                 then 'unknown'
             else p_version.actor
@@ -41,10 +45,14 @@ as $$
         coalesce(p_version.identity ->> 'git_commit', a.git_commit),
         coalesce(p_version.identity ->> 'ci_run', a.info ->> 'ci_run'),
         array(
-            select c.name
+            select case
+                when c.name = 'person' and p_version.identity ? 'username' then 'person_id'
+                else c.name
+            end
             from unnest('{person,git_commit,ci_run}'::text[]) as c (name)
             where p_version.identity ? c.name
-        )
+        ),
+        case when p_version.identity ? 'username' then p_version.identity ->> 'person' end
     from (select kl_internal.uuid_or_null(p_version.run_id)) as r (id)
     left join kl_internal.apply_runs as a on a.state_id = p_version.state_id and a.id = r.id;
 $$;

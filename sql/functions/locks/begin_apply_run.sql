@@ -46,7 +46,7 @@ as $$
 declare
     v_run kl_internal.apply_runs%rowtype;
 begin
-    perform kl_internal.require_permission('state:read', p_slice => (kl_internal.caller()).slice);
+    perform kl_internal.require_permission('state:read', p_any_slice => true);
     v_run := kl_internal.find_run(p_apply_id);
     perform kl_internal.find_place(
         kl_internal.full_name(v_run.state_id), 'state:read', v_run.slice

@@ -12,26 +12,26 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_caller   kl_internal.caller := kl_internal.require_permission('finish');
-    v_run      kl_internal.apply_runs%rowtype := kl_internal.find_run(p_apply_id);
-    v_state_id uuid := (kl_internal.lock_state_row(
+    v_grants kl_internal.access_grant[] := kl_internal.require_permission('finish');
+    v_run    kl_internal.apply_runs%rowtype := kl_internal.find_run(p_apply_id);
+    v_state  kl_internal.states%rowtype := kl_internal.lock_state_row(
         coalesce(p_state, kl_internal.full_name(v_run.state_id)), v_run.from_no = 0, 'finish'
-    )).id;
+    );
 begin
-    perform kl_internal.require_own_lock(v_state_id, p_apply_id::text);
-    if v_state_id <> v_run.state_id then
+    perform kl_internal.require_own_lock(v_state.id, p_apply_id::text);
+    if v_state.id <> v_run.state_id then
         raise exception using
             errcode = 'KL001', message = format('apply run %s is one of another state', p_apply_id),
             detail = json_build_object('pointer', '/apply_id');
-    elsif v_run.principal <> v_caller.principal
-        and not (p_admin and v_caller.permissions && '{admin}')
+    elsif v_run.principal <> v_grants[1].principal
+        and not (p_admin and kl_internal.may('admin', v_state.environment_id, v_state.name))
     then
         raise exception using
             errcode = 'KL102',
             message = format('apply run %s belongs to another client', p_apply_id),
             detail = json_build_object('apply_id', p_apply_id);
     end if;
-    perform kl_internal.expire_reservations(v_state_id);
+    perform kl_internal.expire_reservations(v_state.id);
     return kl_internal.find_run(p_apply_id);
 end;
 $$;

@@ -4,7 +4,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_caller kl_internal.caller := kl_internal.require_permission('metrics:read');
+    v_grants kl_internal.access_grant[] := kl_internal.require_permission('metrics:read');
 begin
     return query
     select m.name, m.help, '{}'::jsonb, m.value
@@ -48,8 +48,11 @@ begin
             jsonb_build_object('state', kl_internal.short_name(s)) as labels
         from kl_internal.states as s
         where s.deleted_at is null and s.version_no > 0
-            and s.environment_id = any (coalesce(v_caller.environment_ids, array[s.environment_id]))
-            and starts_with(s.name, coalesce(v_caller.state_prefix, ''))
+            and exists (
+                select
+                from unnest(v_grants) as g
+                where kl_internal.covers_state(g, s.environment_id, s.name)
+            )
     )
     select m.name, m.help, s.labels, m.value
     from states as s

@@ -79,7 +79,7 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_slice text := (kl_internal.caller()).slice;
+    v_slice text := (kl_internal.find_place(p_state, 'finish', p_any_slice => true)).slice;
     v_state kl_internal.states%rowtype := kl_internal.lock_state_row(
         p_state, true, 'finish', v_slice
     );
@@ -95,9 +95,7 @@ begin
     where a.state_id = v_state.id and a.id = p_apply_id and a.slice is not null;
     if v_run.principal is distinct from (kl_internal.caller()).principal then
         -- kl recover, with a new token
-        perform kl_internal.require_permission(
-            'state:write', p_slice => coalesce(v_run.slice, v_slice)
-        );
+        perform kl_internal.find_place(p_state, 'state:write', coalesce(v_run.slice, v_slice));
     end if;
     update kl_internal.apply_runs as a
     set slice = null, finished_at = clock_timestamp(),

@@ -15,7 +15,7 @@ begin
     v_paths := (kl_internal.find_slice(v_state.id, p_slice)).writes;
     return json_build_object(
         'version_no', coalesce(v_state.version_no, 0),
-        'may_write', (kl_internal.caller()).permissions && '{state:write,admin}',
+        'may_write', kl_internal.may('state:write', v_place.environment_id, v_place.name, p_slice),
         'has_receipts', exists (
             select from kl_internal.receipts as r
             where r.state_id = v_state.id and r.expires_at > now()

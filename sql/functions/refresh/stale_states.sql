@@ -18,6 +18,7 @@ begin
         where r.state_id = s.state_id
     ) as r
     where not s.encrypted and s.object_count > 0 and not r.is_running
+        and kl_internal.may('state:read', e.id, s.state_name)
         and (r.refreshed_at > now() - p_older_than) is not true
     order by r.refreshed_at nulls first, 1;
 end;

@@ -34,9 +34,10 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_permissions text[] := (
-        select case when c.slice is null then c.permissions else '{}' end
-        from kl_internal.unexpired_caller() as c
+    v_permissions text[] := array(
+        select unnest(g.permissions)
+        from unnest(kl_internal.unexpired_grants()) as g
+        where g.slice is null
     );
     v_reads       boolean := v_permissions && '{state:read,admin}';
     v_writes      boolean := v_permissions && '{state:write,admin}';
@@ -62,6 +63,6 @@ end;
 $$;
 
 comment on function kl.capabilities() is
-'Show which parts of the state engine protocol the caller may use.
+'Show which parts of the state engine protocol the caller may use, on at least one state.
 
 Raises: KL101.';

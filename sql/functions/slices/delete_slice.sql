@@ -15,7 +15,7 @@ declare
     v_info  json;
 begin
     if v_slice.permanent or v_slice.actor <> kl_internal.actor() then
-        perform kl_internal.require_permission('state:write');
+        perform kl_internal.find_place(p_state, 'state:write');
     end if;
     select r.info into v_info
     from kl_internal.reservations as r

@@ -52,10 +52,13 @@ as $$
         case when s.superseded && s.skipped then kl_internal.changed_seen(s) end,
         kl_internal.removed_sensitive_outputs(s)
     from kl_internal.slices as s
-    where s.state_id = (kl_internal.find_state(
-        p_state, 'state:read', coalesce(p_slice, (kl_internal.caller()).slice)
-    )).id
-        and s.name = coalesce(p_slice, (select (kl_internal.caller()).slice), s.name)
+    where s.state_id = (kl_internal.find_state(p_state, 'state:read', coalesce(
+        p_slice, (kl_internal.find_place(p_state, 'state:read', p_any_slice => true)).slice
+    ))).id and s.name = coalesce(p_slice, s.name) and (
+        select kl_internal.may('state:read', t.environment_id, t.name, s.name)
+        from kl_internal.states as t
+        where t.id = s.state_id
+    )
     order by s.permanent desc, s.name;
 $$;
 

@@ -10,7 +10,8 @@ as $$
 declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
     v_paths    kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
-    v_limited  boolean := (kl_internal.caller()).slice is not null;
+    v_limited  boolean := (kl_internal.find_place(p_state, 'state:read', p_slice)).slice
+        is not null;
 begin
     perform kl_internal.refuse_encrypted(kl_internal.current_version(v_state_id));
     return query

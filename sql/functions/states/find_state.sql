@@ -90,22 +90,24 @@ $$;
 
 -- The environment and the name in it that NAME or ws_.../env_.../NAME stands for. Raises: KL001,
 -- KL102, KL206, KL310.
+-- slice: null if the caller has the permission for the whole state, else a slice that it may use.
 create or replace function kl_internal.find_place(
     p_state            text,
     p_permission       text,
     p_slice            text default '',
+    p_any_slice        boolean default false,
     out environment_id uuid,
-    out name           text
+    out name           text,
+    out slice          text
 )
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_caller   kl_internal.caller := kl_internal.require_permission(case
-        when p_permission = 'outputs:read' and (kl_internal.caller()).permissions = '{finish}'
-            then 'finish'
+    v_grants   kl_internal.access_grant[] := kl_internal.require_permission(case
+        when p_permission = 'outputs:read' and kl_internal.is_expired() then 'finish'
         else p_permission
-    end, p_slice => p_slice);
+    end, p_slice => p_slice, p_any_slice => p_any_slice);
     v_parts    text[] := regexp_match(p_state, '^(ws_[^/]+)/(env_[^/]+)/(.+)$');
     v_database text;
 begin
@@ -144,24 +146,58 @@ begin
             message = format('environment "%s/%s" not found', v_parts[1], v_parts[2]);
     end if;
 
-    if not environment_id = any (coalesce(v_caller.environment_ids, array[environment_id]))
-        or not starts_with(name, coalesce(v_caller.state_prefix, ''))
-    then
-        -- The same message whether the state exists or not.
-        raise exception using
-            errcode = 'KL102', message = format('%s may not use this state', v_caller.principal),
-            detail = json_build_object('principal', v_caller.principal);
-    end if;
-    perform kl_internal.require_here(v_database);
-    if v_caller.slice is not null then
-        perform kl_internal.require_own_slice(v_caller, environment_id, name);
-    end if;
-    if v_caller.permissions = '{finish}' then
-        perform kl_internal.require_locked_state(v_caller, environment_id, name, p_permission);
+    slice := kl_internal.require_grant(v_grants, environment_id, name, v_database);
+    if v_grants[1].permissions = '{finish}' then
+        perform kl_internal.require_locked_state(environment_id, name, p_permission);
     end if;
     if p_permission not in ('state:view', 'state:read', 'outputs:read') then
         perform kl_internal.keep_environment(environment_id);
     end if;
+end;
+$$;
+
+-- The slice of the widest grant that covers a state. Raises: KL102, KL310.
+create or replace function kl_internal.require_grant(
+    p_grants         kl_internal.access_grant[],
+    p_environment_id uuid,
+    p_name           text,
+    p_database       text
+)
+returns text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_principal text := p_grants[1].principal;
+    v_grant     kl_internal.access_grant;
+    v_slice     text;
+    v_missing   text;
+begin
+    foreach v_grant in array p_grants loop
+        continue when not kl_internal.covers_state(v_grant, p_environment_id, p_name);
+        perform kl_internal.require_here(p_database);
+        if v_grant.slice is null then
+            return null;
+        elsif kl_internal.has_permanent_slice(p_environment_id, p_name, v_grant.slice) then
+            v_slice := v_grant.slice;
+        else
+            v_missing := v_grant.slice;
+        end if;
+    end loop;
+    if v_slice is not null then
+        return v_slice;
+    elsif v_missing is not null then
+        raise exception using
+            errcode = 'KL102',
+            message = format(
+                '%s may use only states that have the slice "%s"', v_principal, v_missing
+            ),
+            detail = json_build_object('principal', v_principal, 'slice', v_missing);
+    end if;
+    -- The same message whether the state exists or not.
+    raise exception using
+        errcode = 'KL102', message = format('%s may not use this state', v_principal),
+        detail = json_build_object('principal', v_principal);
 end;
 $$;
 
@@ -173,25 +209,34 @@ create or replace view kl_internal.visible_states as
 select s.*
 from kl_internal.states as s
 where s.deleted_at is null and exists (select from kl_internal.readable_places() as r) and case
-    when s.environment_id = any (coalesce(
-        (select r.environment_ids from kl_internal.readable_places() as r), array[s.environment_id]
-    )) and starts_with(
-        s.name, (select coalesce(r.state_prefix, '') from kl_internal.readable_places() as r)
-    ) then true
+    when s.name ^@ any ((select r.prefixes from kl_internal.readable_places() as r)::text[])
+        or (s.environment_id || s.name) ^@ any (
+            (select r.placed_prefixes from kl_internal.readable_places() as r)::text[]
+        )
+    then true
 end is not null;
 
--- The environments and the prefix of names that the caller may read. No row: nothing.
+-- How the names start that the caller may read: one row, or none if it may read nothing.
+-- prefixes: in every environment. placed_prefixes: each after the ID of its environment.
 create or replace function kl_internal.readable_places()
-returns table (environment_ids uuid[], state_prefix text)
+returns table (prefixes text[], placed_prefixes text[])
 language plpgsql stable rows 1 security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_caller kl_internal.caller := kl_internal.unexpired_caller();
+    v_grants kl_internal.access_grant[] := kl_internal.unexpired_grants();
 begin
-    perform kl_internal.refuse_slice_token(v_caller);
+    if not exists (select from unnest(v_grants) as g where g.slice is null) then
+        perform kl_internal.refuse_slice_token(v_grants[1].principal, v_grants[1].slice);
+    end if;
     return query
-    select v_caller.environment_ids, v_caller.state_prefix
-    where v_caller.permissions && '{state:view,state:read,admin}';
+    select
+        coalesce(array_agg(p.prefix) filter (where g.environment_ids is null), '{}'),
+        coalesce(array_agg(e.id || p.prefix) filter (where e.id is not null), '{}')
+    from unnest(v_grants) as g
+    cross join coalesce(g.state_prefix, '') as p (prefix)
+    left join lateral unnest(g.environment_ids) as e (id) on true
+    where g.slice is null and kl_internal.includes(g.permissions, 'state:view')
+    having count(*) > 0;
 end;
 $$;

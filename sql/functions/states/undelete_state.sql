@@ -81,8 +81,7 @@ begin
     join kl_internal.state_versions as v on v.state_id = s.id and v.version_no = s.version_no
     cross join kl_internal.readable_places() as r
     where s.deleted_at is not null and not v.pruned
-        and (r.environment_ids is null or s.environment_id = any (r.environment_ids))
-        and (r.state_prefix is null or starts_with(s.name, r.state_prefix))
+        and (s.name ^@ any (r.prefixes) or (s.environment_id || s.name) ^@ any (r.placed_prefixes))
     order by s.deleted_at desc;
 end;
 $$;
