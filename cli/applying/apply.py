@@ -14,6 +14,7 @@ from cli.applying import apply_run
 from cli.applying.saved_plan import Manifest
 from cli.applying.withheld_outputs import WithheldOutputs
 from cli.output import shorten
+from cli.planning import state_reads
 from cli.planning.hints import print_notice
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import NATIVE, Round
@@ -60,6 +61,7 @@ def apply_plan(
         root.runs.end(run, keep_slice=is_saved)
         raise
     run.apply_id.write_text(apply_id, encoding="ascii")
+    state_reads.record(root, manifest.reads, is_applied=False)  # the apply may end halfway
     print_notice(f"{manifest.lane}: applying as run {apply_id}")
     with apply_run.watching(root, apply_id) as watch:
         code = _run(root, plan, manifest, flags, watch=watch)
@@ -76,6 +78,7 @@ def apply_plan(
         if code == 0 or (manifest.outputs and apply_run.has_written(root, apply_id)):
             outputs.add_left_out(manifest)
         if code == 0:
+            state_reads.record(root, manifest.reads)
             _compute_outputs(root, apply_id, outputs, manifest, flags)
         outputs.report()
         error = f"{name} exited with status {code}" if code else None

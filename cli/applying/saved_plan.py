@@ -17,6 +17,7 @@ from cli.configuration.variables import Variables
 from cli.planning import git
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import NATIVE, Round
+from cli.planning.state_reads import FinalRound, Reads
 
 _ENTRY: Final = "kilolock.json"
 
@@ -27,7 +28,7 @@ class Manifest(Struct, frozen=True):
     slice: the one in its backend address. changes: how many objects change. blocks: where. outputs:
     those to compute after the apply. output_inputs: of a saved plan, `inputs_of_outputs`.
     needs_variables: the plan file lacks the values of some. destroys: its slice has a list of what
-    it replaces or destroys.
+    it replaces or destroys. reads: from other states.
     """
 
     lane: str
@@ -41,6 +42,7 @@ class Manifest(Struct, frozen=True):
     output_inputs: dict[str, str] | None = None
     needs_variables: bool = True
     destroys: bool = False
+    reads: Reads | None = None
 
 
 def describe(root: RootModule, last: Round, reason: str | None) -> Manifest:
@@ -64,6 +66,7 @@ def describe(root: RootModule, last: Round, reason: str | None) -> Manifest:
             for name in ("ephemeral", "const")
         ),
         bool(last.cut and last.plan.destroyed),
+        last.reads if isinstance(last, FinalRound) else None,
     )
 
 
@@ -95,7 +98,9 @@ def save(
             parts.writestr(_ENTRY, msgspec.json.encode(manifest))
     else:  # OpenTofu has encrypted it, and the envelope is JSON
         envelope = msgspec.json.decode(plan.read_bytes(), type=dict[str, Raw])
-        public = msgspec.structs.replace(manifest, blocks=[], reason=None, output_inputs={})
+        public = msgspec.structs.replace(
+            manifest, blocks=[], reason=None, output_inputs={}, reads=None
+        )
         plan.write_bytes(msgspec.json.encode({**envelope, _ENTRY: public}))
     plan.chmod(0o600)  # it has secrets
     shutil.move(plan, destination)

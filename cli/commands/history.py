@@ -91,6 +91,8 @@ def _source(change: dict[str, Any]) -> str:
 
 def _count(change: dict[str, Any]) -> str | None:
     """Return how many objects were added, changed and removed, such as "+3 ~1 -2"."""
+    if (outputs := change.get("changed_outputs")) and not (change["opened"] or change["closed"]):
+        return f"{outputs} output{'s' * (outputs > 1)}"
     signs = {"added": "+", "changed": "~", "removed": "-"}
     return " ".join(f"{sign}{change[key]}" for key, sign in signs.items() if change[key]) or None
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from cli.configuration.addresses import addresses
 from cli.configuration.variables import Variables
+from cli.planning import state_reads
 from cli.planning.changed.strategy import ChangedScope
 from cli.planning.hints import names, print_notice, print_output
 from cli.planning.named.strategy import NamedScope
@@ -44,7 +45,9 @@ def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
         for notice in strategy.failure_notices():
             print_notice(notice)
         raise
+    last = state_reads.conclude(root, request, last)
     planned = Planned(strategy, last, strategy.objection(last), strategy.notices(last))
+    planned.notices.extend(state_reads.reader_notices(root, last.plan))
     if last.rebound:
         planned.notices.append(
             f"the state names another provider configuration for {names(last.rebound)}; kl apply"

@@ -19,6 +19,7 @@ class _Instance(Struct):
     attributes: Raw = Raw(b"{}")
     sensitive_attributes: list[Any] | None = None
     provider: str = ""  # OpenTofu has it here if it has a key
+    address: str = ""  # ours, of a data source
 
 
 class _Resource(Struct, frozen=True):
@@ -45,8 +46,8 @@ class PriorState:
         self._fresh, self._stored, self._has_types = fresh, stored, has_types
 
     @classmethod
-    def from_documents(cls, fresh: bytes, stored: bytes) -> Self:
-        """Read the two state documents of a plan file."""
+    def from_documents(cls, fresh: bytes, stored: bytes = b'{"version":4}') -> Self:
+        """Read the two state documents of a plan file, or a single state."""
         return cls(_blocks(fresh), _blocks(stored), has_types=True)
 
     @classmethod
@@ -60,6 +61,7 @@ class PriorState:
                 fresh.setdefault(node_of(each["address"]), {})[each["address"]] = _Instance(
                     attributes=Raw(msgspec.json.encode(each.get("values", {}))),
                     sensitive_attributes=[each.get("sensitive_values")],
+                    address=each["address"],
                 )
         drifted = {node_of(each["address"]) for each in shown.get("resource_drift", ())}
         same = [node for node in fresh.keys() - drifted if node.kind != "data"]
@@ -107,6 +109,11 @@ class PriorState:
         for instance in self._fresh.get(node, {}).values():
             yield msgspec.json.Decoder(float_hook=str).decode(instance.attributes)
 
+    def instances(self, node: Node) -> Iterator[tuple[str, dict[str, Any], list[Any]]]:
+        """Yield the address, attributes and sensitive marks of each instance of a data source."""
+        for each, values in zip(self._fresh.get(node, {}).values(), self.values(node), strict=True):
+            yield each.address, values, each.sensitive_attributes or []
+
     def dynamic_attributes(self, node: Node) -> set[str]:
         """Return the attributes of a block that may be of any type."""
         return {
@@ -126,5 +133,9 @@ def _blocks(document: bytes) -> _Blocks:
         for instance in each.instances:
             key = repr((each.module, instance.index_key, instance.deposed))
             instance.provider = instance.provider or each.provider
+            if prefix:
+                index = msgspec.json.encode([instance.index_key]).decode()
+                address = f"{each.module}.{node.key}{'' if index == '[null]' else index}"
+                instance.address = address.removeprefix(".")
             found.setdefault(node, {})[key] = instance
     return found

@@ -95,7 +95,7 @@ def with_grants(arguments: Mapping[str, Any]) -> dict[str, Any]:
     """Turn the values of a command with `grant_options` into the arguments of its function."""
     given = {key: value for key, value in arguments.items() if value not in (None, (), [])}
     permissions = given.pop("permissions", ())
-    limits = {name: given.pop(name) for name in _LIMITS if name in given}
+    limits: dict[str, Any] = {name: given.pop(name) for name in _LIMITS if name in given}
     if "grants" in given:
         if permissions or limits:  # a limit beside a grant would seem to restrict it
             raise click.UsageError("with --grant, put all permissions and limits into the grants")

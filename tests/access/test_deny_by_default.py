@@ -30,7 +30,7 @@ VIEW = {
 }  # fmt: skip
 SLICE = {
     "begin_scoped_apply", "force_unlock", "list_resources", "list_slices", "lock_state",
-    "read_outputs", "slice_access", "state_outline", "stored_providers",
+    "read_outputs", "record_state_reads", "slice_access", "state_outline", "stored_providers",
     "unconfigured_resources", "unlock_state",
 }  # fmt: skip
 PUBLIC = ("/healthz", "/readyz", "/versionz", "/v1/openapi.json", "/v1/token", "/ui/sign-in")
@@ -76,6 +76,8 @@ def walk_functions(guarded, token, slice_name):
         }
         if name == "raw_state":
             body = {"version": {"version_id": version["version_id"]}}
+        if name == "record_state_reads":
+            body["reads"] = []
         if name == "unconfigured_resources":
             body["addresses"] = []
         responses[name] = guarded.request(token, "POST", f"/v1/call/{name}", json=body)

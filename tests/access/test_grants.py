@@ -129,6 +129,17 @@ def test_a_prefix_belongs_to_the_environment_of_its_grant(guarded):
         assert conn.execute("select count(*) from kl.resources").fetchone() == (4,)
 
 
+def test_readers_are_listed_as_far_as_the_grants_reach(guarded):
+    block = "data.terraform_remote_state.dns"
+    reads = [{"block": block, "instances": {block: "global/dns"}, "outputs": ["vpc"]}]
+    for name in ("apps/web", "vault/keys"):
+        guarded.server.call("record_state_reads", state=name, reads=reads)
+    view = [{"permissions": ["state:view"], "state_prefix": each} for each in ("global/", "apps/")]
+    token = create(guarded, *view, {"permissions": ["outputs:read"]})
+    rows = call(guarded, token, "output_consumers", state="global/dns").json()
+    assert [(row["state"], row["outputs"]) for row in rows] == [("apps/web", ["vpc"])]
+
+
 def test_grants_do_not_add_up_to_an_administrator(guarded):
     token = create(
         guarded, {"permissions": ["admin"], "state_prefix": "vault/"}, {"permissions": WRITE}

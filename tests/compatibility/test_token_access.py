@@ -14,6 +14,10 @@ pytestmark = pytest.mark.slow
 
 RELEASE = "30bbc72"
 PERMISSIONS = ("state:view", "state:read", "state:write", "outputs:read", "metrics:read", "admin")
+RESOURCES = """
+    select p.resources is null
+    from kl.read_state('reused') as s, kl.read_state_page('reused', s.version_id, '', 9) as p
+"""
 CLAIMS = {"iss": "https://ci.example.com", "aud": "kl", "sub": "job"}
 
 
@@ -72,8 +76,7 @@ def test_every_token_and_rule_keeps_its_access(newest_cluster, old_database):
             "select slice from kl.list_slices('reused')",
             "select kl.slice_access('reused', 'mine') ->> 'limited'",
             "select labels from kl.metrics() where name = 'kilolock_state_objects'",
-            "select (kl.read_state_page('reused', version_id, '', 9)).resources is null"
-            " from kl.read_state('reused')",
+            RESOURCES,
             "select kl.require_admin()",
             "select kl.require_query()",
         ]

@@ -46,7 +46,8 @@ instance keys, so all instances of a dependent count.
 p_across_states: continue into the states that read the outputs of this one, and into their readers.
 A state does not record what its outputs depend on, so every reader counts: its
 terraform_remote_state, and all that depends on that. Their depth is null. hops: how many state
-boundaries lie on the shortest way.
+boundaries lie on the shortest way. For output.NAME, readers that are known not to use it are
+left out.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.';
 
 create or replace function kl.dependencies_of(

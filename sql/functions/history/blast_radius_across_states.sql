@@ -27,6 +27,7 @@ declare
     v_state   constant kl.states := kl_internal.find_anywhere(p_state);
     v_seen    uuid[] := array[v_state.state_id];
     v_names   text[] := array[v_state.state, v_state.short_name];
+    v_output  constant text := substring(p_address from '^output\.(.+)');
     v_hops    integer := 0;
     v_ids     uuid[];
     v_sources text[];
@@ -66,22 +67,18 @@ begin
         select array_agg(r.state_id), array_agg(r.config_address), array_agg(r.address)
         into v_ids, v_sources, v_readers
         from kl.remote_state_sources as r
-        where r.reads_state = any (v_names);
+        where r.reads_state = any (v_names)
+            and (v_hops = 1 and v_output is not null and v_output <> all (r.outputs)) is not true;
         exit when v_ids is null;
         return query
         select d.address, d.config_address, d.type, null::integer, s.short_name, v_hops
         from (
-            select u.id, array_agg(distinct u.source) as sources, array_agg(u.reader) as readers
+            select u.id, array_agg(u.source) as sources, array_agg(u.reader) as readers
             from unnest(v_ids, v_sources, v_readers) as u (id, source, reader)
             group by u.id
         ) as u
         join kl.states as s on s.state_id = u.id and s.state_id = any (v_ids)
-        cross join lateral kl_internal.with_dependents(u.id, u.sources) as d
-        where not d.is_deposed and (
-            -- With for_each, other instances of a data source may read other states.
-            d.config_address <> all (u.sources) or d.address = any (u.readers)
-            or d.dependencies && u.sources
-        )
+        cross join lateral kl_internal.with_readers(u.id, u.sources, u.readers) as d
         order by s.short_name, d.path collate "C";
 
         -- Each state's readers are followed once, which ends cycles.
@@ -91,6 +88,32 @@ begin
         where s.state_id = any (array(select unnest(v_ids) except select unnest(v_seen)));
     end loop;
 end;
+$$;
+
+-- Some instances of data sources, stored or not, and all that depends on them. p_sources has the
+-- configuration address of each one.
+create or replace function kl_internal.with_readers(
+    p_state_id uuid,
+    p_sources  text[],
+    p_readers  text[]
+)
+returns table (address text, config_address text, type text, path text)
+language sql stable
+as $$
+    select distinct on (a.address) a.address, a.config_address, a.type, a.path
+    from (
+        select d.address, d.config_address, d.type, d.path, true as is_stored
+        from kl_internal.with_dependents(p_state_id, p_sources) as d
+        where not d.is_deposed and (
+            -- With for_each, other instances of a data source may read other states.
+            d.config_address <> all (p_sources) or d.address = any (p_readers)
+            or d.dependencies && p_sources
+        )
+        union all
+        select r.address, r.source, 'terraform_remote_state', r.address, false
+        from unnest(p_readers, p_sources) as r (address, source)
+    ) as a
+    order by a.address, a.is_stored desc;
 $$;
 
 -- The objects of some configuration addresses, and of all that depends on them.

@@ -28,7 +28,8 @@ returns table (
     git_commit         text,
     ci_run             text,
     proven             text[],
-    person_id          text
+    person_id          text,
+    changed_outputs    bigint
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -79,19 +80,20 @@ begin
             where t.state_id = v.state_id and r.saves @> t.version_no
             order by t.tag
         ),
-        d.added + d.changed, d.changed + d.removed, r.from_no, a.*
+        d.added + d.changed, d.changed + d.removed, r.from_no, a.*, d.outputs
     from runs as r
     join kl_internal.state_versions as v on v.state_id = v_state.id and v.version_no = r.to_no
     cross join lateral kl_internal.author_of(v) as a
     cross join lateral (select int8multirange(range_merge(r.saves)) - r.saves) as o (others)
     left join lateral (
         select
-            count(*) filter (where c.old_id is null),
-            count(*) filter (where c.old_id + c.new_id is not null),
-            count(*) filter (where c.new_id is null)
+            count(*) filter (where not k.is_output and c.old_id is null),
+            count(*) filter (where not k.is_output and c.old_id + c.new_id is not null),
+            count(*) filter (where not k.is_output and c.new_id is null),
+            count(*) filter (where k.is_output)
         from kl_internal.own_changes(v_state.id, r.from_no, r.to_no, o.others) as c
-        where not starts_with(c.path, E'output\x02')
-    ) as d (added, changed, removed)
+        cross join lateral (select starts_with(c.path, E'output\x02')) as k (is_output)
+    ) as d (added, changed, removed, outputs)
         on kl_internal.can_compare(v_state.id, r.from_no, r.to_no, o.others)
     order by v.version_no desc;
 end;
@@ -105,7 +107,8 @@ of the last one, even if other runs saved in between. Refreshes that found nothi
 except the last one and those with a tag. versions: how many versions the row stands for.
 from_version_no: the version before the first of them. added, changed and removed count the resource
 objects of this run alone; opened is added + changed, and closed is changed + removed. They are null
-if a version to compare was encrypted by the client, or pruned.
+if a version to compare was encrypted by the client, or pruned. changed_outputs: how many outputs
+it added, changed or removed.
 token_name, person, git_commit, ci_run, proven, person_id: as in kl.version_author.
 p_every_save: a row for each version. p_limit: only so many rows.
 Raises: KL001, KL101, KL102, KL201, KL206.';

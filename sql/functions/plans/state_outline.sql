@@ -20,6 +20,9 @@ begin
             select from kl_internal.receipts as r
             where r.state_id = v_state.id and r.expires_at > now()
         ),
+        'has_reads', exists (
+            select from kl_internal.state_reads as r where r.state_id = v_state.id and not r.ended
+        ),
         'outputs', array(
             select o.address
             from kl_internal.open_objects(

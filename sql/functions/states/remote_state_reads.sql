@@ -2,7 +2,8 @@ create or replace view kl.remote_state_reads
 with (security_barrier)
 as
 select
-    r.state_id, r.state_name, r.address, r.reads_state, t.state_id as reads_state_id, r.read_since
+    r.state_id, r.state_name, r.address, r.reads_state, t.state_id as reads_state_id, r.read_since,
+    r.outputs, r.slice
 from kl.remote_state_sources as r
 left join (
     select s.state_id, s.state as name from kl.states as s
@@ -15,25 +16,54 @@ comment on view kl.remote_state_reads is
 URL of Kilolock.
 
 The host is not compared, since a server may have several names. reads_state_id is null if there is
-no state with that name. A data source whose URL is itself sensitive is not listed.';
+no state with that name. A data source whose URL is itself sensitive is not listed.
+outputs: the names that the configuration reads; null if it may read any, or if kl has not
+recorded them. slice: that of the reading root module, if kl has recorded one other than "rest".';
 
 create or replace view kl.remote_state_sources
 with (security_barrier)
 as
 select
     c.state_id, c.state_name, c.address, c.reads_state, v.created_at as read_since,
-    kl_internal.path_address(c.config_path) as config_address
+    kl_internal.path_address(c.config_path) as config_address,
+    case when not r.ended then r.outputs end as outputs,
+    case when not r.ended then nullif(r.slice, '') end as slice
 from kl_internal.current_resources as c
 left join kl_internal.state_versions as v on v.state_id = c.state_id and v.version_no = c.opened_no
+left join lateral (
+    select r.outputs, r.slice, r.ended, r.stored, r.version_no
+    from kl_internal.root_reads as r
+    where r.state_id = c.state_id and r.address = c.address and r.reads_state = c.reads_state
+    order by r.ended, r.stored desc
+    limit 1
+) as r on true
 -- The type spares uncached objects their masking. "is not null" keeps it out of the row estimate.
-where c.reads_state is not null
-    and case when c.type = 'terraform_remote_state' then true end is not null;
+where c.reads_state is not null and case
+    when c.type = 'terraform_remote_state' and coalesce(
+        case when r.ended then c.opened_no > r.version_no else r.stored end, true
+    ) then true
+end is not null
+union all
+select
+    r.state_id, s.name, r.address, r.reads_state, r.read_since, r.config_address, r.outputs,
+    nullif(r.slice, '')
+from kl_internal.visible_states as s
+join kl_internal.root_reads as r on r.state_id = s.id
+where case when s.version_no > 0 and not (r.ended or r.stored) then true end is not null;
 
 comment on view kl.remote_state_sources is
 'The rows of kl.remote_state_reads, without the lookup of the state that each one names.';
 
 create or replace function kl.output_consumers(p_state text)
-returns table (state_id uuid, state_name text, address text, read_since timestamptz)
+returns table (
+    state_id    uuid,
+    state_name  text,
+    address     text,
+    read_since  timestamptz,
+    outputs     text[],
+    slice       text,
+    state       text
+)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
@@ -41,7 +71,9 @@ declare
     v_state constant kl.states := kl_internal.find_anywhere(p_state);
 begin
     return query
-    select r.state_id, r.state_name, r.address, r.read_since
+    select
+        r.state_id, r.state_name, r.address, r.read_since, r.outputs, r.slice,
+        (select s.short_name from kl.states as s where s.state_id = r.state_id)
     from kl.remote_state_sources as r
     where r.reads_state in (v_state.state, v_state.short_name);
 end;
@@ -50,7 +82,8 @@ $$;
 comment on function kl.output_consumers(text) is
 'List the states that read the outputs of a state, with their terraform_remote_state data sources.
 
-In the main database, this covers the environments in other databases too.
+In the main database, this covers the environments in other databases too. outputs and slice: as in
+kl.remote_state_reads. state: the name to give to commands and functions.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- A state of this database, or of an environment in another one.

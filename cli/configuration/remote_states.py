@@ -1,0 +1,106 @@
+"""Find the `terraform_remote_state` blocks of a configuration, and the outputs that it uses.
+
+The graph says which items refer to a block. Their text says which outputs they take from it.
+"""
+
+import re
+from collections.abc import Iterator
+from functools import lru_cache
+from typing import Final
+
+from cli.configuration.addresses import Node
+from cli.configuration.graph import ORDER, Configuration
+from cli.configuration.readers import Readers
+from cli.configuration.syntax import NativeFile
+
+_TYPE: Final = "data.terraform_remote_state."
+_NAME: Final = r"[\w-]++(?![^\x00-\x7f])"
+_KEY: Final = r'\s*\[(?:[^]["<]|"[^"$%\\]*"|\[[^]["<]*\])*\]'
+# The steps from the value of a block to its outputs.
+_TO_OUTPUTS: Final = r'\s*(?:\.\s*outputs(?![\w-])|\[\s*"outputs"\s*\])'
+_TO_INSTANCE: Final = rf"(?:{_KEY}|\s*\.\s*(?:\d+|\*))"
+_OUTPUT: Final = re.compile(rf'\s*(?:\.\s*({_NAME})|\[\s*"({_NAME})"\s*\])')
+_LOOKED_UP: Final = re.compile(rf'\s*,\s*"({_NAME})"\s*[,)]')
+_LOOKUP: Final = re.compile(r"(?<![\w:-])lookup\s*\(\s*$")
+# A postcondition, or the type of a variable, can require outputs that no reference names.
+_NEEDS_ALL: Final = re.compile(r'\bself\b|\btype"?\s*[=:](?!\s*"?any\b)')
+_ASSIGNED: Final = re.compile(r"\s*[\w-]+\s*=\s*")
+
+
+class _UnsureError(Exception):
+    """An expression may use any output."""
+
+
+def remote_states(configuration: Configuration) -> list[Node]:
+    """Return the blocks of all modules, including those inside `check` blocks."""
+    checks = configuration.nodes("check")
+    scoped = [Node(check.module, configuration.fact(check, "data") or "") for check in checks]
+    return [node for node in (*configuration.nodes("data"), *scoped) if node.key.startswith(_TYPE)]
+
+
+def outputs_read(readers: Readers, node: Node) -> set[str] | None:
+    """Return the names of the outputs that are taken from a block. None: all, or we cannot tell."""
+    configuration = readers.configuration
+    if configuration.unreadable:
+        return None
+    steps = (_TO_INSTANCE, _TO_OUTPUTS) if configuration.repetition(node) else (_TO_OUTPUTS,)
+    try:
+        return set(_names(readers, node, steps, frozenset()))
+    except _UnsureError:
+        return None
+
+
+def _names(
+    readers: Readers, node: Node, steps: tuple[str, ...], seen: frozenset[Node]
+) -> Iterator[str]:
+    """Yield the outputs that are taken from an item's value, which is `steps` away from them."""
+    if node in seen or node not in readers.configuration:
+        raise _UnsureError
+    dotted = r"\s*\.\s*".join(map(re.escape, node.key.split(".")))
+    mention = re.compile(rf"{dotted}(?![\w-])")
+    users = {user for user, attribute in readers.of(node) if attribute != ORDER}
+    for user in {*users, node}:  # a validation reads its own variable
+        texts = list(_texts(readers.configuration, user))
+        found = [(text, match) for text in texts for match in mention.finditer(text)]
+        if user == node and any(map(_NEEDS_ALL.search, texts)):
+            raise _UnsureError
+        if user != node and not found:
+            raise _UnsureError
+        for text, match in found:
+            end, left = match.end(), steps
+            while left and (step := re.compile(left[0]).match(text, end)):
+                end, left = step.end(), left[1:]
+            before = text[: match.start()]
+            pattern = _LOOKED_UP if _LOOKUP.search(before[-200:]) else _OUTPUT
+            if not left and (name := _OUTPUT.match(text, end) or pattern.match(text, end)):
+                yield name[name.lastindex or 0]
+            elif _ASSIGNED.fullmatch(before) and not text[end:].strip() and "*" not in text:
+                yield from _names(readers, _alias(user), left, seen | {node})
+            else:
+                raise _UnsureError
+
+
+def _alias(user: Node) -> Node:
+    """Return the item under whose name others read the value of a local or a module argument."""
+    if user.kind == "local":
+        return user
+    if user.kind == "argument":
+        return Node(user.called_module, f"var.{user.parameter}")
+    raise _UnsureError
+
+
+def _texts(configuration: Configuration, node: Node) -> Iterator[str]:
+    """Yield the text of an item and of its overrides, without comments."""
+    directory = configuration.module(node.module)
+    files, items = directory.files_of(node.key), directory.items(node.key)
+    if len(files) != len(items):  # a duplicate, which Terraform refuses
+        raise _UnsureError
+    for file, item in zip(files, items, strict=True):
+        source = directory.sources[file.name]
+        text = source if file.is_json else _without_comments(source)
+        yield text[item.start : item.end].decode(errors="replace")
+
+
+@lru_cache(maxsize=64)
+def _without_comments(source: bytes) -> bytes:
+    return NativeFile(source).text if re.search(rb"#|//|/\*", source) else source

@@ -1,0 +1,236 @@
+"""Keep the graph between states true, and name the states that a plan affects.
+
+A scoped apply stores no data source that it only reads, and no state says which outputs are used.
+So `kl` records both: the addresses as Terraform has evaluated them, and the outputs from the
+configuration. Failing to do so never fails a plan or an apply.
+"""
+
+import os
+import tempfile
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+from msgspec import Struct
+
+from cli.configuration.addresses import Node, is_root_output, show
+from cli.configuration.remote_states import outputs_read, remote_states
+from cli.output import shorten
+from cli.planning.hints import print_notice
+from cli.planning.request import Request
+from cli.planning.root_module import RootModule
+from cli.planning.rounds import CHANGES, Round
+from cli.terraform import flags
+from cli.terraform.plan_file import Plan, marked, read_plan
+from cli.terraform.prior_state import PriorState
+from pyengine.errors import KilolockError
+from pyengine.settings import split_state_url
+
+_MOST_READERS: Final = 20
+_PARTIAL: Final = ("-target", "-target-file", "-exclude", "-exclude-file", "-refresh-only")
+# A read-only token, a first plan, or a token that sees no other state.
+_EXPECTED: Final = ("forbidden", "state_not_found")
+
+
+class Read(Struct, frozen=True):
+    """A `terraform_remote_state` block.
+
+    outputs: None for all. instances: the state that each one reads, or None if that is not known.
+    """
+
+    block: str
+    outputs: list[str] | None
+    instances: dict[str, str] | None
+
+
+class Reads(Struct, frozen=True):
+    """What a root module reads. complete: it reads nothing else."""
+
+    blocks: list[Read]
+    complete: bool
+
+
+@dataclass(frozen=True)
+class FinalRound(Round):
+    """The round that the user has seen, with what its apply records."""
+
+    reads: Reads | None = None
+
+
+def conclude(root: RootModule, request: Request, last: Round) -> FinalRound:
+    """Record the reads of an empty plan, or keep them for the apply."""
+    reads = None
+    if request.will_apply or not last.has_changes:
+        nodes = remote_states(root.configuration)
+        if last.cut:
+            evaluated = last.cut.keep
+        elif request.changed or not nodes:
+            evaluated = set(nodes)
+        else:  # the plan also has stored data sources that -target has left alone
+            targets = [n for n in last.plan.evaluated if n in root.configuration and n.is_object]
+            evaluated = root.configuration.closure(targets, guesses=False)
+        known = evaluated - {change.node for change in last.plan.changes}  # not read during apply
+        blocks = [node for node in nodes if request.changed or node in evaluated]
+        reads = _describe(root, blocks, last.plan.state, known, complete=request.changed)
+    if not last.has_changes:
+        record(root, reads)
+    return FinalRound(**vars(last), reads=reads)
+
+
+def record(root: RootModule, reads: Reads | None, *, is_applied: bool = True) -> None:
+    """Store reads, if the token may write. Until they are applied, the old ones count as well."""
+    if reads is None or not (reads.blocks or (reads.complete and is_applied)):
+        return
+    try:
+        root.state.call(
+            "record_state_reads",
+            reads=msgspec.to_builtins(reads.blocks),
+            complete=reads.complete and is_applied,
+            slice=root.state.slice_name,
+        )
+    except KilolockError as exc:
+        if exc.code not in _EXPECTED:
+            print_notice(f"cannot record which outputs this root module reads: {exc.message}")
+
+
+def reader_notices(root: RootModule, plan: Plan) -> list[str]:
+    """Name the states that read an output which a plan changes or removes."""
+    changed = {
+        change.node.name: "removed" if change.actions == ("delete",) else "changed"
+        for change in plan.changes
+        if is_root_output(change.node) and change.actions != ("create",)
+    }
+    try:
+        consumers = root.state.call("output_consumers") if changed else []
+    except KilolockError as exc:
+        if exc.code in _EXPECTED:
+            return []
+        return [f"cannot list the states that read the changed outputs: {exc.message}"]
+    affected: dict[str, dict[str, bool]] = {}  # for each output, whether it is certainly read
+    for row in consumers:
+        name = row.get("state", row["state_name"])  # an older server has only the latter
+        name += f"?slice={row['slice']}" if row.get("slice") else ""
+        outputs = row.get("outputs")
+        for output in changed.keys() & (changed if outputs is None else outputs):
+            found = affected.setdefault(name, {})
+            found[output] = found.get(output, False) or outputs is not None
+    lines = [
+        f"state {name} {verb} {shorten(outputs)}"
+        for verb, is_certain in (("reads", True), ("may read", False))
+        for name, found in sorted(affected.items())
+        if (
+            outputs := [
+                f"the {changed[output]} output {output}"
+                for output in sorted(found, key=lambda each: (changed[each] != "removed", each))
+                if found[output] == is_certain
+            ]
+        )
+    ]
+    if len(lines) > _MOST_READERS:
+        lines[_MOST_READERS:] = ["more states read them; kl.output_consumers lists all"]
+    return lines
+
+
+def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[str]], int]) -> int:
+    """Run Terraform's own `plan` or `apply`, and do for it what the planner does for a scope."""
+    root.binary.variables.update({name: os.environ.get(name) for name in flags.VARIABLES})
+    try:
+        given = [*flags.from_environment(args[0]), *args[1:]]
+        nodes = remote_states(root.configuration)
+        outline = root.state.call("state_outline", slice=root.state.slice_name)
+    except (KilolockError, OSError, ValueError):  # Terraform names the problem
+        return run(args)
+    is_recorded = outline["may_write"] and bool(nodes or outline.get("has_reads"))
+    # A plan file of Terraform may be older than the configuration, or have targets.
+    complete = not flags.values(given, *_PARTIAL) and all(arg.startswith("-") for arg in args[1:])
+    if args[0] == "apply":
+        code = run(args)
+        if code == 0 and is_recorded:
+            _record_stored(root, nodes, complete=complete)
+        return code
+    if not (is_recorded or (outline["outputs"] and _has_readers(root))):
+        return run(args)
+    code, plan = _run_with_plan_file(root, args, given, run)
+    if plan and not plan.changes and is_recorded and not flags.is_on(given, "-destroy"):
+        known = set() if flags.values(given, *_PARTIAL) else set(nodes)
+        record(root, _describe(root, nodes, plan.state, known, complete=complete))
+    for notice in reader_notices(root, plan) if plan else ():
+        print_notice(notice)
+    return code
+
+
+def _has_readers(root: RootModule) -> bool:
+    with suppress(KilolockError):
+        return bool(root.state.call("output_consumers"))
+    return False
+
+
+def _run_with_plan_file(
+    root: RootModule, args: Sequence[str], given: Sequence[str], run: Callable[[Sequence[str]], int]
+) -> tuple[int, Plan | None]:
+    binary = root.binary
+    with tempfile.TemporaryDirectory(prefix="kl-") as private:
+        if saved := flags.values(given, "-out"):
+            path = root.directory / saved[-1]
+        else:
+            path = Path(private, "plan")
+            args = [*args, f"-out={path}"]
+            binary.variables["TF_IN_AUTOMATION"] = "1"  # without hints about the plan file
+        code = run(args)
+        if code not in (0, CHANGES) or not path.is_file():
+            return code, None
+        variables = [flag for flag in given if flag.startswith("-var=") or "-var-file=" in flag]
+        shown = ["show", "-json", *(variables if binary.is_tofu else ()), str(path)]
+        try:
+            return code, read_plan(path, lambda: binary.output(shown), tofu=binary.is_tofu)
+        except KilolockError as exc:
+            print_notice(f"cannot tell which outputs the plan reads or changes: {exc.message}")
+            return code, None
+
+
+def _record_stored(root: RootModule, nodes: Sequence[Node], *, complete: bool) -> None:
+    """Record the reads after Terraform's own apply, which stores every data source."""
+    state, known = PriorState({}, {}, has_types=True), set()
+    with suppress(KilolockError, msgspec.DecodeError):  # the latter if it is encrypted
+        if nodes:
+            state = PriorState.from_documents(root.state.read(root.state.slice_name))
+            known = set(nodes) if complete else set()
+    record(root, _describe(root, nodes, state, known, complete=complete))
+
+
+def _describe(
+    root: RootModule, nodes: Iterable[Node], state: PriorState, known: set[Node], *, complete: bool
+) -> Reads:
+    """Describe some blocks. known: those whose instances in the state have just been read."""
+    blocks = []
+    for node in nodes:
+        outputs = outputs_read(root.readers, node)
+        instances = dict(_states_read(state, node)) if node in known else None
+        blocks.append(Read(show(node), None if outputs is None else sorted(outputs), instances))
+    return Reads(blocks, complete and not root.configuration.unreadable)
+
+
+def _states_read(state: PriorState, node: Node) -> Iterator[tuple[str, str]]:
+    """Yield the address of each instance that reads from Kilolock, with the name of that state."""
+    for address, values, marks in state.instances(node):
+        config = values.get("config") or {}
+        if config.keys() == {"value", "type"}:  # as a state stores a value of any type
+            config = config["value"] or {}
+        is_secret = any(path == ("config", "address")[: len(path)] for path in _paths(marks))
+        if values.get("backend") == "http" and not is_secret:
+            with suppress(KilolockError):  # another server
+                if name := split_state_url(str(config.get("address")))[1]:
+                    yield address, name
+
+
+def _paths(marks: Iterable[Any]) -> Iterator[tuple[object, ...]]:
+    """Yield the sensitive paths, as a state lists them or as `show -json` marks them."""
+    for mark in marks:
+        if isinstance(mark, list):
+            steps = (step["value"] for step in mark)
+            yield tuple(step["value"] if isinstance(step, dict) else step for step in steps)
+        else:
+            yield from marked(mark)

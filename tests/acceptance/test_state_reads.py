@@ -1,0 +1,170 @@
+"""kl records what a configuration reads, and a plan names the readers of the outputs it changes."""
+
+import pytest
+
+from tests.support.documents import resource, state
+from tests.support.guarded import Guarded
+from tests.support.scoped_plans import run, write_version
+from tests.support.service import running_server
+
+pytestmark = pytest.mark.slow
+
+REMOTE = "data.terraform_remote_state"
+OUTPUTS = {name: {"value": name, "type": "string"} for name in "abc"}
+
+
+def source(name, address, more=""):
+    config = f'backend = "http"\nconfig = {{ address = {address} }}'
+    return f'data "terraform_remote_state" "{name}" {{\n{more}\n{config}\n}}\n'
+
+
+def reads(backend):
+    rows = backend.rows(
+        "select address, reads_state, outputs from kl.remote_state_reads"
+        " where state_name = %(name)s"
+    )
+    assert len(rows) == len({row[0] for row in rows})
+    return {address: (name, outputs) for address, name, outputs in rows}
+
+
+@pytest.fixture
+def hubs(service):
+    made = service.backend(), service.backend()
+    for each in made:
+        each.post(state(1, outputs=OUTPUTS)).raise_for_status()
+    return made
+
+
+@pytest.mark.parametrize("scope", [pytest.param("-changed", marks=pytest.mark.opentofu), ""])
+def test_an_apply_records_evaluated_addresses(terraform, backend, hubs, scope):
+    one, two = (each.name for each in hubs)
+    text = f"""
+locals {{ base = "{backend.server.url}/v1/states" }}
+R "idle" {{}}
+{source("each", '"${local.base}/${each.value}"', f'for_each = {{ x = "{one}", "ü" = "{two}" }}')}
+R "a" {{ input = [{REMOTE}.each["x"].outputs.a, "{{{{1=>2}}}}"] }}
+module "m" {{
+source = "./m"
+count = {{{{2=>1}}}}
+url = format("%s/%s", local.base, "{{{{{one}=>{two}}}}}")
+}}
+-- m/main.tf --
+variable "url" {{}}
+{source("net", "var.url", "count = 1")}
+R "b" {{ input = {REMOTE}.net[0].outputs.{{{{b=>c}}}} }}
+"""
+    kept = {f'{REMOTE}.each["x"]': (one, ["a"]), f'{REMOTE}.each["ü"]': (two, ["a"])}
+    first, second = (f"module.m[{index}].{REMOTE}.net[0]" for index in (0, 1))
+    write_version(terraform, text, 1)
+    run(terraform, f"apply -auto-approve {scope}")
+    assert reads(backend) == kept | {first: (one, ["b"]), second: (one, ["b"])}
+    run(terraform, f"plan {scope}")
+    write_version(terraform, text, 2)
+    run(terraform, f"plan {scope}")
+    assert second in reads(backend), "a plan with changes records nothing"
+    done = run(terraform, f"apply -auto-approve {scope}")
+    assert ("native-slice" in done.err) == bool(scope)
+    assert reads(backend) == kept | {first: (two, ["c"])}
+
+
+@pytest.mark.parametrize("scope", ["-changed", ""])
+def test_an_empty_plan_records_and_removes_reads(terraform, backend, hubs, scope):
+    """As after a migration: the state has a data source with another address, or none."""
+    terraform.apply(source("net", f'"{hubs[0].address}"') + 'resource "terraform_data" "a" {}')
+    assert reads(backend) == {f"{REMOTE}.net": (hubs[0].name, None)}
+    text = source("net", f'"{hubs[1].address}"') + source(
+        "secret", f'sensitive("{hubs[0].address}")'
+    )
+    terraform.write(
+        f'{text}locals {{ a = {REMOTE}.net.outputs.a }}\nresource "terraform_data" "a" {{}}'
+    )
+    assert "No changes" in run(terraform, f"plan {scope}").out
+    assert reads(backend) == {f"{REMOTE}.net": (hubs[1].name, ["a"])}
+    terraform.write('resource "terraform_data" "a" {}')
+    run(terraform, f"plan {scope}")
+    assert (reads(backend), backend.versions()) == ({}, 1)
+
+
+@pytest.mark.parametrize("protocol", ["state-engine", "http"])
+def test_a_scoped_apply_keeps_other_reads(terraform, backend, hubs, protocol):
+    terraform.variables["KL_PROTOCOL"] = protocol
+    for name, hub in zip("ab", hubs, strict=True):
+        uses = f'resource "terraform_data" "{name}" {{ input = {REMOTE}.{name}.outputs.{name} }}'
+        terraform.write(source(name, f'"{hub.address}"') + uses, f"{name}.tf")
+    run(terraform, "apply -auto-approve -f a.tf")
+    first = {f"{REMOTE}.a": (hubs[0].name, ["a"])}
+    assert reads(backend) == first
+    (terraform.folder / "a.tf").unlink()  # a colleague's checkout
+    run(terraform, "plan -target T.b -out saved")
+    assert reads(backend) == first
+    run(terraform, "apply saved")
+    assert reads(backend) == first | {f"{REMOTE}.b": (hubs[1].name, ["b"])}
+
+
+def test_a_failed_apply_adds_reads_and_removes_none(terraform, backend, hubs):
+    fails = 'provisioner "local-exec" { command = "false" }'
+    terraform.apply('resource "terraform_data" "a" {}')
+    terraform.write(source("old", f'"{hubs[0].address}"') + 'resource "terraform_data" "a" {}')
+    run(terraform, "apply -auto-approve -changed")
+    text = f'resource "terraform_data" "b" {{\ninput = {REMOTE}.new.outputs.b\n{fails}\n}}\n'
+    terraform.write(
+        source("new", f'"{hubs[1].address}"') + text + 'resource "terraform_data" "a" {}'
+    )
+    run(terraform, "apply -auto-approve -changed", code=1)
+    assert reads(backend)[f"{REMOTE}.new"] == (hubs[1].name, ["b"])
+    assert f"{REMOTE}.old" in reads(backend)
+
+
+@pytest.mark.opentofu
+def test_a_plan_names_the_readers_that_its_token_sees(newest_cluster, folder):
+    with newest_cluster.clone() as database, running_server(database, KL_AUTH="database") as server:
+        server.client.headers["Authorization"] = f"Bearer {Guarded(server).token('admin')}"
+
+        def root(backend, text, *grants):
+            (made,) = server.call("create_token", name="ci", grants=grants)
+            terraform = folder(backend)
+            terraform.variables.update(TF_HTTP_USERNAME="ci", TF_HTTP_PASSWORD=made["token"])
+            terraform.write(text)
+            return terraform
+
+        def grant(prefix, *permissions, **limits):
+            return {"state_prefix": prefix, "permissions": permissions, **limits}
+
+        hub = server.backend("global/net")
+        hub.post(state(1, outputs=OUTPUTS))
+        team = server.backend("apps/big")
+        team.post(state(1, resource("a")))
+        for backend, value in (
+            (server.backend("apps/web"), "outputs.a"),
+            (server.backend("apps/all"), "outputs"),
+            (server.backend("apps/calm"), "outputs.c"),
+            (server.backend("vault/keys"), "outputs.a"),
+            (team.slice("team", "terraform_data.mine"), "outputs.b"),
+        ):
+            uses = f'resource "terraform_data" "mine" {{ input = {REMOTE}.net.{value} }}'
+            own = grant(backend.name, "state:read", "state:write", slice=backend.slice_name or None)
+            text = source("net", f'"{hub.address}"') + uses
+            reader = root(backend, text, own, grant("global/", "outputs:read"))
+            run(reader, "apply -auto-approve -changed")
+
+        text = 'output "b" { value = "new" }\noutput "c" { value = "c" }\noutput "d" { value = 1 }'
+        producer = root(hub, text, grant("global/", "state:read"), grant("apps/", "state:view"))
+        for line in ("plan -changed -summary summary.md", "plan -lock=false"):
+            done = run(producer, line)
+            assert [each for each in done.err.splitlines() if each.startswith("kl: state ")] == [
+                "kl: state apps/big?slice=team reads the changed output b",
+                "kl: state apps/web reads the removed output a",
+                "kl: state apps/all may read the removed output a, the changed output b",
+            ]
+            assert "Saved the plan" not in done.out
+        assert "apps/web reads" in (producer.folder / "summary.md").read_text()
+
+        run(root(hub, text, grant("global/", "state:read", "state:write")), "apply -auto-approve")
+        assert "3 outputs" in run(producer, "history").out
+
+        web = server.backend("apps/web")
+        text = 'resource "terraform_data" "mine" { input = "a" }'
+        done = run(root(web, text, grant("apps/", "state:read")), "plan -changed")
+        assert "No changes" in done.out
+        assert "record" not in done.err
+        assert reads(web) == {f"{REMOTE}.net": ("global/net", ["a"])}
