@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -26,6 +27,7 @@ from cli.planning.planner import Planner
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import CHANGES, PlanFailedError, Round
+from cli.planning.state_reads import run_observed
 from cli.planning.summary import as_markdown
 from cli.terraform import flags
 from pyengine.errors import EXIT_FAILED, KilolockError
@@ -178,7 +180,7 @@ def run_plain(ctx: click.Context, name: str, *args: str) -> int:
     binary = binary_of(ctx)
     print_notice(f"running {binary.name} {name}")
     args = (name, *flags_of(ctx), *args)
-    return _run_relayed(ctx, args) if name == "plan" else binary.run(args)
+    return _run_relayed(ctx, args)
 
 
 def _run_relayed(ctx: click.Context, args: Sequence[str]) -> int:
@@ -186,7 +188,10 @@ def _run_relayed(ctx: click.Context, args: Sequence[str]) -> int:
         root = root_module_of(ctx)
     except (KilolockError, OSError, ValueError):  # another backend, or init has not run
         return binary_of(ctx).run(args)
-    return run_whole(root, args)
+    if args[0] == "show":
+        return run_whole(root, args)
+    run = root.binary.run if args[0] == "apply" else partial(run_whole, root)
+    return run_observed(root, args, run)
 
 
 @click.command(cls=TerraformCommand)

@@ -29,7 +29,7 @@ begin
     from kl_internal.reservations as r
     where r.state_id = v_state.id and r.slice = v_slice and not r.waits
         and (p_lock_id is null or r.holder = p_lock_id);
-    if not found and (kl_internal.caller()).slice is null then
+    if not found and kl_internal.may('state:write', v_state.environment_id, v_state.name) then
         select c.* into v_conflict
         from kl_internal.find_conflicts(v_state.id, '', '{(,)}', '{}', '') as c
         where not c.waits

@@ -31,7 +31,7 @@ begin
             message = 'OpenTofu has encrypted the document, so its outputs cannot be read alone; '
                 'the permission state:read is needed';
     elsif v_version.version_no <> v_state.version_no then
-        perform kl_internal.require_permission('state:read');
+        perform kl_internal.find_place(p_state, 'state:read');
     end if;
     state_id := v_state.id;
     version_id := v_version.id;
@@ -144,7 +144,11 @@ language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select (s.writes + s.reads + s.seen) * case
-        when (kl_internal.caller()).permissions && '{state:read,admin}' then '{(,)}'
+        when (
+            select kl_internal.may('state:read', t.environment_id, t.name, p_slice)
+            from kl_internal.states as t
+            where t.id = p_state_id
+        ) then '{(,)}'
         else kl_internal.paths_below('{output}')
     end
     from kl_internal.find_slice(p_state_id, p_slice) as s;

@@ -45,7 +45,7 @@ begin
         else kl_internal.claim_write(v_state.id, p_slice, v_lock.holder)
     end;
     if p_source = 'apply' then
-        perform kl_internal.require_permission('admin');  -- it settles drift
+        perform kl_internal.find_place(p_state, 'admin');  -- it settles drift
     elsif p_source = 'http_backend' and v_lock.info ->> 'Operation' = 'OperationTypeApply' then
         p_source := 'apply';
     end if;
