@@ -37,14 +37,22 @@ _WORKSPACES: Final = (
     'with the http backend, terraform.workspace is always "default". Replace it with a variable'
     " before you switch, or Terraform may REPLACE RESOURCES. See docs/migrate.md."
 )
+_RULES: Final = {
+    "backup": "backups",
+    "cache": "cache directories",
+    "link": "links to directories",
+    "excluded": "excluded files",
+    "other": "files that are not states",
+}
 _OPTIONS: Final = (
     click.option("-dry-run", is_flag=True, help="Read and check, but write nothing."),
     click.option(
         "-prefix",
-        default="",
+        multiple=True,
         metavar="PATH",
         type=TEXT,
-        help="The start of the state names in Kilolock, such as team or ws_.../env_...",
+        help="The start of the state names in Kilolock, such as team or ws_.../env_... "
+        "Repeatable in an export.",
     ),
     click.option(
         "-only", multiple=True, metavar="GLOB", help="Only states with such a name. Repeatable."
@@ -56,9 +64,18 @@ _OPTIONS: Final = (
         help="Ignore such state names or keys. Repeatable.",
     ),
     click.option("-endpoint", metavar="URL", help="Use this server for AWS [AWS_ENDPOINT_URL]."),
-    click.option("-dynamodb-table", metavar="NAME", help="The lock table of the s3 backend."),
     click.option(
-        "-workspace-key-prefix", default="env:", metavar="PATH", help="As in the s3 backend [env:]."
+        "-dynamodb-table",
+        multiple=True,
+        metavar="NAME",
+        help="The lock table of the s3 backend. Repeatable.",
+    ),
+    click.option(
+        "-workspace-key-prefix",
+        multiple=True,
+        default=["env:"],
+        metavar="PATH",
+        help="As in the s3 backend [env:]. Repeatable.",
     ),
 )
 
@@ -97,8 +114,11 @@ def move_in(ctx: click.Context, /, source: str, *, no_history: bool, **options: 
     names = [one.state for one in results if one.outcome in ("imported", "unchanged", "advanced")]
     server = _server(ctx)
     addresses = {name: f"{server}/v1/states/{quote(name, safe='/@')}" for name in names}
-    reads = call(ctx, "external_state_reads")
-    code = _report(ctx, batch, results, addresses=addresses, external_reads=reads)
+    reads, ignored = call(ctx, "external_state_reads"), dict(batch.ignored)
+    code = _report(ctx, batch, results, addresses=addresses, external_reads=reads, ignored=ignored)
+    if ignored and format_of(ctx) != "json":
+        counts = (f"{text}: {ignored[rule]}" for rule, text in _RULES.items() if rule in ignored)
+        click.echo(f"Ignored {'; '.join(counts)}")
     if names and format_of(ctx) != "json":
         if not batch.dry_run:
             click.echo(_BACKEND.format(name=escaped(names[0]), address=addresses[names[0]]))
@@ -136,9 +156,9 @@ def _batch(location: str, options: dict[str, Any]) -> Batch:
         line = f"[{number}/{total}] {result.state}: {result.outcome}{versions}{note}"
         click.echo(escaped(line), err=True)
 
-    prefix = f"{options['prefix'].strip('/')}/".lstrip("/")
+    prefixes = [f"{prefix.strip('/')}/".lstrip("/") for prefix in options["prefix"] or [""]]
     store = _open(location, options)
-    return Batch(store, prefix, options["only"], options["exclude"], options["dry_run"], progress)
+    return Batch(store, prefixes, options["only"], options["exclude"], options["dry_run"], progress)
 
 
 def _open(location: str, options: dict[str, Any]) -> Store:
@@ -150,10 +170,14 @@ def _open(location: str, options: dict[str, Any]) -> Store:
         raise invalid("S3 needs boto3: install Kilolock with the extra s3, or pip install boto3")
     from cli.migration.bucket import Bucket
 
-    table = options["dynamodb_table"]
-    if not table:
-        click.echo("kl: checking only lock files; for a lock table, add -dynamodb-table", err=True)
-    return Bucket(location, options["endpoint"], options["workspace_key_prefix"], table)
+    tables = options["dynamodb_table"]
+    if not tables:
+        _notify("checking only lock files; for a lock table, add -dynamodb-table")
+    return Bucket(location, options["endpoint"], options["workspace_key_prefix"], tables, _notify)
+
+
+def _notify(text: str) -> None:
+    click.echo(f"kl: {text}", err=True)
 
 
 def _server(ctx: click.Context) -> str:

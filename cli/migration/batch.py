@@ -1,15 +1,16 @@
 """Choose the states of a migration, and transfer a few at a time."""
 
 import asyncio
-from collections import Counter
+import re
+from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Final
 
 from cli.client import Client, decode
-from cli.migration.store import Store
-from cli.migration.transfer import Result, Transfer
+from cli.migration.store import Entry, Store, has_state_content, split_name
+from cli.migration.transfer import Result, Transfer, find_origins
 from cli.output import escaped
 from pyengine.errors import KilolockError
 
@@ -20,18 +21,23 @@ _FATAL: Final = ("unauthenticated", "server_unavailable", "server_too_old", "une
 
 @dataclass(frozen=True)
 class Batch:
-    """One run of `kl migrate`. `progress` gets each result, its number and the total."""
+    """One run of `kl migrate`. `progress` gets each result, its number and the total.
+
+    prefixes: each is empty or ends with a slash; an import uses the last one. ignored: the number
+    of files that each rule has kept out of an import.
+    """
 
     store: Store
-    prefix: str
+    prefixes: Sequence[str]
     only: Sequence[str]
     exclude: Sequence[str]
     dry_run: bool
     progress: Callable[[Result, int, int], None]
+    ignored: Counter[str] = field(default_factory=Counter)
 
     async def move_in(self, client: Client, *, history: bool) -> list[Result]:
         """Import the states of the store."""
-        files = await asyncio.to_thread(self._files)
+        files = await asyncio.to_thread(self._sources)
         if not files:
             raise KilolockError(
                 "state_not_found",
@@ -41,33 +47,67 @@ class Batch:
         return await self._run(client, files, lambda each: each.move_in(history=history))
 
     async def move_out(self, client: Client, *, force: bool) -> list[Result]:
-        """Export states. One that already has a file in the store goes back to that file."""
-        existing = await asyncio.to_thread(self._files)
+        """Export states. One that has or had a file in the store goes back to that file."""
         locks = {
-            row["name"]: row["locked_by"] for row in decode(await client.call("list_states", {}))
+            row["name"]: row["locked_by"]
+            for row in decode(await client.call("list_states", {}))
+            if row["name"].startswith(tuple(self.prefixes))
         }
-        files = {
-            name: existing.get(name) or [self.store.key_for(name.removeprefix(self.prefix))]
-            for name in locks
-            if name.startswith(self.prefix)
-        }
-        files = {name: keys for name, keys in files.items() if self._is_selected(name, keys[0])}
+        origins = [status.origin or "" for status in (await find_origins(client, locks)).values()]
+        files = await asyncio.to_thread(self._destinations, list(locks), origins)
         if not files:
             raise KilolockError("state_not_found", "no state matches; see kl list")
         return await self._run(
             client, files, lambda each: each.move_out(locks[each.result.state], force=force)
         )
 
-    def _files(self) -> dict[str, list[str]]:
-        """Return the keys for each state name. More than one is a conflict."""
-        files: dict[str, list[str]] = {}
-        for name, key in self.store.find():
-            if self._is_selected(self.prefix + name, key):
-                files.setdefault(self.prefix + name, []).append(key)
-        for name, keys in files.items():
-            if len(keys) > 1:  # a renamed key leaves a delete marker behind
-                files[name] = sorted(filter(self.store.revisions, keys)) or keys[:1]
+    def _sources(self) -> dict[str, list[Entry]]:
+        """Return the files for each state name, and count all others. Several are a conflict."""
+        files: dict[str, list[Entry]] = {}
+        for entry in self.store.find(()):
+            name = _full_name(self.prefixes[-1], entry.name)
+            if entry.rule or not self._is_selected(name, entry.key):
+                self.ignored[entry.rule or "excluded"] += 1
+            elif self._is_state(entry):
+                files.setdefault(name, []).append(entry)
+            else:
+                self.ignored["other"] += 1
+        return {name: self._prefer_present(entries) for name, entries in files.items()}
+
+    def _destinations(self, names: list[str], origins: list[str]) -> dict[str, list[Entry]]:
+        """Return the file for each selected state. Several are a conflict."""
+        families = defaultdict(list)  # the workspaces of each root module
+        for entry in self.store.find(origins):
+            if not entry.rule and not entry.obstacle:
+                families[_family(entry.name)].append(entry)
+        files = {}
+        for name in filter(self._is_selected, names):
+            prefix = max(filter(name.startswith, self.prefixes), key=len)
+            short = name.removeprefix(prefix)
+            family = list(filter(self._is_state, families[_family(short)]))
+            entries = self._prefer_present(
+                [entry for entry in family if _full_name(prefix, entry.name) == name]
+            )
+            if not entries:
+                keys = self.store.keys_for(short, self._prefer_present(family))
+                entries = [Entry(key, short) for key in keys]
+            entries = [entry for entry in entries if self._is_selected(name, entry.key)]
+            if entries:
+                files[name] = entries
         return files
+
+    def _is_state(self, entry: Entry) -> bool:
+        try:
+            return entry.is_certain or has_state_content(self.store.start(entry.key))
+        except (KilolockError, OSError):
+            return True  # the transfer then names it as unreadable
+
+    def _prefer_present(self, entries: list[Entry]) -> list[Entry]:
+        """Drop the delete markers that renamed keys leave behind."""
+        if len(entries) <= 1:
+            return entries
+        entries = sorted(entries, key=lambda entry: entry.key)
+        return [entry for entry in entries if self.store.revisions(entry.key)] or entries[:1]
 
     def _is_selected(self, name: str, key: str = "") -> bool:
         if any(fnmatchcase(text, pattern) for text in (name, key) for pattern in self.exclude):
@@ -77,20 +117,21 @@ class Batch:
     async def _run(
         self,
         client: Client,
-        files: dict[str, list[str]],
+        files: dict[str, list[Entry]],
         move: Callable[[Transfer], Awaitable[None]],
     ) -> list[Result]:
         waiting = iter(sorted(files.items()))
-        uses = Counter(keys[0] for keys in files.values())
+        uses = Counter(entries[0].key for entries in files.values())
         results: list[Result] = []
 
         async def work() -> None:
-            for name, keys in waiting:
-                result = Result(escaped(name), escaped(self.store.location(keys[0])))
+            for name, entries in waiting:
+                key = entries[0].key
+                result = Result(escaped(name), escaped(self.store.location(key)))
                 try:
-                    _require_usable(name, keys, uses[keys[0]])
+                    _require_usable(name, entries, uses[key])
                     result.state = name
-                    await move(Transfer(client, self.store, keys[0], result, self.dry_run))
+                    await move(Transfer(client, self.store, key, result, self.dry_run))
                 except (KilolockError, OSError) as exc:
                     if isinstance(exc, KilolockError) and exc.code in _FATAL:
                         raise
@@ -107,14 +148,29 @@ class Batch:
         return sorted(results, key=lambda result: result.state)
 
 
-def _require_usable(name: str, keys: list[str], states_in_file: int) -> None:
+def _full_name(prefix: str, name: str) -> str:
+    """No state name may end with /lock: that is the lock address of another state."""
+    full = prefix + name
+    return f"{full}_" if full.endswith("/lock") else full
+
+
+def _family(name: str) -> str:
+    """Return what the workspaces of a root module have in common, also after `_full_name`."""
+    return re.sub(r"\block_/\Z", "lock/", split_name(name)[0])
+
+
+def _require_usable(name: str, entries: list[Entry], states_in_file: int) -> None:
     if states_in_file > 1:
         raise KilolockError(
             "migration_failed", f"{name} and another state map to one file; -exclude all but one"
         )
-    if len(keys) > 1:
+    if len(entries) > 1:
         raise KilolockError(
-            "migration_failed", f"{' and '.join(keys)} map to one name; -exclude all but one"
+            "migration_failed",
+            f"{' and '.join(entry.key for entry in entries)} map to one name; -exclude all"
+            " but one. To import another one, too, repeat the command with its own -prefix",
         )
+    if entries[0].obstacle:
+        raise KilolockError("migration_failed", entries[0].obstacle)
     if name.encode(errors="replace").decode() != name:
         raise KilolockError("migration_failed", "the file name is not UTF-8")

@@ -1,7 +1,7 @@
 """State files in a bucket, as Terraform's s3 backend writes them."""
 
-import re
-from collections.abc import Iterator
+import posixpath
+from collections.abc import Callable, Collection, Container, Iterator, Sequence
 from contextlib import contextmanager
 from hashlib import md5
 from typing import Any, Final
@@ -10,11 +10,21 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from cli.migration.store import IGNORED, STATE_FILE, Revision, split_name, state_name
+from cli.migration.store import (
+    CACHES,
+    START_BYTES,
+    STATE_FILE,
+    Entry,
+    Revision,
+    is_backup,
+    split_name,
+    state_name,
+    workspace_key,
+)
 from pyengine.errors import KilolockError
 
 PAGE_SIZE: Final = 1000
-_STATE_FIELD: Final = re.compile(rb'\s*\{.*"(lineage|serial|encrypted_data)"\s*:', re.DOTALL)
+_UNSUPPORTED: Final = (405, 501)  # HTTP statuses
 _ENCRYPTION: Final = ("ServerSideEncryption", "SSEKMSKeyId", "BucketKeyEnabled")
 
 
@@ -31,36 +41,74 @@ class Bucket:
 
     @_translated()
     def __init__(
-        self, url: str, endpoint: str | None, workspace_prefix: str, table: str | None
+        self,
+        url: str,
+        endpoint: str | None,
+        workspace_prefixes: Sequence[str],
+        tables: Sequence[str],
+        notify: Callable[[str], None],
     ) -> None:
         self._bucket, _, prefix = url.removeprefix("s3://").partition("/")
         self._prefix = f"{prefix.rstrip('/')}/" if prefix else ""
-        self._workspaces = f"{workspace_prefix.strip('/')}/"
-        self._table = table
+        # Terraform removes empty and "." parts from the key of a workspace, but from no other.
+        self._clean_prefix = _directory(prefix)
+        self._workspaces = sorted(set(map(_directory, workspace_prefixes)), key=len, reverse=True)
+        self._tables, self._notify, self._has_versions = tables, notify, True
         session = boto3.Session()
         options = {"endpoint_url": endpoint, "config": Config(retries={"mode": "standard"})}
         self._s3 = session.client("s3", **options)
-        self._dynamodb: Any = session.client("dynamodb", **options) if table else None
+        self._dynamodb: Any = session.client("dynamodb", **options) if tables else None
 
-    def find(self) -> Iterator[tuple[str, str]]:
+    def find(self, former: Collection[str]) -> Iterator[Entry]:
         # Terraform puts the workspace before the whole key, so it is outside our prefix.
-        prefixes = [self._prefix]
-        if not self._workspaces.startswith(self._prefix):
-            prefixes.append(self._workspaces)
-        sizes: dict[str, int] = {}  # 0 for a deleted key
-        for prefix in prefixes:
-            for item in self._list(prefix):
-                if item["IsLatest"]:
-                    sizes[item["Key"]] = item.get("Size", 0)
+        prefixes = {self._prefix, *self._workspaces}
+        sizes: dict[str, int | None] = {  # None for a deleted key
+            item["Key"]: item.get("Size")
+            for prefix in sorted(prefixes)
+            if not prefix.startswith(tuple(prefixes - {prefix}))
+            for item in self._list(prefix)
+            if item["IsLatest"]
+        }
+        # Any other key that ends with .backup may be the key of a backend.
+        originals = {key for key, size in sizes.items() if size and key.endswith(".tfstate")}
+        root = self.location("")
+        known = {place.removeprefix(root) for place in former if place.startswith(root)}
+        sizes = dict.fromkeys(known) | sizes
         for key, size in sizes.items():
-            name = self._name(key)
-            if name and (key.endswith(".tfstate") or (size and self._may_be_state(key))):
-                yield name, key
+            if (name := self._name(key, sizes)) is None:
+                continue
+            if key in known or (key.endswith(".tfstate") and CACHES.isdisjoint(key.split("/"))):
+                yield Entry(key, name, is_certain=True)
+            elif size is not None:
+                rule = "backup" if is_backup(key, originals) else "" if size else "other"
+                yield Entry(key, name, rule=rule)
 
-    def key_for(self, name: str) -> str:
+    @_translated()
+    def start(self, key: str) -> bytes:
+        found = self._s3.get_object(
+            Bucket=self._bucket, Key=key, Range=f"bytes=0-{START_BYTES - 1}"
+        )
+        return bytes(found["Body"].read())
+
+    def keys_for(self, name: str, relatives: Sequence[Entry]) -> list[str]:
         directory, workspace = split_name(name)
-        key = f"{self._prefix}{directory}{STATE_FILE}"
-        return f"{self._workspaces}{workspace}/{key}" if workspace else key
+        prefixes, keys = set(), set()
+        for relative in relatives:
+            if not (other := split_name(relative.name)[1]):
+                keys.add(posixpath.normpath(relative.key))
+            for prefix in self._workspaces if other else ():
+                if relative.key.startswith(f"{prefix}{other}/"):
+                    prefixes.add(prefix)
+                    keys.add(relative.key.removeprefix(f"{prefix}{other}/"))
+                    break
+        keys = keys or {f"{self._prefix}{directory}{STATE_FILE}"}
+        if not workspace:
+            return sorted(keys)
+        return sorted(
+            workspace_key(prefix, workspace, key)
+            for prefix in prefixes or self._workspaces
+            for key in keys
+        )
 
     def location(self, key: str) -> str:
         return f"s3://{self._bucket}/{key}"
@@ -71,12 +119,9 @@ class Bucket:
         listed = self._s3.list_objects_v2(Bucket=self._bucket, Prefix=file)
         if any(item["Key"] == file for item in listed.get("Contents", ())):
             return self.location(file)
-        if self._table and "Item" in self._dynamodb.get_item(
-            TableName=self._table,
-            Key={"LockID": {"S": f"{self._bucket}/{key}"}},
-            ConsistentRead=True,
-        ):
-            return f"DynamoDB table {self._table}"
+        for table in self._tables:
+            if self._item(table, key) is not None:
+                return f"DynamoDB table {table}"
         return None
 
     def revisions(self, key: str) -> list[Revision]:
@@ -92,7 +137,8 @@ class Bucket:
     @_translated()
     def read(self, key: str, revision: Revision) -> bytes:
         version, etag = revision.id.rsplit(" ", 1)
-        found = self._s3.get_object(Bucket=self._bucket, Key=key, VersionId=version, IfMatch=etag)
+        options = {"VersionId": version} if self._has_versions else {}
+        found = self._s3.get_object(Bucket=self._bucket, Key=key, IfMatch=etag, **options)
         return bytes(found["Body"].read())
 
     @_translated()
@@ -104,37 +150,88 @@ class Bucket:
             options["IfMatch"] = replaces.id.rsplit(" ", 1)[1]
         # Terraform refuses a state that contradicts its digest in the table, but accepts one
         # without a digest. So an interruption between these steps does no harm.
-        item = {"LockID": {"S": f"{self._bucket}/{key}-md5"}}
-        if self._table:
-            self._dynamodb.delete_item(TableName=self._table, Key=item)
+        for table in self._tables:
+            self._dynamodb.delete_item(TableName=table, Key=self._item_key(f"{key}-md5"))
         self._s3.put_object(
             Bucket=self._bucket, Key=key, Body=document, ContentType="application/json", **options
         )
-        if self._table:
-            item["Digest"] = {"S": md5(document, usedforsecurity=False).hexdigest()}
-            self._dynamodb.put_item(TableName=self._table, Item=item)
-
-    def _list(self, prefix: str) -> Iterator[dict[str, Any]]:
-        with _translated():
-            for page in self._s3.get_paginator("list_object_versions").paginate(
-                Bucket=self._bucket, Prefix=prefix, PaginationConfig={"PageSize": PAGE_SIZE}
-            ):
-                yield from page.get("Versions", ())
-                yield from page.get("DeleteMarkers", ())
-
-    def _name(self, key: str) -> str | None:
-        if key.endswith((".tflock", ".backup")) or IGNORED.intersection(key.split("/")):
-            return None
-        workspace, _, rest = key.removeprefix(self._workspaces).partition("/")
-        if key.startswith(self._workspaces) and rest and rest.startswith(self._prefix):
-            return state_name(rest.removeprefix(self._prefix), workspace)
-        return state_name(key.removeprefix(self._prefix)) if key.startswith(self._prefix) else None
+        item = self._item_key(f"{key}-md5") | {"Digest": _digest(document)}
+        for table in self._tables:
+            self._dynamodb.put_item(TableName=table, Item=item)
 
     @_translated()
-    def _may_be_state(self, key: str) -> bool:
-        """Look at the first bytes: the backend's key need not end with .tfstate."""
-        try:
-            start = self._s3.get_object(Bucket=self._bucket, Key=key, Range="bytes=0-1023")
-        except ClientError:
-            return True  # the import then names it as unreadable
-        return _STATE_FIELD.match(start["Body"].read()) is not None
+    def repair(self, key: str, revision: Revision, *, dry_run: bool) -> bool:
+        was_outdated = False
+        for table in self._tables:
+            item = self._item(table, f"{key}-md5")
+            if item is None or item["Digest"] == (digest := _digest(self.read(key, revision))):
+                continue
+            was_outdated = True
+            # Terraform writes the object and then the digest. One of these checks notices it.
+            if self.revisions(key)[-1:] != [revision]:
+                raise KilolockError("migration_failed", "the object has just changed; try again")
+            if not dry_run:
+                self._dynamodb.put_item(
+                    TableName=table,
+                    Item=item | {"Digest": digest},
+                    ConditionExpression="Digest = :old",
+                    ExpressionAttributeValues={":old": item["Digest"]},
+                )
+        return was_outdated
+
+    def _item_key(self, key: str) -> dict[str, dict[str, str]]:
+        return {"LockID": {"S": f"{self._bucket}/{key}"}}
+
+    def _item(self, table: str, key: str) -> dict[str, Any] | None:
+        found = self._dynamodb.get_item(
+            TableName=table, Key=self._item_key(key), ConsistentRead=True
+        )
+        item: dict[str, Any] | None = found.get("Item")
+        return item
+
+    @_translated()
+    def _list(self, prefix: str) -> list[dict[str, Any]]:
+        """Return the versions and delete markers, or the objects if the server has no versions."""
+        if self._has_versions:
+            try:
+                return self._pages("list_object_versions", prefix, "Versions", "DeleteMarkers")
+            except ClientError as exc:
+                status = exc.response["ResponseMetadata"]["HTTPStatusCode"]
+                if status not in _UNSUPPORTED and exc.response["Error"]["Code"] != "NotImplemented":
+                    raise
+            self._has_versions = False
+            self._notify("this server does not list object versions, so states have no history")
+        objects = self._pages("list_objects_v2", prefix, "Contents")
+        return [item | {"VersionId": "null", "IsLatest": True} for item in objects]
+
+    def _pages(self, operation: str, prefix: str, *fields: str) -> list[dict[str, Any]]:
+        pages = self._s3.get_paginator(operation).paginate(
+            Bucket=self._bucket, Prefix=prefix, PaginationConfig={"PageSize": PAGE_SIZE}
+        )
+        return [item for page in pages for field in fields for item in page.get(field, ())]
+
+    def _name(self, key: str, keys: Container[str]) -> str | None:
+        """Return the state name of a key, or None if it belongs to another source."""
+        is_inside = key.startswith(self._prefix)
+        for prefix in self._workspaces:
+            workspace, _, rest = key.removeprefix(prefix).partition("/")
+            if (
+                key.startswith(prefix)
+                and workspace not in ("", ".", "..")
+                and rest
+                and rest.startswith(self._clean_prefix)
+                # Without a prefix, only the default workspace tells a workspace from a directory.
+                and (prefix or not is_inside or rest in keys)
+            ):
+                return state_name(rest.removeprefix(self._clean_prefix), workspace)
+        return state_name(key.removeprefix(self._prefix)) if is_inside else None
+
+
+def _directory(path: str) -> str:
+    """Return a normalized path with a final slash, or an empty one."""
+    clean = posixpath.normpath(path.strip("/"))
+    return "" if clean == "." else f"{clean}/"
+
+
+def _digest(document: bytes) -> dict[str, str]:
+    return {"S": md5(document, usedforsecurity=False).hexdigest()}

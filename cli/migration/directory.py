@@ -1,14 +1,31 @@
 """State files in a directory tree, as Terraform's local backend writes them."""
 
 import os
-from collections.abc import Iterator
+import re
+from collections.abc import Collection, Iterator, Sequence
 from datetime import UTC, datetime
 from hashlib import sha256
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import Final
 
-from cli.migration.store import IGNORED, STATE_FILE, Revision, split_name, state_name
+from cli.migration.store import (
+    CACHES,
+    START_BYTES,
+    STATE_FILE,
+    Entry,
+    Revision,
+    is_backup,
+    split_name,
+    state_name,
+)
 from pyengine.errors import KilolockError
+
+_STATE_BACKUP: Final = re.compile(r".*\.tfstate(\.\d+)?\.backup")
+_ERRORED: Final = (
+    "Terraform could not save this state, so it may be newer than its backend's; push it there"
+    " with terraform state push and remove it, or -exclude it"
+)
 
 
 class Directory:
@@ -17,14 +34,24 @@ class Directory:
     def __init__(self, root: Path) -> None:
         self._root = root.resolve()
 
-    def find(self) -> Iterator[tuple[str, str]]:
-        for path in _walk(self._root) if self._root.exists() else ():
-            key = path.relative_to(self._root).as_posix()
-            yield state_name(key), key
+    def find(self, former: Collection[str]) -> Iterator[Entry]:
+        if self._root.exists():
+            yield from self._walk(self._root, set())
+        for path in map(Path, former):
+            if path.is_relative_to(self._root) and not os.path.lexists(path):
+                key = path.relative_to(self._root).as_posix()
+                yield Entry(key, state_name(key), is_certain=True)
 
-    def key_for(self, name: str) -> str:
+    def start(self, key: str) -> bytes:
+        path = self._root / key
+        if not path.is_file():  # opening a pipe would block
+            return b""
+        with path.open("rb") as file:
+            return file.read(START_BYTES)
+
+    def keys_for(self, name: str, relatives: Sequence[Entry]) -> list[str]:  # noqa: ARG002
         directory, workspace = split_name(name)
-        return directory + (f"{STATE_FILE}.d/{workspace}/" if workspace else "") + STATE_FILE
+        return [directory + (f"{STATE_FILE}.d/{workspace}/" if workspace else "") + STATE_FILE]
 
     def location(self, key: str) -> str:
         return str(self._root / key)
@@ -65,13 +92,33 @@ class Directory:
                 raise KilolockError("migration_failed", "the file has just changed; try again")
             new.replace(path)
 
+    def repair(self, key: str, revision: Revision, *, dry_run: bool) -> bool:  # noqa: ARG002
+        return False
 
-def _walk(directory: Path) -> Iterator[Path]:
-    """Unlike rglob, fail on an unreadable directory: it may contain states."""
-    for path in directory.iterdir():
-        if path.name in IGNORED:
-            continue
-        if path.is_dir() and not path.is_symlink():
-            yield from _walk(path)
-        elif path.suffix == ".tfstate":
-            yield path
+    def _walk(self, directory: Path, linked: set[Path], obstacle: str = "") -> Iterator[Entry]:
+        """Unlike rglob, fail on an unreadable directory: it may contain states."""
+        names = sorted(os.listdir(directory))  # noqa: PTH208
+        present = set(names)
+        for file in names:
+            path = directory / file
+            key = path.relative_to(self._root).as_posix()
+            name = state_name(key)
+            if file in CACHES:
+                yield Entry(key, name, rule="cache")
+            elif path.is_dir() and not path.is_symlink():
+                yield from self._walk(path, linked, obstacle)
+            elif path.is_dir():
+                yield Entry(key, name, rule="link")
+                target = path.resolve()
+                if not any(map(target.is_relative_to, (self._root, *linked))):
+                    linked.add(target)
+                    advice = f"it is behind a symbolic link; import {target}, or -exclude it"
+                    yield from self._walk(path, linked, advice)
+            elif obstacle and path.resolve().is_relative_to(self._root):
+                continue  # the link leads above the source, where this file has its own entry
+            elif _STATE_BACKUP.fullmatch(file) or is_backup(file, present):
+                yield Entry(key, name, rule="backup")
+            elif file == "errored.tfstate":
+                yield Entry(key, name, obstacle=_ERRORED)
+            else:
+                yield Entry(key, name, file.endswith(".tfstate"), obstacle=obstacle)

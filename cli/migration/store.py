@@ -1,15 +1,36 @@
 """What a migration needs from another backend, and how its files map to state names."""
 
+import posixpath
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Container, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Final, Protocol
 
+import msgspec
+
 STATE_FILE: Final = "terraform.tfstate"
 _LOCAL_WORKSPACE: Final = re.compile(r"(.*/|)terraform\.tfstate\.d/([^/]+)/terraform\.tfstate")
 _WORKSPACE: Final = re.compile(r"(.*[^/])@(?!\.\.?\Z|default\Z)([^/@]+)")
-IGNORED: Final = frozenset({".terraform", ".terragrunt-cache", ".git", "errored.tfstate"})
+_AZURE_WORKSPACE: Final = re.compile(r"(.*\.tfstate)env:([^/]+)")
+_BACKUP: Final = re.compile(r"(.+?)(?:\.\d+)?\.backup")
+CACHES: Final = frozenset({".terraform", ".terragrunt-cache", ".git"})
+START_BYTES: Final = 65536  # of a file, to recognize a state
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """A file or key below the location, and the name that its state would have.
+
+    is_certain: it is a state whatever its content. rule: why it is ignored whatever its content.
+    obstacle: why it cannot be imported if it is a state.
+    """
+
+    key: str
+    name: str
+    is_certain: bool = False
+    rule: str = ""
+    obstacle: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,12 +44,19 @@ class Revision:
 class Store(Protocol):
     """A bucket or a directory tree. Methods block, and raise KilolockError or OSError."""
 
-    def find(self) -> Iterator[tuple[str, str]]:
-        """Yield the state name and the key of each state file."""
+    def find(self, former: Collection[str]) -> Iterator[Entry]:
+        """Yield every file. former: locations that count as deleted states if they are absent."""
         ...
 
-    def key_for(self, name: str) -> str:
-        """Return the key for a state that has no file yet."""
+    def start(self, key: str) -> bytes:
+        """Return the first `START_BYTES` of a file."""
+        ...
+
+    def keys_for(self, name: str, relatives: Sequence[Entry]) -> list[str]:
+        """Return the key for a state that has no file yet; several if it is ambiguous.
+
+        relatives: the files of its other Terraform workspaces.
+        """
         ...
 
     def location(self, key: str) -> str:
@@ -51,14 +79,50 @@ class Store(Protocol):
         """Write a file atomically. Fails if its current version is not `replaces`."""
         ...
 
+    def repair(self, key: str, revision: Revision, *, dry_run: bool) -> bool:
+        """Correct what would make Terraform refuse a current file. Tell whether there was any."""
+        ...
+
+
+def has_state_content(start: bytes) -> bool:
+    """Tell whether a file that begins like this is a state, even a truncated or obsolete one."""
+    text = start.replace(b"\0", b"").lstrip(b"\xef\xbb\xbf\xfe\xff \t\r\n")  # any encoding
+    if not text.startswith(b"{"):
+        return False
+    try:
+        fields = msgspec.json.decode(text, type=dict[str, msgspec.Raw]).keys()
+    except (msgspec.DecodeError, ValueError, RecursionError):
+        return bool(re.search(rb'"(lineage|serial|encrypted_data|check_results)"\s*:', text))
+    if "backend" in fields:  # what `init` records
+        return False
+    return "encrypted_data" in fields or (
+        "version" in fields and bool(fields & {"lineage", "serial"})
+    )
+
+
+def is_backup(key: str, keys: Container[str]) -> bool:
+    """Tell whether a key is the local backend's backup of one of `keys`."""
+    match = _BACKUP.fullmatch(key)
+    return match is not None and match[1] in keys
+
 
 def state_name(path: str, workspace: str = "") -> str:
     """Return `app` for app.tfstate and app/terraform.tfstate, or `app@prod` for a workspace."""
     if not workspace and (match := _LOCAL_WORKSPACE.fullmatch(path)):
         path, workspace = match[1] + STATE_FILE, match[2]
+    elif not workspace and (match := _AZURE_WORKSPACE.fullmatch(path)):
+        path, workspace = match[1], match[2]
     directory, _, file = path.rpartition("/")
-    name = directory or "default" if file == STATE_FILE else path.removesuffix(".tfstate")
+    stem = directory if file == STATE_FILE else path.removesuffix(".tfstate")
+    # A key may have parts that a URL cannot.
+    name = "/".join(part for part in stem.split("/") if part not in ("", ".", "..")) or "default"
+    name = re.sub(r"[\x00-\x1f\x7f]", "_", name)
     return f"{name}@{workspace}" if workspace else name
+
+
+def workspace_key(prefix: str, workspace: str, key: str) -> str:
+    """Return the key at which the s3 backend keeps a workspace other than the default one."""
+    return posixpath.normpath(f"{prefix}/{workspace}/{key}".lstrip("/"))
 
 
 def split_name(name: str) -> tuple[str, str]:

@@ -1,6 +1,7 @@
 """Import or export one state, and verify it. The rules of an import are in kl.migrate_version."""
 
 from asyncio import to_thread
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -26,11 +27,15 @@ class Result(Struct):
     problems: list[str] = msgspec.field(default_factory=list)
 
 
-class _Status(Struct):
+class Status(Struct):
+    """A row of kl.migration_status."""
+
     revision: str | None = None
     written_at: datetime | None = None
     is_latest: bool = False
     refusal: str | None = None
+    only_refreshed: bool = False
+    origin: str | None = None
 
 
 class _InvalidStateError(KilolockError):
@@ -54,13 +59,14 @@ class Transfer:
         if not revisions:
             self.result.outcome = "deleted"
             return
-        latest, status = revisions[-1], await self._status()
+        latest = revisions[-1]
+        status = await read_status(self.client, self.result.state, self.result.location)
         is_caught_up = status.revision == latest.id and status.is_latest
-        if status.refusal:
-            if not is_caught_up:
-                raise _failed(status.refusal)
+        if status.refusal and is_caught_up:
             self.result.outcome = "advanced"
             return
+        if status.refusal and not status.only_refreshed:
+            raise _failed(status.refusal)
         # Read first: without a valid current version, an old one would become current.
         current = await to_thread(self._read, latest)
         if is_caught_up:
@@ -95,8 +101,9 @@ class Transfer:
         document = await self._pull("current")
         expected = await to_thread(_fingerprint, document)
         replaces, found = await to_thread(self._read_destination)
-        if found == expected:
-            self.result.outcome = "unchanged"
+        if replaces and found == expected:
+            repaired = await to_thread(self.store.repair, self.key, replaces, dry_run=self.dry_run)
+            self.result.outcome = "repaired" if repaired else "unchanged"
             return
         if replaces and not force:
             raise _failed("the destination differs; to replace it, add -force")
@@ -105,11 +112,6 @@ class Transfer:
             if (await to_thread(self._read_destination))[1] != expected:
                 raise _failed("verification failed: the destination differs from what was written")
         self.result.outcome, self.result.versions = "exported", 1
-
-    async def _status(self) -> _Status:
-        arguments = {"state": self.result.state, "origin": self.result.location}
-        rows = await self.client.call("migration_status", arguments)
-        return next(iter(msgspec.json.decode(rows, type=list[_Status])), _Status())
 
     async def _store(self, origin: Origin, document: bytes, fingerprint: bytes) -> None:
         if self.dry_run:
@@ -156,7 +158,28 @@ class Transfer:
         return revisions[-1], None
 
 
-def _missing_history(revisions: list[Revision], status: _Status) -> list[Revision]:
+async def read_status(client: Client, state: str, origin: str = "") -> Status:
+    """Return what was imported into a state. revision: only if it came from `origin`."""
+    rows = await client.call("migration_status", {"state": state, "origin": origin})
+    return next(iter(msgspec.json.decode(rows, type=list[Status])), Status())
+
+
+async def find_origins(client: Client, states: Iterable[str]) -> dict[str, Status]:
+    """Return the status of those states that were imported, and that the caller may read."""
+    found = {}
+    for state in states:
+        try:
+            status = await read_status(client, state)
+        except KilolockError as exc:
+            if exc.code != "forbidden":
+                raise
+        else:
+            if status.origin:
+                found[state] = status
+    return found
+
+
+def _missing_history(revisions: list[Revision], status: Status) -> list[Revision]:
     """Return the revisions between the last imported one and the latest."""
     for index, revision in enumerate(revisions):
         if revision.id == status.revision:

@@ -74,7 +74,7 @@ def test_a_tree_moves_in_and_out(migrate, service, name):
 def test_bad_and_locked_sources_are_named_and_skipped(migrate):
     save("windows.tfstate", encoded(ONE).decode().replace("\n", "\r\n").encode("utf-16"))
     bad = {"cut": encoded(ONE)[:50], "empty": b"", "v3": state(version=3)}
-    bad |= dict.fromkeys(("locked", "twice", "a/lock"), ONE)
+    bad |= dict.fromkeys(("locked", "twice"), ONE)
     for key, document in bad.items():
         save(f"{key}.tfstate", document)
     save("twice/terraform.tfstate", TWO)
@@ -94,7 +94,9 @@ def test_nothing_in_kilolock_is_overwritten(migrate, service, name):
     app.post(TWO)
     assert migrate("from", "old")[0] == {"app": "advanced"}
     save("app.tfstate", state(9))
-    assert "advanced in Kilolock since v1" in migrate("from", "old", exit_code=1)[1]
+    refusal = migrate("from", "old", exit_code=1)[1]
+    assert "advanced in Kilolock since v1" in refusal
+    assert "kl delete" in refusal
     save("other/app.tfstate", ONE)
     assert "was imported from" in migrate("from", "old/other", exit_code=1)[1]
     app.delete()
@@ -129,6 +131,75 @@ def test_a_refresh_that_found_nothing_does_not_stop_catching_up(here, migrate, n
     assert here("refresh", f"-state={name}/app").exit_code == 0
     save("app.tfstate", TWO)
     assert migrate("from", "old")[0] == {"app": "imported"}
+
+
+@pytest.mark.usefixtures("at")
+def test_only_refreshes_may_be_imported_over(migrate, service, name):
+    app, drifted = service.backend(f"{name}/app"), resource("a", instance({"id": "drifted"}))
+    save("app.tfstate", ONE)
+    migrate("from", "old")
+    app.post(state(2, drifted), source="refresh").raise_for_status()
+    assert migrate("from", "old")[0] == {"app": "advanced"}
+    assert "drifted" in app.get().text
+    save("app.tfstate", TWO)
+    assert migrate("from", "old")[0] == {"app": "imported"}
+    assert app.get().json() == TWO
+
+    app.post(state(3, resource("applied"))).raise_for_status()
+    app.post(state(4, resource("applied"), drifted), source="refresh").raise_for_status()
+    save("app.tfstate", state(9))
+    assert migrate("from", "old", exit_code=1)[0] == {"app": "skipped"}
+
+
+def test_every_file_is_imported_counted_or_named(here, migrate, name):
+    large = state(1, resource("a", instance({"id": "x" * 70_000})))
+    for path in ("app.tfstate", "app.tfstateenv:prod", "net/lock/terraform.tfstate", "state.json"):
+        save(path, ONE)
+    save("large", large)
+    save("windows", encoded(ONE).decode().encode("utf-16"))
+    for path in ("state.json.backup", "gone.tfstate.17.backup", ".terragrunt-cache/a.tfstate"):
+        save(path, ONE)
+    save("unwanted.tfstate", ONE)
+    save("main.tf", b"locals {}")
+    save("device.json", {"serial": 7})
+    os.mkfifo("old/pipe")
+    save("../modules/main.tf", b"")
+    Path("old/modules").symlink_to("../modules")
+    Path("old/loop").symlink_to(".")
+    words = "migrate", "from", "old", f"-prefix={name}", "-exclude=unwanted*"
+
+    done = here(*words, "-json")
+    assert done.exit_code == 0, done.err
+    report = json.loads(done.out)
+    assert [row["state"].removeprefix(f"{name}/") for row in report["states"]] == [
+        *("app", "app@prod", "large", "net/lock_", "state.json", "windows")
+    ]
+    assert report["ignored"] == {"backup": 2, "cache": 1, "excluded": 1, "link": 2, "other": 4}
+    assert here(*words).lines[1].startswith("Ignored backups: 2; cache directories: 1; ")
+
+    left_out = {"errored.tfstate": ONE, "modules/x.tfstate": ONE, "cut": encoded(ONE)[:-9]}
+    for path, document in left_out.items():
+        save(path, document)
+    _, err = migrate("from", "old", "-exclude=unwanted*", exit_code=1)
+    assert all(f"old/{path}: " in err for path in left_out)
+    migrate("from", "old", *(f"-exclude={path}" for path in left_out))
+
+
+@pytest.mark.usefixtures("at")
+def test_an_export_returns_to_the_file_that_was_imported(migrate):
+    path = save("app.tfstate", ONE)
+    migrate("from", "old")
+    path.unlink()
+    assert migrate("to", "old")[0] == {"app": "exported"}
+    assert list(Path("old").iterdir()) == [path]
+
+
+def test_an_export_takes_every_prefix(here, service, name):
+    for each in ("a/one", "b/two", "c/three"):
+        service.backend(f"{name}/{each}").post(ONE).raise_for_status()
+    done = here("migrate", "to", "new", f"-prefix={name}/a", f"-prefix={name}/b")
+    assert done.exit_code == 0, done.err
+    assert sorted(os.listdir("new")) == ["one", "two"]  # noqa: PTH208
 
 
 @pytest.mark.usefixtures("here")

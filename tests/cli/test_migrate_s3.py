@@ -4,6 +4,8 @@ import json
 from hashlib import md5
 
 import pytest
+from botocore.client import BaseClient
+from botocore.exceptions import ClientError
 
 from cli.migration.bucket import Bucket as Store
 from tests.support.buckets import Bucket, use_cloud
@@ -161,6 +163,48 @@ def test_an_export_does_not_overwrite_a_concurrent_write(migrate, bucket, app, m
     app.post(HISTORY[1])
     before_read(monkeypatch, 1, lambda: bucket.put(KEY, HISTORY[2]))
     assert "PreconditionFailed" in migrate("to", "-force", exit_code=1).err
+    assert json.loads(bucket.get(KEY)) == HISTORY[2]
+
+
+def test_every_table_and_workspace_prefix_counts(migrate, bucket):
+    other = Bucket(bucket.endpoint)
+    table, _ = bucket.create_lock_table(), other.create_lock_table()
+    for key in (f"a/prod/{KEY}", f"b/c/test/{KEY}", KEY):
+        bucket.put(key, HISTORY[0])
+    table.put_item(TableName=bucket.name, Item={"LockID": {"S": f"{bucket.name}/{KEY}"}})
+    tables = f"-dynamodb-table={bucket.name}", f"-dynamodb-table={other.name}"
+    prefixes = "-workspace-key-prefix=a", "-workspace-key-prefix=b/c"
+    done = migrate("from", *tables, *prefixes, exit_code=1)
+    assert done.lines[0] == "3 states: 2 imported, 1 skipped"
+
+
+def test_keys_that_are_not_states_are_counted(migrate, bucket):
+    for key in (KEY, f"{KEY}.backup", "live/x//db", "live/x//db.backup"):
+        bucket.put(key, HISTORY[0])
+    bucket.put("live/.terraform/terraform.tfstate", {"version": 3, "serial": 1, "backend": {}})
+    bucket.put("live/directory/", b"")
+    done = json.loads(migrate("from", "-json").out)
+    assert (len(done["states"]), done["ignored"]) == (3, {"backup": 1, "other": 2})
+
+
+@pytest.mark.parametrize("bucket", [False], indirect=True)
+def test_a_server_without_object_versions(migrate, bucket, app, monkeypatch):
+    request = BaseClient._make_api_call  # moto cannot be told to refuse
+
+    def refuse_versions(client, operation, arguments):
+        if operation == "ListObjectVersions" or "VersionId" in arguments:
+            error = {"Code": "NotImplemented"}
+            response = {"Error": error, "ResponseMetadata": {"HTTPStatusCode": 501}}
+            raise ClientError(response, operation)
+        return request(client, operation, arguments)
+
+    monkeypatch.setattr(BaseClient, "_make_api_call", refuse_versions)
+    for document in HISTORY[:2]:
+        bucket.put(KEY, document)
+        assert "no history" in migrate("from").err
+    assert stored(app) == HISTORY[:2]
+    app.post(HISTORY[2])
+    migrate("to", "-force")
     assert json.loads(bucket.get(KEY)) == HISTORY[2]
 
 

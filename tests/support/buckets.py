@@ -70,9 +70,10 @@ class Bucket:
         )
         return dynamodb
 
-    def backend_arguments(self, key):
+    def backend_arguments(self, key, more=""):
         """Return the arguments of an s3 backend that talks only to moto."""
-        endpoints = ", ".join(f'{api} = "{self.endpoint}"' for api in ("s3", "sts", "iam"))
+        apis = "s3", "sts", "iam", "dynamodb"
+        endpoints = ", ".join(f'{api} = "{self.endpoint}"' for api in apis)
         return f"""{{
             bucket = "{self.name}"
             key = "{key}"
@@ -82,7 +83,8 @@ class Bucket:
             skip_credentials_validation = true
             skip_metadata_api_check = true
             skip_requesting_account_id = true
+            {more}
         }}"""
 
-    def backend_block(self, key):
-        return f'terraform {{\n  backend "s3" {self.backend_arguments(key)}\n}}\n'
+    def backend_block(self, key, more=""):
+        return f'terraform {{\n  backend "s3" {self.backend_arguments(key, more)}\n}}\n'

@@ -25,7 +25,7 @@ declare
     v_holder  json;
 begin
     select m.* into v_status from kl.migration_status(p_state, p_origin) as m;
-    if v_status.refusal is not null then
+    if v_status.refusal is not null and not v_status.only_refreshed then
         raise exception using errcode = 'KL302', detail = '{}', message = v_status.refusal;
     elsif v_status.revision is distinct from p_after
         and v_status.revision is distinct from p_revision  -- a retry
@@ -70,13 +70,21 @@ comment on function kl.migrate_version(
 ) is
 'Store a version from another backend with its original date, unless the state has advanced here.
 
+Versions that only refreshes wrote are no obstacle: the next refresh finds the same drift.
 The document is staged as for kl.write_state. p_origin: its location. p_revision: its ID there.
 p_after: the revision that was imported last. The state stays locked until p_is_latest, so that
 Terraform cannot plan from a partial history.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL302, KL303, KL307.';
 
 create or replace function kl.migration_status(p_state text, p_origin text)
-returns table (revision text, written_at timestamptz, is_latest boolean, refusal text)
+returns table (
+    revision       text,
+    written_at     timestamptz,
+    is_latest      boolean,
+    refusal        text,
+    only_refreshed boolean,
+    origin         text
+)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
@@ -98,10 +106,19 @@ begin
             when (c.serial, c.lineage, c.digest, c.rest_no)
                 is distinct from (m.serial, m.lineage, m.digest, m.rest_no)
                 then format(
-                    'the state has advanced in Kilolock since v%s, and the source has changed, too',
+                    'the state has advanced in Kilolock since v%s, and the source has changed, '
+                        'too; to keep this state, use -exclude; to replace it with the source, '
+                        'run kl delete and import again',
                     m.version_no
                 )
-        end
+        end,
+        coalesce(e.detail ->> 'origin' = p_origin, false) and not exists (
+            select
+            from kl_internal.state_versions as v
+            where v.state_id = s.id and v.version_no > (e.detail ->> 'version_no')::bigint
+                and v.source <> 'refresh'
+        ),
+        e.detail ->> 'origin'
     from kl_internal.states as s
     join kl_internal.state_versions as c on c.state_id = s.id and c.version_no = s.version_no
     left join lateral (
@@ -121,7 +138,9 @@ $$;
 comment on function kl.migration_status(text, text) is
 'Show the last revision that kl migrate imported into a state from a location.
 
-No row: the state does not exist. refusal: why kl.migrate_version would refuse another revision.
+No row: the state does not exist. refusal: how the state differs from that revision.
+kl.migrate_version then refuses another one, unless only_refreshed: nothing but refreshes wrote
+since. origin: the location that the state was imported from, whatever p_origin is.
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.external_state_reads()
