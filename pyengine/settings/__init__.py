@@ -115,6 +115,7 @@ class Settings:
     retry_max: int = 4
     public_url: str | None = None
     report_seconds: int = 300
+    assume_unchanged: tuple[str, ...] = ()  # data source types
 
     @property
     def transport(self) -> Literal["sql", "http"]:
@@ -171,10 +172,12 @@ def load(
     env: Mapping[str, str] | None = None,
     cwd: Path | None = None,
     of_folder: bool = False,
+    recorded: Mapping[str, Any] | None = None,
 ) -> Settings:
     """Return the settings. A flag that is None was not given. Raises `invalid_configuration`.
 
     of_folder: use the state that `terraform init` has recorded in this folder, and no other.
+    recorded: the backend's arguments, in place of that record.
     """
     env = os.environ if env is None else env
     cwd = Path.cwd() if cwd is None else cwd
@@ -185,7 +188,7 @@ def load(
     }
     named = next((place["state_url"] for place in places.values() if "state_url" in place), "")
     names_state = "/v1/states/" in named
-    recorded = initialized_backend(cwd, env)
+    recorded = recorded or initialized_backend(cwd, env)
     if recorded is None and not of_folder and (not names_state or named.startswith("https:")):
         recorded = written_backend(cwd)
     backend = backend_settings(recorded, env)
@@ -286,6 +289,7 @@ _PARSERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "token_is_trusted": bool,
     "skip_cert_verification": bool,
     "always_plan": tuple,
+    "assume_unchanged": tuple,
     "retry_max": _retry_max,
     "data_dir": _data_dir,
     "listen_addr": _listen_addr,

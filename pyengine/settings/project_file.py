@@ -1,39 +1,139 @@
 """Read .kl.toml. It comes with the repository, so it cannot name a secret or a database."""
 
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from decimal import Decimal
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
+
+import msgspec
 
 from pyengine.settings.values import invalid
 from pyengine.textfile import read_text
 
-_SETTINGS: Final = ("state_url", "protocol", "always_plan")
+PROJECT_FILE: Final = ".kl.toml"
+_SETTINGS: Final = ("state_url", "protocol", "always_plan", "assume_unchanged")
+_OF_ROOT: Final = ("directory", "name", "address", "var_files", "variables", "after")
+_EXAMPLES: Final = {
+    "always_plan": 'types, such as ["helm_release"]',
+    "assume_unchanged": 'data source types, such as ["aws_*"]',
+    "var_files": 'files, such as ["prod.tfvars"]',
+    "after": 'root modules, such as ["global/dns"]',
+}
+_encode: Final = msgspec.json.Encoder(decimal_format="number").encode
+
+
+@dataclass(frozen=True)
+class DeclaredRoot:
+    """A [[root]] table. variables: as -var takes them. after: relative to the file."""
+
+    file: Path
+    directory: Path
+    name: str
+    address: str | None
+    var_files: tuple[str, ...]
+    variables: Mapping[str, str]
+    after: tuple[str, ...]
+
+
+def find_project_file(cwd: Path) -> Path | None:
+    """Return the nearest .kl.toml, from here up to the root of the repository."""
+    path = next((f / PROJECT_FILE for f in (cwd, *cwd.parents) if _ends_search(f)), None)
+    return path if path and path.is_file() else None
 
 
 def read_project_file(cwd: Path) -> dict[str, Any]:
-    """Return the settings of the nearest .kl.toml, from here up to the root of the repository."""
-    path = next((f / ".kl.toml" for f in (cwd, *cwd.parents) if _ends_search(f)), None)
-    if path is None or not path.is_file():
-        return {}
+    """Return the settings of the nearest .kl.toml."""
+    path = find_project_file(cwd)
+    return {key: value for key, value in _read(path).items() if key != "root"} if path else {}
+
+
+def read_declared_roots(path: Path) -> list[DeclaredRoot]:
+    """Return the [[root]] tables of one file. Raises `invalid_configuration`."""
+    tables = _read(path).get("root", [])
+    return [
+        _declared_root(path, f"{path}: [[root]] number {number}", table)
+        for number, table in enumerate(tables, 1)
+    ]
+
+
+def _read(path: Path) -> Mapping[str, Any]:
+    try:
+        return _parse(path, read_text(path))
+    except OSError as exc:
+        raise invalid(f"{path}: {exc}") from exc
+
+
+@lru_cache(maxsize=16)
+def _parse(path: Path, text: str) -> Mapping[str, Any]:
     import tomllib
 
     try:
-        values = tomllib.loads(read_text(path))
-    except (OSError, tomllib.TOMLDecodeError) as exc:
+        values = tomllib.loads(text, parse_float=Decimal)
+    except tomllib.TOMLDecodeError as exc:
         raise invalid(f"{path}: {exc}") from exc
     # Other clients of the protocol want to be told where the token is.
     if values.pop("auth", {}) not in ({}, {"token_env": "KL_TOKEN"}):
         raise invalid(f'{path}: [auth] can only have token_env = "KL_TOKEN"')
-    if unknown := values.keys() - _SETTINGS:
+    if unknown := values.keys() - {*_SETTINGS, "root"}:
         raise invalid(
             f"{path}: {min(unknown)!r} is not a setting for this file; use {', '.join(_SETTINGS)}"
+            " or [[root]]"
         )
-    if not isinstance(values.get("state_url", ""), str):
-        raise invalid(f"{path}: state_url must be a string")
-    types = values.get("always_plan", [])
-    if not isinstance(types, list) or not all(isinstance(name, str) and name for name in types):
-        raise invalid(f'{path}: always_plan must be a list of types, such as ["helm_release"]')
+    _check_types(str(path), values, ["state_url"])
+    tables = values.get("root", [])
+    if not isinstance(tables, list) or not all(isinstance(table, dict) for table in tables):
+        raise invalid(f"{path}: begin each root module with [[root]], in two pairs of brackets")
+    for table in tables:
+        if misplaced := table.keys() & _SETTINGS:
+            raise invalid(f"{path}: move {min(misplaced)} above the first [[root]]")
     return values
 
 
+def _check_types(place: str, values: Mapping[str, Any], strings: Iterable[str]) -> None:
+    for key in strings:
+        if not isinstance(values.get(key, ""), str):
+            raise invalid(f"{place}: {key} must be a string")
+    for key, example in _EXAMPLES.items():
+        names = values.get(key, [])
+        if not isinstance(names, list) or not all(isinstance(name, str) and name for name in names):
+            raise invalid(f"{place}: {key} must be a list of {example}")
+
+
+def _declared_root(path: Path, place: str, table: Mapping[str, Any]) -> DeclaredRoot:
+    if unknown := table.keys() - _OF_ROOT:
+        raise invalid(f"{place}: {min(unknown)!r} is not a key of it; use {', '.join(_OF_ROOT)}")
+    _check_types(place, table, ["directory", "name", "address"])
+    written, name = table.get("directory", "."), table.get("name", "")
+    if "\\" in written or not written.isprintable():
+        raise invalid(f"{place}: write directory with forward slashes, such as apps/web")
+    directory = (path.parent / written).resolve()
+    if not directory.is_relative_to(path.parent.resolve()):
+        raise invalid(f"{place}: the directory {written} is not below this file")
+    if not re.fullmatch(r"(?a)(?!\.+$)[\w.-]*", name):
+        raise invalid(f"{place}: name can have only letters, digits, '_', '.' and '-'")
+    variables = table.get("variables", {})
+    if not isinstance(variables, dict):
+        raise invalid(f'{place}: variables must be a table, such as {{ environment = "prod" }}')
+    return DeclaredRoot(
+        path,
+        directory,
+        name,
+        table.get("address"),
+        tuple(table.get("var_files", ())),
+        {key: _as_argument(value) for key, value in variables.items()},
+        tuple(table.get("after", ())),
+    )
+
+
+def _as_argument(value: object) -> str:
+    """Return a value as -var takes it: a string as it is, and a collection as an expression."""
+    if isinstance(value, list | dict):
+        return re.sub(r"([$%])\{", r"\1\1{", _encode(value).decode())
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
 def _ends_search(folder: Path) -> bool:
-    return (folder / ".kl.toml").is_file() or (folder / ".git").exists()
+    return (folder / PROJECT_FILE).is_file() or (folder / ".git").exists()
