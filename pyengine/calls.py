@@ -22,6 +22,7 @@ _IN_MAIN: Final = ("blast_radius_across_states", "output_consumers")
 
 class _Named(Struct):
     state: str | None = None
+    states: list[str] | None = None  # of one environment
     across_states: bool | None = None
 
 
@@ -66,7 +67,7 @@ async def call(
     elif function in _IN_MAIN or named.across_states:
         result = await run(places.main, caller)
     else:
-        result = await places.run(named.state, caller, run)
+        result = await places.run(named.states[0] if named.states else named.state, caller, run)
     return (result or "null").encode()
 
 

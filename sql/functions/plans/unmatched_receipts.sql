@@ -137,7 +137,8 @@ declare
 begin
     perform from kl_internal.receipt_keys as k where k.state_id = v_state_id for update;
     delete from kl_internal.receipts as r
-    where r.state_id = v_state_id and r.address in (select unnest(p_addresses));
+    where r.state_id = v_state_id
+        and (r.address in (select unnest(p_addresses)) or starts_with(r.address, 'root:'));
     perform kl_internal.record_event(
         v_state_id, 'receipts_contradicted', json_build_object('addresses', p_addresses)
     );
@@ -147,6 +148,7 @@ $$;
 comment on function kl.drop_receipts(text, text[]) is
 'Delete the receipts of blocks that a full plan has contradicted, and record an event.
 
+The receipts of whole root modules (kl.match_root_receipts) go with them.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- For each number, the digests of its entries (see kl.record_receipts) in the current state.

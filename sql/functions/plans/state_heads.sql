@@ -1,0 +1,133 @@
+create or replace function kl.state_heads(
+    p_states  text[],
+    p_slices  text[] default '{}',
+    p_outputs boolean default false
+)
+returns table (name text, version_no bigint, digest text, outputs json)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_wanted record;
+    v_place  record;
+    v_state  record;
+    v_paths  kl_internal.slice_paths;
+begin
+    for v_wanted in
+        select w.state, coalesce(w.slice, '') as slice
+        from unnest(p_states, p_slices) with ordinality as w (state, slice, no)
+        order by w.no
+    loop
+        v_place := kl_internal.find_place(
+            v_wanted.state, case when p_outputs then 'outputs:read' else 'state:read' end,
+            v_wanted.slice
+        );
+        select e.is_default, s.id, s.version_no, v.encrypted into v_state
+        from kl_internal.environments as e
+        left join kl_internal.states as s
+            on s.environment_id = e.id and s.name = v_place.name and s.deleted_at is null
+        left join kl_internal.state_versions as v
+            on v.state_id = s.id and v.version_no = s.version_no
+        where e.id = v_place.environment_id;
+        v_paths := kl_internal.find_slice(v_state.id, v_wanted.slice);
+        name := case when v_state.is_default then v_place.name else v_wanted.state end;
+        version_no := coalesce(v_state.version_no, 0);
+        digest := null;
+        outputs := null;
+        if v_state.encrypted is false and p_outputs then
+            select coalesce(json_object_agg(substr(o.address, length('output.') + 1), o.digest), '{}')
+            into outputs
+            from kl_internal.open_objects(
+                v_state.id,
+                (v_paths.writes + v_paths.reads + v_paths.seen)
+                    * kl_internal.paths_below('{output}')
+            ) as o;
+        elsif v_state.encrypted is false then
+            digest := kl_internal.head_digest(v_state.id, version_no, v_wanted.slice, v_paths);
+        end if;
+        return next;
+    end loop;
+end;
+$$;
+
+comment on function kl.state_heads(text[], text[], boolean) is
+'Show what kl plan -recursive needs to know of many states: one row for each, in their order.
+
+The states are in one environment. p_slices: for each a slice, or "". name: as in kl list.
+version_no: 0 if there is no state yet. digest: changes whenever a plan would see another state.
+p_outputs: return a digest of each output instead, for which outputs:read is enough. Both are null
+for a state that is encrypted or does not exist.
+Raises: KL001, KL002, KL101, KL102, KL205, KL206.';
+
+-- A slice keeps its digest while other slices are written. A deletion that a refresh could not
+-- confirm makes no version, but a plan names it, so there is no digest then.
+create or replace function kl_internal.head_digest(
+    p_state_id   uuid,
+    p_version_no bigint,
+    p_slice      text,
+    p_paths      kl_internal.slice_paths
+)
+returns text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if exists (
+        select
+        from kl_internal.drift as d
+        join kl_internal.objects as o
+            on o.state_id = d.state_id and o.path = d.path and o.closed_no is null
+        where d.state_id = p_state_id and d.kind = 'deleted' and d.settled_at is null
+            and p_paths.writes @> d.path
+    ) then
+        return null;
+    elsif p_slice = '' then
+        return p_state_id || '/' || p_version_no;
+    end if;
+    return (
+        select p_state_id || '/' || encode(sha256(convert_to(
+            concat(p_paths, string_agg(concat(o.path, o.block, o.digest), '' order by o.path)),
+            'UTF8'
+        )), 'hex')
+        from kl_internal.open_objects(
+            p_state_id, p_paths.writes + p_paths.reads + p_paths.seen
+        ) as o
+    );
+end;
+$$;
+
+create or replace function kl.match_root_receipts(p_states text[], p_digests text[])
+returns boolean[]
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+as $$
+begin
+    return array(
+        with places as materialized (
+            select n.state, p.environment_id, p.name
+            from (select distinct unnest(p_states)) as n (state)
+            cross join lateral kl_internal.find_place(n.state, 'state:read') as p
+        )
+        select exists (
+            select
+            from kl_internal.states as s
+            join kl_internal.receipt_keys as k on k.state_id = s.id
+            join kl_internal.receipts as r
+                on r.state_id = s.id and r.inputs = kl_internal.keyed_hash(k.key, w.digest)
+            where s.environment_id = p.environment_id and s.name = p.name and s.deleted_at is null
+                and starts_with(r.address, 'root:') and r.expires_at > now()
+        )
+        from unnest(p_states, p_digests) with ordinality as w (state, digest, no)
+        left join places as p on p.state = w.state
+        order by w.no
+    );
+end;
+$$;
+
+comment on function kl.match_root_receipts(text[], text[]) is
+'Tell for many root modules at once whether they planned empty as they are now.
+
+The states are in one environment. p_digests: for each, a hash of the root module''s inputs and of
+what kl.state_heads returns. kl.record_receipts stores them, under an address that begins "root:".
+Raises: KL001, KL101, KL102, KL206.';
