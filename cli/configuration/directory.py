@@ -69,7 +69,7 @@ class File(Struct, frozen=True, array_like=True):
 class ModuleDirectory:
     """The items of a directory by key. A block and what overrides it have the same key."""
 
-    def __init__(self, path: Path, cache: Path, *, tofu: bool) -> None:
+    def __init__(self, path: Path, cache: Path | None, *, tofu: bool) -> None:
         """Read the files, and parse those that have changed. tofu: also the .tofu files."""
         self.path, self._tofu = path, tofu
         self._stamps = self._read_stamps()
@@ -182,8 +182,8 @@ def _configuration_files(names: set[str], tofu: bool) -> list[str]:
     return sorted(found - hidden, key=lambda name: (bool(_OVERRIDE.fullmatch(name)), name))
 
 
-def _index(sources: dict[str, bytes], cache: Path) -> list[File]:
-    known = _read_cache(cache)
+def _index(sources: dict[str, bytes], cache: Path | None) -> list[File]:
+    known = _read_cache(cache) if cache else {}
     stale = [
         name
         for name, source in sources.items()
@@ -191,7 +191,7 @@ def _index(sources: dict[str, bytes], cache: Path) -> list[File]:
     ]
     known |= {name: read_file(name, sources[name]) for name in stale}
     files = [known[name] for name in sources]
-    if stale:
+    if stale and cache:
         _write_cache(cache, files)
     return files
 

@@ -6,7 +6,7 @@ errors appear. One whose inputs cannot be listed is volatile: every plan has it.
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from fnmatch import translate
 from functools import cache
 from hashlib import blake2b
@@ -66,8 +66,7 @@ class Fingerprints:
     ) -> None:
         self._configuration, self._statements = configuration, statements
         self._variables, self._surroundings = variables, surroundings
-        patterns = map(translate, (*_ALWAYS_PLANNED, *surroundings.always_plan))
-        self._is_listed = cache(re.compile("|".join(patterns)).match)
+        self._is_listed = _matcher((*_ALWAYS_PLANNED, *surroundings.always_plan))
         self._own = cache(self._read_own)
         self._chain = cache(self._read_chain)
         self._source = cache(self._describe_source)
@@ -97,6 +96,11 @@ class Fingerprints:
         if self._statements.ends and unit.kind == "resource":
             through = [*through, *self._statements.about(self._statements.connected([unit]))]
         return _combine(self._common + own.digest, [own, *map(self._chain, through)])
+
+    @property
+    def files(self) -> set[Path]:
+        """Return the files that the fingerprints so far have read, or looked for."""
+        return set(self._files)
 
     def readers_of_written_files(self) -> set[Node]:
         """Return the items that read a file which was written since it was hashed."""
@@ -157,7 +161,7 @@ class Fingerprints:
     def _volatile_kind(self, node: Node, kind: str) -> str | None:
         if kind == "resource" and self._is_listed(node.type):
             return "its type reads the clock, a file or a server, or is in always_plan"
-        if kind == "data" and self._source(node):
+        if kind == "data" and self._source(node) and node not in self._surroundings.settled:
             return "it is a data source"
         return f"{show(node)} is ephemeral" if kind == "ephemeral" else None
 
@@ -221,18 +225,25 @@ class Surroundings(Struct, frozen=True):
     """What decides a plan outside the configuration.
 
     common: for every unit. location: for those with absolute paths. providers: what the lock file
-    says, by source. always_plan: the user's patterns of resource types.
+    says, by source. always_plan: the user's patterns of resource types. settled: data sources that
+    are not volatile, because the caller accounts for their values.
     """
 
     common: object
     location: object
     providers: Mapping[str, object]
     always_plan: Sequence[str]
+    settled: frozenset[Node] = frozenset()
 
 
 def with_values(digest: bytes, values: Iterable[bytes]) -> bytes:
     """Return the digest of a unit together with the values of the data sources that it reads."""
     return _hash(digest, list(values))
+
+
+@cache
+def _matcher(patterns: tuple[str, ...]) -> Callable[[str], object]:
+    return cache(re.compile("|".join(map(translate, patterns))).match)
 
 
 def _combine(prefix: bytes, parts: list[Fingerprint]) -> Fingerprint:

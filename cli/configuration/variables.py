@@ -19,6 +19,7 @@ class Variables:
         self.texts: dict[str, list[bytes]] = {}  # by variable
         self.files: dict[Path, list[str]] = {}  # the variables that each one sets
         self.unreadable: dict[Path, str] = {}  # with file and line
+        self.flagged: set[str] = set()  # the variables that -var sets
         self._stamps: dict[Path, object] = {}
         for name, value in os.environ.items():
             if name.startswith("TF_VAR_"):
@@ -28,6 +29,7 @@ class Variables:
         for flag, _, value in (flag.partition("=") for flag in flags):
             if flag == "-var":
                 self.assign(*value.partition("=")[::2])
+                self.flagged.add(value.partition("=")[0])
             elif flag == "-var-file":
                 self._read(directory / value)
 

@@ -11,7 +11,8 @@ class Request:
     """The options of the command.
 
     flags: what Terraform gets, as -name=value. files: relative to the root module. will_apply: the
-    final round is saved or applied.
+    final round is saved or applied. full: with `changed`, leave out nothing and use no receipts, as
+    -recursive does without -changed.
     """
 
     command: str
@@ -24,3 +25,4 @@ class Request:
     allow_incomplete: bool = False
     allow_removed: bool = False
     will_apply: bool = False
+    full: bool = False

@@ -9,19 +9,16 @@ from cli.planning.rounds import Round
 from cli.terraform.plan_file import Change
 
 _MOST_CHARACTERS: Final = 60_000  # a comment on GitHub takes 65,536
+HEADER: Final = ("| Action | Address | Attributes |", "|---|---|---|")
 
 
 def as_markdown(state: str, last: Round, notices: list[str]) -> str:
     """Return the summary of a final round, destructive changes first."""
-    changes = sorted(last.plan.changes, key=lambda change: (not change.destroys, change.address))
-    totals = Counter(change.action for change in last.plan.managed)
-    totals += Counter(invoke=len(last.plan.invocations))
-    headline = ", ".join(f"{number} to {action}" for action, number in sorted(totals.items()))
-    lines = [f"### Plan for {_code(state)}", "", f"**{headline or 'No resource changes'}**", ""]
-    lines += [f"- {_code(notice[:1000])}" for notice in notices[:40]]
-    rows = [*map(_row, changes), *(_cells("invoke", a) for a in sorted(last.plan.invocations))]
+    lines = [f"### Plan for {code(state)}", "", f"**{headline(last)}**", ""]
+    lines += [f"- {code(notice[:1000])}" for notice in notices[:40]]
+    rows = change_rows(last)
     if rows:
-        lines += ["", "| Action | Address | Attributes |", "|---|---|---|"]
+        lines += ["", *HEADER]
     size = sum(map(len, lines))
     for number, row in enumerate(rows):
         if (size := size + len(row) + 1) > _MOST_CHARACTERS:
@@ -31,16 +28,31 @@ def as_markdown(state: str, last: Round, notices: list[str]) -> str:
     return "\n".join([*lines, ""])
 
 
+def headline(last: Round) -> str:
+    """Return how many objects a plan creates, updates and so on."""
+    totals = Counter(change.action for change in last.plan.managed)
+    totals += Counter(invoke=len(last.plan.invocations))
+    text = ", ".join(f"{number} to {action}" for action, number in sorted(totals.items()))
+    return text or "No resource changes"
+
+
+def change_rows(last: Round) -> list[str]:
+    """Return the rows below `HEADER`, destructive changes first."""
+    changes = sorted(last.plan.changes, key=lambda change: (not change.destroys, change.address))
+    return [*map(_row, changes), *(_cells("invoke", a) for a in sorted(last.plan.invocations))]
+
+
 def _row(change: Change) -> str:
-    attributes = shorten([_code(name) for name in sorted(change.attributes - {ALL})])
+    attributes = shorten([code(name) for name in sorted(change.attributes - {ALL})])
     return _cells(change.action, change.address, attributes)
 
 
 def _cells(action: str, address: str, attributes: str = "") -> str:
-    cells = (action, _code(address), attributes)
+    cells = (action, code(address), attributes)
     return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
 
 
-def _code(text: str) -> str:
+def code(text: str) -> str:
+    """Return any text as inline code."""
     fence, space = "`" * (text.count("`") + 1), " " * ("`" in text)
     return f"{fence}{space}{escaped(text)}{space}{fence}"

@@ -5,17 +5,19 @@ The client hashes the inputs. The server keeps the receipts, and compares them w
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
 from cli.configuration.addresses import Node, addresses, is_root_output, show
 from cli.configuration.fingerprints import Fingerprint, Fingerprints, Surroundings, with_values
+from cli.configuration.graph import Configuration
 from cli.configuration.provider_graph import without_default_host
 from cli.configuration.variables import Variables
 from cli.planning.changed.reasons import Cause, Reason
 from cli.planning.root_module import RootModule
+from cli.terraform.binary import TerraformBinary
 from cli.terraform.prior_state import PriorState
 from pyengine.provider.lockfile import read_lock_file
 
@@ -38,8 +40,11 @@ class Receipts:
 
     def __init__(self, root: RootModule, variables: Variables) -> None:
         self._root = root
+        surroundings = surroundings_of(
+            root.binary, root.state.slice_name, root.settings.always_plan, _pins(root.directory)
+        )
         self.fingerprints = Fingerprints(
-            root.configuration, root.statements, variables, _surroundings(root)
+            root.configuration, root.statements, variables, surroundings
         )
         self.digests: dict[Node, bytes] = {}
         self.volatile: dict[Node, str] = {}
@@ -104,30 +109,41 @@ class Receipts:
         return found
 
 
-def find_full_plan_reason(root: RootModule, variables: Variables) -> str | None:
+def find_full_plan_reason(
+    configuration: Configuration, variables: Variables, binary: TerraformBinary
+) -> str | None:
     """Return why receipts could prove nothing here."""
-    if root.configuration.unknown:
-        return root.configuration.unknown
+    if configuration.unknown:
+        return configuration.unknown
     if variables.unreadable:
         return f"{next(iter(variables.unreadable.values()))} cannot be read"
-    has_providers = any(
-        not node.key.startswith("terraform_") for node in root.configuration.objects
-    )
-    if has_providers and root.binary.has_development_providers:
+    has_providers = any(not node.key.startswith("terraform_") for node in configuration.objects)
+    if has_providers and binary.has_development_providers:
         return "a provider under development has no version"
     return None
 
 
-def _surroundings(root: RootModule) -> Surroundings:
-    binary = root.binary
-    environment = sorted(item for item in os.environ.items() if _ENVIRONMENT.match(item[0]))
-    providers: dict[str, list[object]] = {}
-    for source, locked in sorted((read_lock_file(binary.directory) or {}).items()):
-        pin = (source, locked.version, sorted(locked.hashes))
-        providers.setdefault(without_default_host(source), []).append(pin)
+def surroundings_of(
+    binary: TerraformBinary,
+    slice_name: str,
+    always_plan: Sequence[str],
+    providers: Mapping[str, object],
+) -> Surroundings:
+    """Return what decides a plan outside the configuration. providers: from the lock file."""
+    environment = sorted(
+        (name, os.environ[name]) for name in filter(_ENVIRONMENT.match, os.environ)
+    )
     return Surroundings(
-        (_RULES, binary.release, root.state.slice_name, environment),
+        (_RULES, binary.release, slice_name, environment),
         (str(binary.directory), str(binary.started_in), os.environ.get("PWD"), str(Path.home())),
         providers,
-        root.settings.always_plan,
+        always_plan,
     )
+
+
+def _pins(directory: Path) -> dict[str, list[object]]:
+    providers: dict[str, list[object]] = {}
+    for source, locked in sorted((read_lock_file(directory) or {}).items()):
+        pin = (source, locked.version, sorted(locked.hashes))
+        providers.setdefault(without_default_host(source), []).append(pin)
+    return providers

@@ -50,12 +50,12 @@ class ChangedScope:
 
     def __init__(self, root: RootModule, variables: Variables, request: Request) -> None:
         """Choose the first scope."""
-        if terraform_flags.is_on(request.flags, "-refresh"):
+        if terraform_flags.is_on(request.flags, "-refresh") and not request.full:
             raise KilolockError(
                 "invalid_request", "-changed does not refresh; run kl refresh first, or a full plan"
             )
         self.root, self._variables, self._request = root, variables, request
-        self.flags = [*request.flags, "-refresh=false"]
+        self.flags = [*request.flags] if request.full else [*request.flags, "-refresh=false"]
         self.held: set[Node] = set()
         self.causes: dict[Node, Cause] = {}
         self.outline = self._read_outline()
@@ -63,9 +63,13 @@ class ChangedScope:
         self._rounds = 0
         if not self.outline.may_write:
             self.flags.insert(0, "-lock=false")  # a lock needs state:write
-        self._full = self.orphans.unknown or find_full_plan_reason(root, variables)
+        self._full = self.orphans.unknown or find_full_plan_reason(
+            root.configuration, variables, root.binary
+        )
         if root.state.has_slice_token:
             self._full = "the token is limited to a slice"
+        if request.full:
+            self._full = "-changed is not given"
         self._receipts = None if self._full else Receipts(root, variables)
         if self._receipts:
             self._choose(self._receipts)

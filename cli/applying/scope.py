@@ -1,0 +1,61 @@
+"""Plan a request and apply that plan, as one row of kl.apply_runs."""
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from cli.applying import apply_run, saved_plan
+from cli.applying.apply import apply_plan, require_saved
+from cli.planning import git
+from cli.planning.entry import Planned, Prompt, plan_request
+from cli.planning.hints import print_notice
+from cli.planning.planner import Planner
+from cli.planning.request import Request
+from cli.planning.root_module import RootModule
+from cli.planning.rounds import FALLBACK, NATIVE, PlanFailedError
+from pyengine.errors import EXIT_FAILED, KilolockError
+
+
+def apply_request(
+    root: RootModule,
+    request: Request,
+    prompt: Prompt,
+    approve: Callable[[Planned], bool],
+    *,
+    is_attended: bool,
+) -> tuple[int, Planned | None]:
+    """Return the exit code, and the plan unless it failed.
+
+    approve: called before anything is applied. is_attended: it asks the user, who can therefore
+    overrule an objection of -changed.
+    """
+    require_saved(root)
+    planner, manifest = Planner(root), None
+
+    def end_unapplied(status: str, error: str | None) -> int:
+        lane, commit = FALLBACK if planner.fallback else NATIVE, git.current_commit(root.directory)
+        described = manifest or saved_plan.Manifest(lane, "unplanned", commit=commit)
+        with suppress(KilolockError):  # nothing has changed, and the first error matters more
+            apply_run.finish(root, apply_run.begin(root, described), status, error)
+        return EXIT_FAILED if error else 0
+
+    try:
+        planned = plan_request(planner, request, prompt)
+    except PlanFailedError:
+        return end_unapplied("failed", "the plan failed"), None
+    except KilolockError as exc:
+        if exc.code == "invalid_request":
+            end_unapplied("failed", exc.message)
+        raise
+    last = planned.last
+    manifest = saved_plan.describe(root, last, planner.fallback)
+    if planned.objection and not (is_attended and request.changed):
+        end_unapplied("failed", planned.objection)
+        raise KilolockError("invalid_request", planned.objection)
+    if not last.needs_apply:
+        return end_unapplied("committed", None), planned
+    if planned.objection:
+        print_notice(f"warning: {planned.objection}, or answer yes")
+    if not approve(planned):
+        print_notice("nothing was applied")
+        return end_unapplied("aborted", "the plan was not approved"), planned
+    return apply_plan(root, last.run, last.run.plan, manifest, request.flags), planned
