@@ -1,16 +1,17 @@
 """kl apply, kl abort and kl recover."""
 
-from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 from uuid import UUID
 
 import click
 
-from cli.applying import apply_run, recovery, saved_plan
-from cli.applying.apply import apply_plan, apply_saved, require_saved
+from cli.applying import recovery, saved_plan
+from cli.applying.apply import apply_saved
+from cli.applying.scope import apply_request
 from cli.client import call
-from cli.commands.plan import ask_variable, request_of, run_plain, scope_options
+from cli.commands.plan import ask_variable, request_of, run_plain, scope_options, summary_option
+from cli.commands.recursive import is_recursive, recursive_options, run_recursive
 from cli.commands.terraform_options import (
     TerraformCommand,
     flags_of,
@@ -21,19 +22,19 @@ from cli.commands.terraform_options import (
 from cli.configuration.expressions import CONFIGURATION
 from cli.options import TEXT, Command, format_of, shared_options
 from cli.output import kl_command, print_json
-from cli.planning import git
-from cli.planning.entry import plan_request
-from cli.planning.hints import print_notice
+from cli.planning.entry import Planned
 from cli.planning.planner import Planner
 from cli.planning.request import Request
-from cli.planning.rounds import FALLBACK, NATIVE, PlanFailedError
+from cli.planning.rounds import NATIVE
 from cli.terraform import flags
-from pyengine.errors import EXIT_FAILED, KilolockError
+from pyengine.errors import KilolockError
 
 
 @click.command(cls=TerraformCommand)
 @click.argument("names", metavar="[PLANFILE]", nargs=-1)
 @scope_options
+@recursive_options
+@summary_option
 @click.option("-plan-spec", metavar="PLANFILE", help="Apply this saved plan.")
 @click.option("-auto-approve", is_flag=True, help="Skip the confirmation prompt.")
 @terraform_flags
@@ -43,6 +44,7 @@ def apply(
     /,
     names: tuple[str, ...],
     plan_spec: str | None,
+    summary: str | None,
     *,
     auto_approve: bool,
     **scope: Any,  # noqa: ANN401 - those of scope_options
@@ -53,6 +55,12 @@ def apply(
     Outputs that also read other resources may be computed afterward, from this checkout.
     Colleagues can apply other scopes at the same time.
     """
+    if is_recursive(ctx):
+        if names or plan_spec is not None:
+            raise click.UsageError("-recursive takes no file and no saved plan", ctx)
+        return run_recursive(ctx, scope, summary, approve=None if auto_approve else _is_approved)
+    if summary:
+        raise click.UsageError("-summary needs -recursive", ctx)
     if plan_spec is not None or (names and not scope["files"]):
         plans = names if plan_spec is None else (*names, plan_spec)
         if len(plans) > 1 or any(scope.values()):
@@ -68,38 +76,11 @@ def apply(
 
 
 def _apply_scope(ctx: click.Context, request: Request, *, auto_approve: bool) -> int:
+    def approve(planned: Planned) -> bool:
+        return auto_approve or not planned.last.has_changes or _is_approved()
+
     root = root_module_of(ctx)
-    require_saved(root)
-    planner, manifest = Planner(root), None
-
-    def end_unapplied(status: str, error: str | None) -> int:
-        lane, commit = FALLBACK if planner.fallback else NATIVE, git.current_commit(root.directory)
-        described = manifest or saved_plan.Manifest(lane, "unplanned", commit=commit)
-        with suppress(KilolockError):  # nothing has changed, and the first error matters more
-            apply_run.finish(root, apply_run.begin(root, described), status, error)
-        return EXIT_FAILED if error else 0
-
-    try:
-        planned = plan_request(planner, request, ask_variable)
-    except PlanFailedError:
-        return end_unapplied("failed", "the plan failed")
-    except KilolockError as exc:
-        if exc.code == "invalid_request":
-            end_unapplied("failed", exc.message)
-        raise
-    last = planned.last
-    manifest = saved_plan.describe(root, last, planner.fallback)
-    if planned.objection and (auto_approve or not request.changed):
-        end_unapplied("failed", planned.objection)
-        raise KilolockError("invalid_request", planned.objection)
-    if not last.needs_apply:
-        return end_unapplied("committed", None)
-    if planned.objection:
-        print_notice(f"warning: {planned.objection}, or answer yes")
-    if last.has_changes and not auto_approve and not _is_approved():
-        print_notice("nothing was applied")
-        return end_unapplied("aborted", "the plan was not approved")
-    return apply_plan(root, last.run, last.run.plan, manifest, request.flags)
+    return apply_request(root, request, ask_variable, approve, is_attended=not auto_approve)[0]
 
 
 def _is_approved() -> bool:

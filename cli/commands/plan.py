@@ -8,6 +8,7 @@ from typing import Any, Final
 import click
 
 from cli.applying import saved_plan
+from cli.commands.recursive import is_recursive, recursive_options, run_recursive
 from cli.commands.terraform_options import (
     F,
     TerraformCommand,
@@ -34,7 +35,7 @@ _SWITCHES: Final = {
     "-with-dependents": "With -f or -target: also plan the blocks that the changes affect.",
     "-allow-incomplete": "With -f or -target: go on although dependents are left behind.",
     "-changed": "Find the scope automatically; equals a full plan with -refresh=false.",
-    "-explain": "With -changed: say why each block is planned.",
+    "-explain": "With -changed: say why each block, or root module, is planned.",
     "-allow-removed": "With -changed: allow destroying resources whose block was deleted.",
 }
 
@@ -90,6 +91,14 @@ def _in_a_directory(_ctx: click.Context, _option: click.Parameter, name: str | N
     return name
 
 
+summary_option = click.option(
+    "-summary",
+    metavar="FILE",
+    callback=_in_a_directory,
+    help="Write a Markdown summary without values.",
+)
+
+
 def ask_variable(name: str, description: str, is_secret: bool) -> str | None:
     """Prompt as Terraform does."""
     click.echo(f"var.{name}" + (f"\n  {escaped(description)}\n" if description else ""))
@@ -106,13 +115,9 @@ def ask_variable(name: str, description: str, is_secret: bool) -> str | None:
 @click.command(cls=TerraformCommand)
 @click.argument("more_files", metavar="", nargs=-1)
 @scope_options
+@recursive_options
 @click.option("-verify", is_flag=True, help="Also run the full plan; exit with 1 if it disagrees.")
-@click.option(
-    "-summary",
-    metavar="FILE",
-    callback=_in_a_directory,
-    help="Write a Markdown summary without values.",
-)
+@summary_option
 @click.option(
     "-out", metavar="FILE", callback=_in_a_directory, help="Save the plan, for kl apply FILE."
 )
@@ -132,17 +137,29 @@ def plan(
 ) -> int:
     """Show what Terraform would change, planning only what changed or what you name.
 
-    Without -changed, -f and -target, this is terraform plan.
+    Without -changed, -f, -target and -recursive, this is terraform plan.
     """
     if more_files and not scope["files"]:
         raise click.UsageError(f"unexpected argument {more_files[0]!r}; a file needs -f", ctx)
+    if is_recursive(ctx):
+        return run_recursive(
+            ctx, scope, summary, verify=verify, detailed_exitcode=detailed_exitcode
+        )
     request = request_of(ctx, more_files, scope, will_apply=bool(out))
     if request is None:
         if verify or summary:
             raise click.UsageError("-verify and -summary need -changed, -f or -target", ctx)
         own = [f"-out={out}"] * bool(out) + ["-detailed-exitcode"] * detailed_exitcode
         return run_plain(ctx, "plan", *own)
-    root = root_module_of(ctx)
+    detailed_exitcode = detailed_exitcode or flags.is_on(request.flags, "-detailed-exitcode")
+    code = _plan_scope(root_module_of(ctx), request, out, summary, verify=verify)
+    return 0 if code == CHANGES and not detailed_exitcode else code
+
+
+def _plan_scope(
+    root: RootModule, request: Request, out: str | None, summary: str | None, *, verify: bool
+) -> int:
+    """Return the exit code of -detailed-exitcode."""
     planner, planned = Planner(root), None
     try:
         planned = plan_request(planner, request, ask_variable)
@@ -162,8 +179,7 @@ def plan(
         print_notice(f"kl apply would stop: {planned.objection}")
     if out:
         _save(root, planned.last, planner.fallback, request.flags, out)
-    detailed_exitcode = detailed_exitcode or flags.is_on(request.flags, "-detailed-exitcode")
-    return CHANGES if detailed_exitcode and planned.last.has_changes else 0
+    return CHANGES if planned.last.has_changes else 0
 
 
 def _save(root: RootModule, last: Round, reason: str | None, args: Sequence[str], out: str) -> None:

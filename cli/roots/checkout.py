@@ -1,0 +1,87 @@
+"""A configuration as a fresh checkout has it: with its local modules, and without `init`."""
+
+import os
+import posixpath
+import re
+from collections.abc import Sequence
+from functools import cached_property
+from pathlib import Path
+from typing import Any, Final
+
+from cli.configuration.addresses import Node, child, show
+from cli.configuration.directory import ModuleDirectory
+from cli.configuration.graph import Configuration, InstalledModule
+from cli.configuration.variables import Variables
+from cli.roots.values import Values, arguments, constant
+
+_DEEPEST: Final = 30  # a module may call itself
+Directories = dict[tuple[Path, bool], ModuleDirectory]
+
+
+class _NotDownloaded(ModuleDirectory):
+    def _read_stamps(self) -> dict[str, object]:
+        return {}
+
+
+class Checkout(Configuration):
+    """The modules in `remote` have no items. `problem` names a local one that cannot be read."""
+
+    def __init__(
+        self, directory: Path, flags: Sequence[str] = (), shared: Directories | None = None
+    ) -> None:
+        """Read the files. flags: -var and -var-file. shared: what other checkouts have read."""
+        super().__init__(directory, Path(os.devnull), tofu=_reads_tofu_files(directory))
+        self._flags, self._shared = flags, {} if shared is None else shared
+        self.remote: set[str] = set()
+        self.problem: str | None = None
+        # Only a large directory gains from the cache, and a checkout without init gets no files.
+        cache = directory / ".terraform" / "kl" / "cache"
+        self._modules[""] = self._read(directory, cache / "checkout" if cache.is_dir() else None)
+        self._add_calls("")
+
+    @cached_property
+    def variables(self) -> Variables:
+        """Return the texts that set the root variables."""
+        return Variables(self.directory, self._flags)
+
+    def backend(self) -> tuple[str, dict[str, Any]] | None:
+        """Return the backend's type and arguments. A `cloud` block has the type "cloud"."""
+        directory = self.module("")
+        for file in reversed(directory.files):  # the last override wins
+            for item in file.items("terraform"):
+                if item.key == "terraform.cloud":
+                    return "cloud", {}
+                if item.key == "terraform.backend":
+                    text = directory.sources[file.name][item.start : item.end]
+                    return Values(self, self.variables).backend(text, is_json=file.is_json)
+        return None
+
+    def _add_calls(self, module: str) -> None:
+        for key in self.module(module).keys("module"):
+            called = child(module, key)
+            source = constant(arguments(self.module(module), key).get("source", "null"))
+            is_local = isinstance(source, str) and re.match(r"\.\.?/", source)
+            path = posixpath.normpath(f"{self.module_path(module)}/{source}") if is_local else ""
+            self.installed[called] = InstalledModule(called, str(source), path)
+            if not is_local:
+                self.remote.add(called)
+            elif called.count(".") < _DEEPEST and (self.directory / path).is_dir():
+                self._modules[called] = self._read((self.directory / path).resolve())
+                if not self.problem:
+                    self._add_calls(called)
+                    continue
+            else:
+                self.problem = f"the directory of {show(Node(called))} cannot be read"
+            self._modules[called] = _NotDownloaded(self.directory, None, tofu=False)
+
+    def _read(self, path: Path, cache: Path | None = None) -> ModuleDirectory:
+        if (path, self._tofu) not in self._shared:
+            self._shared[path, self._tofu] = ModuleDirectory(path, cache, tofu=self._tofu)
+        return self._shared[path, self._tofu]
+
+
+def _reads_tofu_files(directory: Path) -> bool:
+    """Guess without running the binary. A plan checks the guess before it stores a receipt."""
+    if name := os.environ.get("KL_IAC_BIN"):
+        return "terraform" not in Path(name).name
+    return any(entry.name.endswith((".tofu", ".tofu.json")) for entry in os.scandir(directory))

@@ -1,0 +1,169 @@
+"""Find the root modules below a directory, from their backend blocks and from .kl.toml."""
+
+import os
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+
+from cli.configuration.data_files import repository_of
+from cli.configuration.expressions import CONFIGURATION
+from cli.roots.address import Address
+from cli.roots.checkout import Checkout, Directories
+from cli.roots.root import ADDRESS_ARGUMENTS, Root
+from cli.roots.values import UNKNOWN
+from pyengine.errors import KilolockError
+from pyengine.settings.project_file import PROJECT_FILE, DeclaredRoot, read_declared_roots
+
+_BACKEND: Final = re.compile(rb'\b(?:backend|cloud)\b"?\s*(?:["{:/]|http\b)')
+_PROVIDER: Final = re.compile(rb'(?m)^\s*"?provider"?\s*(?:"[\w-]+"\s*\{|:\s*[{[])')
+_LOCAL_SOURCE: Final = re.compile(rb'\bsource"?\s*[=:]\s*"(\.\.?/[^"\0]*)"')
+
+
+@dataclass
+class Discovery:
+    """uncovered: the directories that may be root modules, each with the reason."""
+
+    roots: list[Root] = field(default_factory=list)
+    uncovered: dict[str, str] = field(default_factory=dict)
+
+
+def configuration_directories(top: Path) -> Iterator[tuple[Path, list[str]]]:
+    """Yield each directory with the names of its files. Hidden and linked ones are left out."""
+
+    def fail(error: OSError) -> None:
+        raise error  # it may have a root module
+
+    for directory, below, names in os.walk(top, onerror=fail):
+        below[:] = sorted(name for name in below if name[0] != "." and name != "node_modules")
+        yield Path(directory), names
+
+
+def discover(top: Path, flags: Sequence[str] = ()) -> Discovery:
+    """Find the roots without a server or Terraform. Raises `invalid_configuration`.
+
+    top: an absolute path without links. flags: -var and -var-file for every root.
+    """
+    directories = dict(configuration_directories(top))
+    declared = _declarations(top, directories)
+    found, called = Discovery(), set[str]()
+    shared: Directories = {}
+    for directory in sorted(directories.keys() | declared.keys()):
+        name, names = directory.relative_to(top).as_posix(), directories.get(directory, [])
+        text = _configuration_text(directory, names)
+        sources = map(os.fsdecode, _LOCAL_SOURCE.findall(text))
+        called.update(os.path.relpath(directory / source, top) for source in sources)
+        tables = declared.get(directory, [])
+        if not tables and "terragrunt.hcl" in names:
+            found.uncovered[name] = "a Terragrunt unit"
+        elif tables or _BACKEND.search(text):
+            for table in tables or [None]:
+                root = _new_root(name, directory, table, is_alone=len(tables) < 2)
+                if reason := _read_backend(root, table, flags, shared):
+                    found.uncovered[name] = reason
+                else:
+                    found.roots.append(root)
+        elif text and (_PROVIDER.search(text) or "modules" not in name.split("/")):
+            found.uncovered[name] = "no backend"
+    for name in called:
+        if found.uncovered.get(name) == "no backend":
+            del found.uncovered[name]
+    return found
+
+
+def _declarations(
+    top: Path, directories: Mapping[Path, list[str]]
+) -> dict[Path, list[DeclaredRoot]]:
+    """Return the [[root]] tables for the directories below `top`, also from files above it."""
+    repository = repository_of(top)
+    above = [path for path in top.parents if not repository or path.is_relative_to(repository)]
+    places = [path for path in above if (path / PROJECT_FILE).is_file()]
+    places += [path for path, names in directories.items() if PROJECT_FILE in names]
+    found = defaultdict(list)
+    for table in (each for place in places for each in read_declared_roots(place / PROJECT_FILE)):
+        if table.directory.is_relative_to(top):
+            found[table.directory].append(table)
+    for directory, tables in found.items():
+        # Their data directories must differ on any file system.
+        names = {table.name.lower() for table in tables}
+        if len(tables) > 1 and ("" in names or len(names) < len(tables)):
+            raise KilolockError(
+                "invalid_configuration",
+                f"{tables[-1].file}: give each [[root]] of {directory} a name of its own",
+            )
+    return found
+
+
+def _configuration_text(directory: Path, names: Sequence[str]) -> bytes:
+    files = [directory / name for name in names if name.endswith(CONFIGURATION) and name[0] != "."]
+    return b"\n".join(file.read_bytes() for file in files if file.is_file())
+
+
+def _new_root(name: str, directory: Path, table: DeclaredRoot | None, *, is_alone: bool) -> Root:
+    if table is None:
+        return Root(name, directory)
+    return Root(
+        f"{name}:{table.name}" if table.name else name,
+        directory,
+        # path.module of a downloaded module begins with it, so one state keeps the usual one.
+        ".terraform" if is_alone else f".terraform/kl/roots/{table.name}",
+        [
+            *(f"-var-file={file}" for file in table.var_files),
+            *(f"-var={key}={value}" for key, value in table.variables.items()),
+        ],
+        after=[Path(os.path.normpath(table.file.parent / other)) for other in table.after],
+    )
+
+
+def _read_backend(
+    root: Root, table: DeclaredRoot | None, flags: Sequence[str], shared: Directories
+) -> str | None:
+    """Fill in the address or the error. Return the reason if the directory is not covered."""
+    try:
+        root.checkout = checkout = Checkout(root.directory, [*root.flags, *flags], shared)
+        kind, written = checkout.backend() or (None, {})
+    except OSError as exc:
+        root.error = f"cannot read {exc.filename}: {exc.strerror}"
+        return None
+    own = checkout.module("")
+    broken = [f for f in own.files if f.bad_line and _BACKEND.search(own.sources[f.name])]
+    url = written.get("address")
+    if broken:
+        root.error = (
+            f"{broken[0].name}:{broken[0].bad_line} cannot be read, so its backend is unknown"
+        )
+    elif table and kind != "http":
+        root.error = f'{PROJECT_FILE} declares it, but it has no backend "http" block'
+    elif kind != "http":
+        return f"backend {kind}" if kind else "no backend"
+    elif not table and isinstance(url, str) and url and "/v1/states/" not in url:
+        return "an http backend that is not Kilolock"
+    else:
+        root.error = _set_addresses(root, written, table.address if table else None)
+    return None
+
+
+def _set_addresses(root: Root, written: Mapping[str, Any], declared: str | None) -> str | None:
+    """Set the backend's arguments, and return what is wrong with them."""
+    url = declared or written.get("address")
+    if not url or not isinstance(url, str):
+        return (
+            f"its address is unknown; put it into the backend block, or into a [[root]] of"
+            f" {PROJECT_FILE}. TF_HTTP_ADDRESS is not used, because every root would inherit it"
+        )
+    root.address = Address.parse(url)
+    if root.address is None:
+        return "its address is invalid; use http(s)://HOST/v1/states/NAME"
+    if declared:
+        root.overrides = dict.fromkeys(ADDRESS_ARGUMENTS, url)
+        if "/v1/state-unlock/" in str(written.get("unlock_address")):
+            root.overrides["unlock_address"] = url.replace("/v1/states/", "/v1/state-unlock/", 1)
+    elif os.environ.get("TF_HTTP_LOCK_ADDRESS"):  # it is not passed on, but the user wants locks
+        root.overrides = {name: url for name in ADDRESS_ARGUMENTS if not written.get(name)}
+    root.backend = {k: v for k, v in written.items() if v is not UNKNOWN and v} | root.overrides
+    for name in ADDRESS_ARGUMENTS[1:]:
+        if name in root.backend and Address.of_lock(root.backend[name]) != root.address:
+            return f"its {name} names another server, state or slice than its address"
+    return None

@@ -1,0 +1,149 @@
+"""Run `init` in a root module if it needs one, with one plugin cache for all roots."""
+
+import fcntl
+import hashlib
+import os
+import platform
+import subprocess
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+import platformdirs
+
+from cli.planning.hints import print_notice, print_output
+from cli.roots.checkout import Checkout
+from cli.roots.root import Root
+from cli.roots.skipping import provider_sources
+from cli.terraform.backend import RECORD
+from cli.terraform.binary import TerraformBinary
+from pyengine.backend_block import initialized_backend
+from pyengine.errors import KilolockError
+from pyengine.provider.lockfile import LOCK_FILE, package_hash, read_lock_file
+
+_STAMP: Final = "kl/initialized"  # in the data directory
+_ARCHITECTURES: Final = {"x86_64": "amd64", "aarch64": "arm64"}
+
+
+def initialize(root: Root, binary: TerraformBinary, flags: Sequence[str], *, exists: bool) -> None:
+    """Leave the data directory initialized for the root's own state, or raise.
+
+    flags: -var, -var-file and -no-color. exists: the server has that state.
+    """
+    stamp, is_own = binary.data / _STAMP, root.recorded_backend() is not None
+    if is_own and _read(stamp) == _describe(root, binary):
+        return
+    if not is_own and not exists and _has_other_state(root, binary):
+        raise KilolockError(
+            "invalid_configuration",
+            f"{root.data} is initialized for another backend, and the state {root.address} does not"
+            f" exist yet; migrate the state, or remove {root.data} to begin with an empty one",
+        )
+    print_notice(f"running {binary.name} init")
+    had_lock_file = (root.directory / LOCK_FILE).exists()
+    anew = ["-reconfigure", *(f"-backend-config={k}={v}" for k, v in root.overrides.items())]
+    with _plugin_cache(root, binary) as variables:
+        # Without -reconfigure, credentials from an earlier -backend-config stay.
+        code, output = _run(binary, [*flags, *([] if is_own else anew)], variables)
+        if code and is_own and b"Backend configuration changed" in output:
+            code, output = _run(binary, [*flags, *anew], variables)
+    if code:
+        print_output(output)
+        raise KilolockError("terraform_failed", f"{binary.name} init failed")
+    if root.recorded_backend() is None:
+        raise KilolockError(
+            "invalid_configuration",
+            f"{binary.name} init chose another address than that of the state {root.address};"
+            " check TF_CLI_ARGS_init",
+        )
+    if not had_lock_file and (root.directory / LOCK_FILE).exists():
+        print_notice(
+            f"init created {LOCK_FILE}, perhaps only for this platform; before you commit it, run:"
+            f" {binary.name} providers lock"
+        )
+    stamp.parent.mkdir(parents=True, exist_ok=True)
+    stamp.write_bytes(_describe(root, binary))
+
+
+def forget(root: Root) -> None:
+    """Run `init` again next time, since it may be the cure for a failure."""
+    (root.directory / root.data / _STAMP).unlink(missing_ok=True)
+
+
+def _has_other_state(root: Root, binary: TerraformBinary) -> bool:
+    record = initialized_backend(root.directory, {"TF_DATA_DIR": root.data}) or {}
+    return (binary.data / RECORD).exists() and record.get("address") != root.url
+
+
+def _run(
+    binary: TerraformBinary, flags: Sequence[str], variables: dict[str, str]
+) -> tuple[int, bytes]:
+    log = binary.data / "kl" / f"init-{os.getpid()}.log"
+    log.parent.mkdir(parents=True, exist_ok=True)
+    with log.open("w+b") as file:
+        log.unlink()
+        args = ["init", "-input=false", *flags]
+        code = binary.run(
+            args, None, {"TF_CLI_ARGS": None} | variables, stdout=file, stderr=subprocess.STDOUT
+        )
+        file.seek(0)
+        return code, file.read()
+
+
+def _describe(root: Root, binary: TerraformBinary) -> bytes:
+    """Hash all that `init` depends on, and all that it leaves."""
+    checkout, data = _checkout(root), binary.data
+    settings = [
+        item.digest
+        for node in checkout.nodes("module", "required", "terraform")
+        for item in checkout.items(node)
+    ]
+    files = (root.directory / LOCK_FILE, data / RECORD, data / "modules" / "modules.json")
+    installed = sorted(path for path in data.glob("providers/*/*/*/*/*") if path.exists())
+    facts = (binary.release, checkout.modules, settings, sorted(provider_sources(checkout)))
+    return hashlib.sha256(repr((facts, [*map(_read, files)], installed)).encode()).digest()
+
+
+@contextmanager
+def _plugin_cache(root: Root, binary: TerraformBinary) -> Iterator[dict[str, str]]:
+    """Yield the variables for `init`. Terraform's cache allows one writer at a time."""
+    checkout = _checkout(root)
+    needed, locked = provider_sources(checkout), read_lock_file(root.directory) or {}
+    if not (needed or locked or checkout.remote):
+        yield {}
+        return
+    own = platformdirs.user_cache_path("kilolock", appauthor=False)
+    cache = Path(os.environ.get("TF_PLUGIN_CACHE_DIR") or own / "plugins")
+    for directory in (own, cache):
+        directory.mkdir(parents=True, exist_ok=True)
+    machine = platform.machine().lower()
+    target = f"{platform.system().lower()}_{_ARCHITECTURES.get(machine, machine)}"
+    with (own / "plugins.lock").open("wb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        packages = {cache / source / pin.version / target: pin for source, pin in locked.items()}
+        cached = [path for path in packages if path.is_dir()]
+        if any(
+            packages[path].hashes and package_hash(path, own) not in packages[path].hashes
+            for path in cached
+        ):
+            # Terraform would download it over the copy that another root is running.
+            cache = binary.data / "kl" / "plugins"
+            cache.mkdir(parents=True, exist_ok=True)
+            fcntl.flock(file, fcntl.LOCK_UN)
+        elif len(cached) == len(packages) >= max(len(needed), 1):
+            fcntl.flock(file, fcntl.LOCK_SH)
+        # Without the second one, a root that has no lock file downloads its providers again.
+        yield {
+            "TF_PLUGIN_CACHE_DIR": str(cache),
+            "TF_PLUGIN_CACHE_MAY_BREAK_DEPENDENCY_LOCK_FILE": "1",
+        }
+
+
+def _checkout(root: Root) -> Checkout:
+    assert root.checkout is not None
+    return root.checkout
+
+
+def _read(path: Path) -> bytes | None:
+    return path.read_bytes() if path.is_file() else None

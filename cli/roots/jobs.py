@@ -1,0 +1,173 @@
+"""Run each root module in a process of its own, and keep its output together.
+
+A process has its own directory, environment and signal handlers, as `kl plan` has. It writes to a
+file, so that Terraform goes on if `kl` is killed. The oldest job's output appears as it is written.
+"""
+
+import os
+import signal
+import sys
+import tempfile
+import traceback
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from multiprocessing.connection import Connection, Pipe, wait
+from typing import IO, Final, NoReturn
+
+import click
+
+from cli.planning.hints import print_notice, print_output
+from cli.roots.root import Outcome, Root, Status
+from pyengine.errors import KilolockError
+
+# Asks the user whether to apply the plan that was just printed.
+Ask = Callable[[], bool]
+Work = Callable[[Ask], Outcome]
+
+_POLL_SECONDS: Final = 0.2
+
+
+@dataclass
+class _Job:
+    root: Root
+    title: str
+    pid: int
+    pipe: Connection
+    output: IO[bytes]
+    printed: int | None = None  # None: not even its title
+    is_asking: bool = False
+    is_done: bool = False
+
+
+class Jobs:
+    """The running processes. After a signal, `is_interrupted` is set and nothing is approved."""
+
+    def __init__(self, ask: Ask) -> None:
+        self._ask = ask
+        self._jobs: list[_Job] = []  # until all of their output is printed
+        self._is_prompting = False
+        self.is_interrupted = False
+
+    @property
+    def running(self) -> list[Root]:
+        """Return the roots that are at work."""
+        return [job.root for job in self._jobs if not job.is_done]
+
+    @contextmanager
+    def handling_signals(self) -> Iterator[None]:
+        """Let the jobs end in order. Ctrl-C reaches them by itself."""
+
+        def interrupt(number: int, _: object) -> None:
+            self.is_interrupted = True
+            for job in self._jobs:
+                if number == signal.SIGTERM and not job.is_done:
+                    with suppress(ProcessLookupError):
+                        os.kill(job.pid, number)
+            if self._is_prompting:
+                raise KeyboardInterrupt
+
+        self._interrupt = interrupt
+        before = {n: signal.signal(n, interrupt) for n in (signal.SIGINT, signal.SIGTERM)}
+        try:
+            yield
+        finally:
+            for job in self._jobs:  # only after an error of ours, such as a closed output
+                job.pipe.close()
+            for job in self._jobs:
+                if not job.is_done:
+                    os.waitpid(job.pid, 0)
+            for number, handler in before.items():
+                signal.signal(number, handler)
+
+    def start(self, root: Root, title: str, work: Work) -> None:
+        """Start a process for a root."""
+        ours, theirs = Pipe()
+        output = tempfile.TemporaryFile()  # noqa: SIM115 - closed when it is printed
+        sys.stdout.flush()
+        if pid := os.fork():
+            theirs.close()
+            self._jobs.append(_Job(root, title, pid, ours, output))
+            return
+        for pipe in (ours, *(job.pipe for job in self._jobs)):
+            pipe.close()
+        _serve(work, theirs, output)
+
+    def wait(self) -> list[tuple[Root, Outcome]]:
+        """Print and ask until at least one job has ended. Return those that have."""
+        # A request to the server resets this handler.
+        signal.signal(signal.SIGTERM, self._interrupt)
+        ended: list[tuple[Root, Outcome]] = []
+        while not ended:
+            active = [job for job in self._jobs if not job.is_done]
+            ready = wait([job.pipe for job in active], _POLL_SECONDS)
+            for job in (job for job in active if job.pipe in ready):
+                try:
+                    outcome = job.pipe.recv()
+                except (EOFError, OSError):
+                    outcome = Outcome(Status.FAILED, "its process was killed")
+                job.is_asking = outcome is None
+                if outcome is not None:
+                    os.waitpid(job.pid, 0)
+                    job.pipe.close()
+                    job.is_done = True
+                    ended.append((job.root, outcome))
+            self._print()
+        return ended
+
+    def _print(self) -> None:
+        while self._jobs:
+            job = self._jobs[0]
+            if job.printed is None:
+                print_output(f"\n=== {job.title}\n".encode())
+                job.printed = 0
+            while text := os.pread(job.output.fileno(), 1 << 20, job.printed):
+                print_output(text)
+                job.printed += len(text)
+            if job.is_asking:
+                job.is_asking = False
+                with suppress(OSError):
+                    job.pipe.send(self._prompt())
+            if not job.is_done:
+                return
+            self._jobs.pop(0).output.close()
+
+    def _prompt(self) -> bool:
+        try:
+            self._is_prompting = True
+            return not self.is_interrupted and self._ask()
+        except KeyboardInterrupt:
+            return False
+        finally:
+            self._is_prompting = False
+
+
+def _serve(work: Work, pipe: Connection, output: IO[bytes]) -> NoReturn:
+    """Do the work in the new process, and end it."""
+
+    def ask() -> bool:
+        sys.stdout.flush()
+        pipe.send(None)
+        return bool(pipe.recv())
+
+    try:
+        for number in (signal.SIGINT, signal.SIGTERM):
+            signal.signal(number, signal.default_int_handler)
+        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+        os.dup2(output.fileno(), 1)
+        os.dup2(output.fileno(), 2)
+        try:
+            outcome = work(ask)
+        except (KilolockError, OSError) as exc:
+            print_notice(str(exc))
+            outcome = Outcome(Status.FAILED, " ".join(str(exc).split()))
+        except (KeyboardInterrupt, EOFError, click.Abort, click.exceptions.Exit):
+            outcome = Outcome(Status.FAILED, "it was interrupted")
+        except Exception:  # noqa: BLE001 - the other roots go on
+            traceback.print_exc()
+            outcome = Outcome(Status.FAILED, "kl failed; see its output")
+        sys.stdout.flush()
+        sys.stderr.flush()
+        pipe.send(outcome)
+    finally:
+        os._exit(0)

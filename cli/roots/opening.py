@@ -1,0 +1,54 @@
+"""Let a process work in one root module, as if the user had started `kl` there."""
+
+import os
+import shlex
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from cli.output import escaped
+from cli.planning.root_module import RootModule
+from cli.roots.initialization import initialize
+from cli.roots.repository import Repository
+from cli.roots.root import Root
+from cli.terraform.binary import TerraformBinary, find_binary
+from pyengine.settings import Settings
+
+# They belong to one root module, so no root may inherit them.
+_OF_ONE_ROOT: Final = (
+    *("TF_HTTP_ADDRESS", "TF_HTTP_LOCK_ADDRESS", "TF_HTTP_UNLOCK_ADDRESS", "TF_DATA_DIR", "PWD"),
+)
+_PATHS: Final = ("TF_CLI_CONFIG_FILE", "TERRAFORM_CONFIG", "TF_PLUGIN_CACHE_DIR", "SSL_CERT_FILE")
+
+
+def prepare_environment(started_in: Path) -> None:
+    """Make the environment of this process fit every root module."""
+    for name in _OF_ONE_ROOT:
+        os.environ.pop(name, None)
+    for name in (*_PATHS, *["KL_IAC_BIN"] * ("/" in os.environ.get("KL_IAC_BIN", ""))):
+        if os.environ.get(name):
+            os.environ[name] = str(started_in / os.environ[name])
+
+
+class _Module(RootModule):
+    def __init__(
+        self, binary: TerraformBinary, settings: Settings, root: Root, shell: Path
+    ) -> None:
+        super().__init__(binary, settings)
+        self._data, self._shell = root.data, shell
+
+    def command(self, *args: str) -> str:
+        path = os.path.relpath(self.directory, self._shell)
+        data = "" if self._data == ".terraform" else f"TF_DATA_DIR={self._data} "
+        return data + escaped(shlex.join(["kl", *[f"-chdir={path}"] * (path != "."), *args]))
+
+
+def open_root(root: Root, repository: Repository, flags: Sequence[str]) -> RootModule:
+    """Change into a root and initialize it. The caller ends with `runs.close()`."""
+    settings = repository.servers.settings(root)
+    binary = find_binary(root.directory, root.directory, settings)  # as the survey has
+    os.chdir(root.directory)
+    os.environ["TF_DATA_DIR"] = root.data
+    for_init = [flag for flag in flags if flag.startswith(("-var", "-no-color"))]
+    initialize(root, binary, for_init, exists=bool(repository.heads[root].version_no))
+    return _Module(binary, settings, root, repository.started_in)

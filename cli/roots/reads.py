@@ -1,0 +1,78 @@
+"""What the `terraform_remote_state` data sources of a configuration read."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cached_property
+
+from cli.configuration.addresses import Node, parent
+from cli.configuration.readers import Readers
+from cli.configuration.remote_states import outputs_read, remote_states
+from cli.roots.address import Address
+from cli.roots.checkout import Checkout
+from cli.roots.values import UNKNOWN, Value, Values, arguments
+from cli.terraform.plan_file import Plan
+
+
+@dataclass(frozen=True)
+class Read:
+    """One instance of a data source. outputs: those that are used, or None for all."""
+
+    node: Node
+    backend: Value
+    config: Value
+    outputs: set[str] | None
+
+    @property
+    def url(self) -> Value:
+        """Return the address of an `http` backend, None for another backend, or UNKNOWN."""
+        if isinstance(self.backend, str) and self.backend != "http":
+            return None
+        is_known = self.backend == "http" and isinstance(self.config, dict)
+        url = self.config.get("address") if is_known else None
+        return url if isinstance(url, str) else UNKNOWN
+
+    @cached_property
+    def address(self) -> Address | None:
+        """Return the state, if it is known and in Kilolock."""
+        return Address.parse(self.url)
+
+
+def find_reads(checkout: Checkout) -> list[Read]:
+    """Return the reads of the root module and of its local modules."""
+    found, readers = [], None
+    for node in remote_states(checkout):
+        readers = readers or Readers(checkout)
+        given, outputs = (
+            arguments(checkout.module(node.module), node.key),
+            outputs_read(readers, node),
+        )
+        for module in _instances(checkout, node.module):
+            for values in module.instances(given):
+                backend, config = (
+                    values.of(given.get(name, "?")) for name in ("backend", "config")
+                )
+                found.append(Read(node, backend, config, outputs))
+    return found
+
+
+def _instances(checkout: Checkout, module: str) -> Iterator[Values]:
+    if not module:
+        yield Values(checkout, checkout.variables)
+        return
+    call = parent(module)
+    given = arguments(checkout.module(call.module), call.key)
+    for outer in _instances(checkout, call.module):
+        for caller in outer.instances(given):
+            yield Values(checkout, checkout.variables, module, caller)
+
+
+def planned_urls(nodes: list[Node], plan: Plan) -> set[str]:
+    """Return the addresses that Terraform has read for some data sources during a plan."""
+    urls = set()
+    for values in (values for node in nodes for values in plan.state.values(node)):
+        config = values.get("config") or {}
+        if config.keys() == {"value", "type"}:  # as a state stores a dynamic value
+            config = config["value"] or {}
+        if values.get("backend") == "http":
+            urls.add(str(config.get("address")))
+    return urls

@@ -1,0 +1,229 @@
+"""The selected root modules with their states, and which of them follow which."""
+
+import os
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from fnmatch import fnmatchcase
+from graphlib import CycleError, TopologicalSorter
+from pathlib import Path, PurePosixPath
+
+from msgspec.structs import replace
+
+from cli.output import shorten
+from cli.roots.address import Address
+from cli.roots.discovery import discover
+from cli.roots.root import Root
+from cli.roots.servers import Head, Servers, Wanted, recorded_path
+from pyengine.errors import KilolockError
+from pyengine.settings.trust import same_server
+
+
+class Repository:
+    """`roots` is in an order in which they can be applied. One with an `error` is never planned.
+
+    heads: the state of each root. upstream: the outputs of each state that a root reads, where the
+    token may see them. follows: the roots that must come first. late: the roots whose order is
+    unknown, and those that follow them. warnings: about what is not covered.
+    """
+
+    def __init__(
+        self,
+        top: Path,
+        started_in: Path,
+        servers: Servers,
+        flags: Sequence[str],
+        only: Sequence[str] = (),
+        exclude: Sequence[str] = (),
+    ) -> None:
+        """Find the roots below `top`. started_in: the user's shell. Raises KilolockError."""
+        self.top, self.started_in, self.servers = top, started_in, servers
+        found = discover(top, flags)
+        if not found.roots:
+            others = "".join(f"; {line}" for line in _uncovered(found.uncovered, (), ()))
+            raise KilolockError(
+                "invalid_request", f"no root module below {top} has a Kilolock backend{others}"
+            )
+        names = [root.name for root in found.roots]
+        _require_matches("-only", only, names)
+        _require_matches("-exclude", exclude, [*names, *found.uncovered])
+        self._all = [root for root in found.roots if not _matches(root.name, exclude)]
+        self.roots = [root for root in self._all if not only or _matches(root.name, only)]
+        self.heads: dict[Root, Head] = {}
+        self.upstream: dict[Address, Head] = {}
+        self._names: dict[tuple[str, str], str] = {}  # as the server calls each state
+        self._on_server: dict[str, Root] = {}
+        self._ask_for_states()
+        self._by_state: dict[str, list[Root]] = defaultdict(list)
+        for root in self._all:
+            if root.address:
+                self._by_state[self.canonical(root.address).state].append(root)
+        self._selected = set(self.roots)
+        self._refuse_shared_states()
+        self.follows = {root: self._predecessors(root, found.roots) for root in self.roots}
+        self._sort()
+        self.warnings = _uncovered(found.uncovered, only, exclude)
+        self.id, recorded = servers.siblings(self.heads)
+        self.warnings += self._lost(recorded, found.roots)
+
+    def canonical(self, address: Address) -> Address:
+        """Return an address with the shortest name of its state."""
+        return replace(
+            address, state=self._names.get((address.server, address.state), address.state)
+        )
+
+    def writers(self, address: Address | None) -> list[Root]:
+        """Return the selected roots that write the outputs at an address.
+
+        A server that no backend names may be another name of one that does, so it matches all.
+        """
+        if address is None:
+            return []
+        address = self.canonical(address)
+        is_named = address.server in self._on_server
+        return [
+            root
+            for root in self._by_state.get(address.state, ())
+            if root in self._selected and root.address
+            for own in [self.canonical(root.address)]
+            if own.overlaps(address if is_named else replace(address, server=own.server))
+        ]
+
+    def _wanted_by(self, roots: Iterable[Root]) -> list[Wanted]:
+        """Return the states that some roots read, each with a root that can reach its server."""
+        found = {}
+        for root in roots:
+            for address in filter(None, (read.address for read in root.reads)):
+                if other := self._client_for(root, address):
+                    found[address] = other
+        return [(root, address) for address, root in found.items()]
+
+    def _client_for(self, reader: Root, address: Address) -> Root | None:
+        """Return a root whose credentials are for the server of an address."""
+        is_own = reader.address and reader.address.server == address.server
+        return reader if is_own else self._on_server.get(address.server)
+
+    def ask_for_outputs(self, roots: Iterable[Root]) -> None:
+        """Fill `upstream` for some readers."""
+        wanted = self._wanted_by(roots)
+        for (_, address), head in zip(
+            wanted, self.servers.heads(wanted, outputs=True), strict=True
+        ):
+            self.upstream.pop(address, None)
+            if isinstance(head, Head):
+                self.upstream[address] = head
+                self._names[address.server, address.state] = head.name
+
+    def unchanged_head(self, root: Root) -> Head | None:
+        """Return a root's state, unless it or an upstream state differs from what we knew."""
+        assert root.address is not None
+        wanted = self._wanted_by([root])
+        (head,) = self.servers.heads([(root, root.address)], outputs=False)
+        before = [self.upstream.get(address) for _, address in wanted]
+        if not isinstance(head, Head) or head.digest != self.heads[root].digest:
+            return None
+        return head if self.servers.heads(wanted, outputs=True) == before else None
+
+    def _ask_for_states(self) -> None:
+        named = self.servers.named
+        for root in self.roots:
+            if named and not root.error and not same_server(root.url, named):
+                root.error = "its backend is on another server than KL_STATE_URL or -state-url"
+        wanted = [(root, root.address) for root in self.roots if root.address and not root.error]
+        heads = self.servers.heads(wanted, outputs=False)
+        for (root, address), head in zip(wanted, heads, strict=True):
+            self._on_server.setdefault(address.server, root)
+            if isinstance(head, Head):
+                self.heads[root] = head
+                self._names[address.server, address.state] = head.name
+            elif head.code == "forbidden":  # with outputs:read, Terraform would see no resources
+                root.error = f"the token lacks state:read for {address}: {head.message}"
+            else:
+                root.error = head.message
+        self.ask_for_outputs(self.heads)
+
+    def _refuse_shared_states(self) -> None:
+        for roots in self._by_state.values():
+            addresses = {root: self.canonical(root.address) for root in roots if root.address}
+            for root, own in addresses.items():
+                others = [o.name for o in addresses if o is not root and own.overlaps(addresses[o])]
+                if others:
+                    root.error = (
+                        f"it shares the state {own.state} with {shorten(others)}; give each root a"
+                        " state or a slice of its own"
+                    )
+
+    def _predecessors(self, root: Root, discovered: Sequence[Root]) -> list[Root]:
+        found = [other for read in root.reads for other in self.writers(read.address)]
+        for path in root.after:
+            named = [other for other in discovered if other.is_named_by(path)]
+            if not named and (path.is_relative_to(self.top) or not _exists(path)):
+                name = os.path.relpath(path, self.top)
+                root.error = f"after in .kl.toml names {name}, which has no root module"
+            found += filter(self._selected.__contains__, named)
+        return [other for other in dict.fromkeys(found) if other is not root]
+
+    def _sort(self) -> None:
+        while True:
+            try:
+                ordered = list(TopologicalSorter(self.follows).static_order())
+                break
+            except CycleError as exc:
+                cycle: list[Root] = exc.args[1]
+                for root in cycle:
+                    self.follows[root] = []
+                    root.error = (
+                        f"it is in a cycle: {' -> '.join(each.name for each in cycle)}; remove a"
+                        " dependency, or leave out one root with -exclude"
+                    )
+        self.late: set[Root] = set()
+        depth: dict[Root, int] = {}
+        for root in ordered:
+            depth[root] = max((depth[other] + 1 for other in self.follows[root]), default=0)
+            if root.has_unknown_reads or not self.late.isdisjoint(self.follows[root]):
+                self.late.add(root)
+        self.roots.sort(key=lambda root: (root in self.late, depth[root]))
+
+    def _lost(self, recorded: dict[Address, str], discovered: Sequence[Root]) -> list[str]:
+        """Name the states that were planned from a directory below, and have no root now."""
+        present = {self.canonical(root.address) for root in discovered if root.address}
+        # An address that cannot be read now may still be that one.
+        unknown = {recorded_path(r.directory, self.top) for r in discovered if not r.address}
+        top = recorded_path(self.top, self.top)
+        return [
+            f"the state {address} has no root module in this checkout; it was in {directory}."
+            " Nothing is destroyed for it"
+            for address, directory in recorded.items()
+            if address not in present
+            and directory not in unknown
+            and PurePosixPath(directory).is_relative_to(top)
+        ]
+
+
+def _exists(path: Path) -> bool:
+    return path.is_dir() or Path(str(path).rpartition(":")[0] or path).is_dir()
+
+
+def _matches(name: str, patterns: Sequence[str]) -> bool:
+    """Tell whether a pattern means a root, its directory, or a directory above."""
+    return any(
+        fnmatchcase(name, os.path.normpath(pattern) + ending) or name == pattern
+        for pattern in patterns
+        for ending in ("", "/*", ":*")
+    )
+
+
+def _require_matches(flag: str, patterns: Sequence[str], names: Sequence[str]) -> None:
+    for pattern in patterns:
+        if not any(_matches(name, [pattern]) for name in names):
+            raise KilolockError(
+                "invalid_request",
+                f"{flag} {pattern} matches no root module; -list shows their names",
+            )
+
+
+def _uncovered(found: dict[str, str], only: Sequence[str], exclude: Sequence[str]) -> list[str]:
+    by_reason = defaultdict(list)
+    for name, reason in found.items():
+        if not _matches(name, exclude) and (not only or _matches(name, only)):
+            by_reason[reason].append(name)
+    return [f"not covered ({reason}): {', '.join(names)}" for reason, names in by_reason.items()]

@@ -1,0 +1,118 @@
+"""One root module of a repository, and what became of it."""
+
+from dataclasses import dataclass, field
+from enum import Enum
+from functools import cached_property
+from pathlib import Path
+from typing import Any, Final
+
+from cli.roots.address import Address
+from cli.roots.checkout import Checkout
+from cli.roots.reads import Read, find_reads
+from cli.roots.values import UNKNOWN
+from pyengine.backend_block import initialized_backend
+
+ADDRESS_ARGUMENTS: Final = ("address", "lock_address", "unlock_address")
+
+
+@dataclass(eq=False)
+class Root:
+    """A directory with one state.
+
+    name: its path, with ":NAME" if it is declared. data: its TF_DATA_DIR, relative to it. flags:
+    its declared variables. backend: the arguments that it must be initialized with; `overrides` are
+    those that its backend block lacks. after: the paths that it is declared to follow.
+    error: why it cannot be planned.
+    """
+
+    name: str
+    directory: Path
+    data: str = ".terraform"
+    flags: list[str] = field(default_factory=list)
+    backend: dict[str, Any] = field(default_factory=dict, repr=False)
+    overrides: dict[str, str] = field(default_factory=dict, repr=False)
+    after: list[Path] = field(default_factory=list)
+    checkout: Checkout | None = None
+    address: Address | None = None
+    error: str | None = None
+
+    @property
+    def url(self) -> str:
+        """Return its backend address."""
+        return str(self.backend["address"])
+
+    @cached_property
+    def reads(self) -> list[Read]:
+        """Return its `terraform_remote_state` data sources."""
+        return find_reads(self.checkout) if self.checkout else []
+
+    @cached_property
+    def has_unknown_reads(self) -> bool:
+        """Tell whether it may read states that we cannot name."""
+        is_unreadable = bool(self.checkout and (self.checkout.problem or self.checkout.unreadable))
+        return is_unreadable or any(read.url is UNKNOWN for read in self.reads)
+
+    def recorded_backend(self) -> dict[str, Any] | None:
+        """Return what `init` recorded in its data directory, if that is for its own state."""
+        record = initialized_backend(self.directory, {"TF_DATA_DIR": self.data}) or {}
+        for name in ADDRESS_ARGUMENTS:
+            found = record.get(name)
+            if found != self.backend.get(name, found) or (
+                found and Address.of_lock(found) != Address.parse(self.url)
+            ):
+                return None
+        return record
+
+    def is_named_by(self, path: Path) -> bool:
+        """Tell whether an absolute path is the root's name, its directory, or one above."""
+        _, colon, name = self.name.rpartition(":")
+        return self.directory.is_relative_to(path) or (
+            bool(colon) and str(path) in (f"{self.directory}:{name}", f"{self.directory}/.:{name}")
+        )
+
+
+class Status(Enum):
+    """What became of a root, in the order of the final table."""
+
+    CHANGED = "changes"
+    APPLIED = "applied"
+    REFRESHED = "refreshed"
+    FAILED = "failed"
+    WAITING = "waiting"
+    NOT_RUN = "not run"
+    UNCHANGED = "unchanged"
+    SKIPPED = "skipped"
+
+    @property
+    def is_unfinished(self) -> bool:
+        """Tell whether readers cannot know what the root's outputs will be."""
+        return self in (Status.FAILED, Status.WAITING, Status.NOT_RUN)
+
+
+@dataclass(frozen=True)
+class Output:
+    """The planned value of an output, as the plan file has it: its type in JSON, and its value.
+
+    typed: None if the output is removed or null, and an extension of msgpack if nothing is known.
+    """
+
+    typed: Any = field(repr=False)
+    is_sensitive: bool
+
+
+@dataclass
+class Outcome:
+    """The result of one root. Only `outputs` has values.
+
+    rows: the changes in Markdown. outputs: those that change; None stands for a value that we
+    cannot read. urls: the stored states that Terraform has read.
+    could_skip: only data sources keep it from being skipped.
+    """
+
+    status: Status
+    detail: str = ""
+    rows: list[str] = field(default_factory=list)
+    notices: list[str] = field(default_factory=list)
+    outputs: dict[str, Output | None] = field(default_factory=dict)
+    urls: set[str] = field(default_factory=set, repr=False)
+    could_skip: bool = False

@@ -1,0 +1,73 @@
+"""Go through the root modules in their order, several at a time."""
+
+from collections import deque
+from collections.abc import Callable
+from graphlib import TopologicalSorter
+
+from cli.roots.jobs import Ask, Jobs, Work
+from cli.roots.repository import Repository
+from cli.roots.root import Outcome, Root, Status
+
+# Returns the outcome of a root that needs no process, or else the work for one.
+Decide = Callable[[Root], Outcome | Work]
+
+
+def run_roots(
+    repository: Repository,
+    decide: Decide,
+    outcomes: dict[Root, Outcome],
+    ask: Ask,
+    *,
+    most_jobs: int,
+    fail_fast: bool,
+) -> bool:
+    """Fill `outcomes`, in the order in which roots end. Return whether a signal stopped the run."""
+    # None stands for all roots whose order is known. The others wait for them.
+    graph: dict[Root | None, list[Root | None]] = {
+        root: [*repository.follows[root], *[None] * (root in repository.late)]
+        for root in repository.roots
+    }
+    graph[None] = [root for root in repository.roots if root not in repository.late]
+    sorter, jobs = TopologicalSorter(graph), Jobs(ask)
+    sorter.prepare()
+    ready: deque[tuple[Root, Work]] = deque()
+    has_failed = any(root.error for root in repository.roots)
+
+    def end(root: Root, outcome: Outcome) -> None:
+        nonlocal has_failed
+        outcomes[root] = outcome
+        has_failed |= outcome.status is Status.FAILED
+        sorter.done(root)
+
+    with jobs.handling_signals():
+        while sorter.is_active():
+            found = sorter.get_ready()
+            for root in found:
+                if root is None:
+                    sorter.done(None)
+                    continue
+                step = Outcome(Status.FAILED, root.error) if root.error else decide(root)
+                if isinstance(step, Outcome):
+                    end(root, step)
+                else:
+                    ready.append((root, step))
+            is_stopped = jobs.is_interrupted or (fail_fast and has_failed)
+            if ready and is_stopped:
+                cause = "kl was interrupted" if jobs.is_interrupted else "-fail-fast"
+                end(ready.popleft()[0], Outcome(Status.NOT_RUN, cause))
+            elif len(jobs.running) < most_jobs and (job := _take_next(ready, jobs.running)):
+                number = len(outcomes) + len(jobs.running) + 1
+                jobs.start(job[0], f"{job[0].name} ({number} of {len(repository.roots)})", job[1])
+            elif not found:
+                for root, outcome in jobs.wait():
+                    end(root, outcome)
+    return jobs.is_interrupted
+
+
+def _take_next(ready: deque[tuple[Root, Work]], running: list[Root]) -> tuple[Root, Work] | None:
+    """The states of one directory share its lock file, its generated files and errored.tfstate."""
+    busy = {root.directory for root in running}
+    found = next((job for job in ready if job[0].directory not in busy), None)
+    if found:
+        ready.remove(found)
+    return found

@@ -1,0 +1,173 @@
+"""Ask the servers about all root modules at once."""
+
+import os
+import uuid
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from operator import methodcaller
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import parse_qsl, urlsplit
+
+import msgspec
+from msgspec import Struct
+
+from cli import client
+from cli.configuration.data_files import repository_of
+from cli.http_client import HttpClient, open_http
+from cli.roots.address import Address
+from cli.roots.root import ADDRESS_ARGUMENTS, Root
+from pyengine.errors import KilolockError
+from pyengine.settings import Settings, load, split_state_url
+from pyengine.settings.project_file import find_project_file
+from pyengine.settings.trust import is_vouched_for, same_server
+
+# A root, whose credentials are used, and the state that it needs.
+Wanted = tuple[Root, Address]
+
+_BATCH: Final = 500
+# They are about one of the states in a request.
+_OF_ONE: Final = (
+    *("forbidden", "invalid_request", "slice_not_found", "environment_not_found"),
+    "unsupported_capability",
+)
+
+
+class Head(Struct, frozen=True):
+    """A row of kl.state_heads."""
+
+    name: str
+    version_no: int
+    digest: str | None
+    outputs: dict[str, str] | None
+
+
+class Servers:
+    """The settings of each root, and the requests that cover many roots."""
+
+    def __init__(self, options: Mapping[str, object], *, runs_terraform: bool) -> None:
+        """options: from the command line. runs_terraform: it sends TF_HTTP_PASSWORD anyway."""
+        self._options, self._env, self._runs_terraform = options, dict(os.environ), runs_terraform
+        self.named = str(options.get("state_url") or self._env.get("KL_STATE_URL") or "")
+        if self.named and split_state_url(self.named)[1]:
+            raise KilolockError(
+                "invalid_configuration",
+                "with -recursive, KL_STATE_URL and -state-url can name only a server, not a state",
+            )
+        self._keys: dict[Root, str] = {}
+        self._settings: dict[str, Settings] = {}
+
+    def settings(self, root: Root) -> Settings:
+        """Return the settings that `kl plan` would have in an initialized root."""
+        return replace(self._settings[self._key(root)], state_url=root.url)
+
+    def _key(self, root: Root) -> str:
+        """Return a text that is equal for the roots that share credentials and a .kl.toml."""
+        if root not in self._keys:
+            assert root.address is not None
+            backend = (root.recorded_backend() or {}) | root.backend
+            parts = urlsplit(root.url)
+            key = self._keys[root] = repr((
+                (root.address.server, parts.netloc, find_project_file(root.directory)),
+                [pair for pair in parse_qsl(parts.query) if pair[0] != "slice"],
+                sorted(pair for pair in backend.items() if pair[0] not in ADDRESS_ARGUMENTS),
+            ))  # fmt: skip
+            if key not in self._settings:
+                self._settings[key] = self._load(root, backend)
+        return self._keys[root]
+
+    def _load(self, root: Root, backend: Mapping[str, Any]) -> Settings:
+        """Withhold the user's token from a server that only the directory names."""
+        env = self._env
+        found = load(self._options, env=env, cwd=root.directory, of_folder=True, recorded=backend)
+        if found.token_is_trusted or same_server(root.url, self.named):
+            return found
+        inherited = self._runs_terraform or is_vouched_for(root.url, env)
+        own = backend.get("password") or (env.get("TF_HTTP_PASSWORD") if inherited else None)
+        return replace(found, token=own, token_withheld=bool(found.token) and found.token != own)
+
+    def heads(self, wanted: Sequence[Wanted], *, outputs: bool) -> list[Head | KilolockError]:
+        """Return how each state is now. outputs: only these, for which `outputs:read` is enough."""
+
+        def arguments(numbers: Sequence[int]) -> dict[str, Any]:
+            return {"slices": [wanted[n][1].slice for n in numbers], "outputs": outputs}
+
+        rows = self._ask("state_heads", wanted, arguments)
+        return [r if isinstance(r, KilolockError) else msgspec.convert(r, Head) for r in rows]
+
+    def match(self, wanted: Sequence[Wanted], digests: Sequence[str]) -> list[bool]:
+        """Tell for each digest whether its state has a root receipt with it."""
+        rows = self._ask(
+            "match_root_receipts", wanted, lambda ns: {"digests": [digests[n] for n in ns]}
+        )
+        return [row is True for row in rows]
+
+    def siblings(self, roots: Iterable[Root]) -> tuple[str, dict[Address, str]]:
+        """Return the repository's ID, and the recorded directory of each of its states."""
+        wanted = [(root, root.address) for root in roots if root.address]
+        repositories, found = Counter[str](), {}
+        for numbers in self._groups(wanted):
+            root, first = wanted[numbers[0]]
+            states = [wanted[number][1].state for number in numbers]
+            try:
+                call = methodcaller("call", "sibling_roots", {"states": states})
+                rows = client.decode(self._use(root, call))
+            except KilolockError as exc:
+                if exc.code != "forbidden":  # a token for a slice sees no other state
+                    raise
+                continue
+            repositories.update(row["repository"] for row in rows)
+            found |= {Address(first.server, r["name"], r["slice"]): r["directory"] for r in rows}
+        return next((name for name, _ in repositories.most_common(1)), str(uuid.uuid4())), found
+
+    def _ask(
+        self,
+        function: str,
+        wanted: Sequence[Wanted],
+        arguments: Callable[[Sequence[int]], dict[str, Any]],
+    ) -> list[Any]:
+        """Return one element or error for each state. A refused request is split to find it."""
+        results: dict[int, Any] = {}
+
+        async def ask(server: HttpClient, numbers: Sequence[int]) -> list[Any]:
+            if len(numbers) <= _BATCH:
+                given = {"states": [wanted[n][1].state for n in numbers]} | arguments(numbers)
+                try:
+                    return list(client.decode(await server.call(function, given)))
+                except KilolockError as exc:
+                    if exc.code not in _OF_ONE:
+                        raise
+                    if len(numbers) == 1:
+                        return [exc]
+            half = len(numbers) // 2
+            return await ask(server, numbers[:half]) + await ask(server, numbers[half:])
+
+        for group in self._groups(wanted):
+            try:
+                rows = self._use(wanted[group[0]][0], partial(ask, numbers=group))
+            except KilolockError as exc:
+                rows = [exc] * len(group)
+            results |= zip(group, rows, strict=True)
+        return [results[number] for number in range(len(wanted))]
+
+    def _groups(self, wanted: Sequence[Wanted]) -> list[list[int]]:
+        """Return the positions that can share a request. An environment may have its database."""
+        groups = defaultdict(list)
+        for number, (root, address) in enumerate(wanted):
+            groups[self._key(root), address.environment].append(number)
+        return list(groups.values())
+
+    def _use(self, root: Root, work: Callable[[HttpClient], Any]) -> Any:  # noqa: ANN401
+        async def connected() -> Any:  # noqa: ANN401
+            async with open_http(self.settings(root)) as server:
+                return await work(server)
+
+        return client.run(connected)
+
+
+def recorded_path(directory: Path, top: Path) -> str:
+    """Return a directory as the server records it: relative to the git checkout, if any."""
+    repository = repository_of(top)
+    return (directory.relative_to(repository) if repository else directory).as_posix()

@@ -1,0 +1,86 @@
+"""Decide for all root modules at once which of them `-changed` need not plan."""
+
+from collections.abc import Sequence
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from cli.roots import skipping
+from cli.roots.repository import Repository
+from cli.roots.root import Root
+from cli.roots.servers import recorded_path
+from cli.terraform.binary import TerraformBinary, find_binary
+from pyengine.errors import KilolockError
+
+# A version manager runs another release in each directory, depending on these.
+_VERSION_FILES: Final = (
+    *(".terraform-version", ".opentofu-version", ".tool-versions", ".tfswitchrc"),
+    *("mise.toml", ".mise.toml"),
+)
+
+
+class Survey:
+    """reasons: why each root must be planned, or None. relying: its skip needs assume_unchanged."""
+
+    def __init__(self, repository: Repository, *, changed: bool) -> None:
+        """A root whose inputs cannot be read gets an error."""
+        self._repository = repository
+        self._releases: dict[object, str] = {}
+        self._version_files = cache(self._read_version_files)
+        self.inputs: dict[Root, skipping.Inputs] = {}
+        self.reasons: dict[Root, str | None] = dict.fromkeys(
+            repository.roots, "-changed is not given"
+        )
+        self.relying: set[Root] = set()
+        for root in repository.roots if changed else ():
+            try:
+                if root.checkout and not root.error:
+                    settings = repository.servers.settings(root)
+                    binary = self._with_release(
+                        find_binary(root.directory, root.directory, settings)
+                    )
+                    self.inputs[root] = skipping.read_inputs(
+                        root, root.checkout, root.checkout.variables, binary, settings
+                    )
+            except (KilolockError, OSError) as exc:
+                root.error = str(exc)
+        self._judge(list(self.inputs))
+
+    def judge_again(self, root: Root) -> None:
+        """Decide with the outputs that an apply has just written."""
+        self._repository.ask_for_outputs([root])
+        self._judge([root] if root in self.inputs else [])
+
+    def _judge(self, roots: Sequence[Root]) -> None:
+        repository, digests = self._repository, {}
+        for root in roots:
+            head, inputs = repository.heads[root], self.inputs[root]
+            self.relying.discard(root)
+            self.reasons[root] = reason = (
+                inputs.reason
+                or skipping.find_unusable_state(head)
+                or skipping.find_unseen_read(root, repository.upstream)
+            )
+            if not reason:
+                place = recorded_path(root.directory, repository.top)
+                digests[root] = skipping.digests(root, place, inputs, head, repository.upstream)
+        wanted = [(root, root.address) for root in digests if root.address for _ in digests[root]]
+        matched = iter(repository.servers.match(wanted, [d for ds in digests.values() for d in ds]))
+        for root, own in digests.items():
+            *found, relies = [next(matched) for _ in own]
+            self.reasons[root] = None if found[-1] else skipping.REASONS[found.index(False)]
+            if found[-1] and relies:
+                self.relying.add(root)
+
+    def _with_release(self, binary: TerraformBinary) -> TerraformBinary:
+        """Run `terraform version` once, and not for each root."""
+        key = (binary.path, self._version_files(binary.directory))
+        if key not in self._releases:
+            self._releases[key] = binary.release
+        vars(binary)["release"] = self._releases[key]
+        return binary
+
+    def _read_version_files(self, directory: Path) -> tuple[bytes, ...]:
+        above = self._version_files(directory.parent) if directory != directory.parent else ()
+        files = (directory / name for name in _VERSION_FILES)
+        return (*above, *(file.read_bytes() for file in files if file.is_file()))

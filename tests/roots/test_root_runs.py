@@ -1,0 +1,155 @@
+"""kl plan -recursive and kl apply -recursive: order, failures, data directories and reports."""
+
+import json
+import shutil
+import signal
+from types import SimpleNamespace
+
+import pytest
+
+from cli.roots import report
+from cli.roots.root import Outcome, Root, Status
+from tests.support.scoped_plans import install_providers
+from tests.support.waiting import wait_for
+
+FAILS = 'provisioner "local-exec" { command = "test -e ../cured" }'
+
+
+def stored(service, repository, name):
+    found = service.backend(f"{repository.prefix}/{name}").get()
+    return {k: v["value"] for k, v in found.json()["outputs"].items()} if found.is_success else None
+
+
+@pytest.mark.slow
+def test_dependents_of_a_failure_are_skipped_and_a_second_run_finishes(repository, service):
+    repository.root("a", f'R "a" {{\n{FAILS}\n}}\noutput "id" {{ value = T.a.id }}')
+    repository.root("b", 'READ(a)\noutput "id" { value = O.a.id }')
+    repository.root("c", 'output "id" { value = 1 }')
+    done = repository.apply("-fail-fast -jobs=1", 1)
+    assert (done.table["c"], done.planned) == (("not run", "-fail-fast"), {"a"})
+
+    done = repository.kl("apply -recursive -auto-approve -jobs=3", 1)
+    assert list(done.table.items()) == [
+        ("c", ("applied", "1 output")),
+        ("a", ("failed", "the apply failed")),
+        ("b", ("not run", "a failed")),
+    ]
+    sections = {part.split()[0]: part for part in done.out.split("\n=== ")[1:]}
+    assert ("local-exec" in sections["a"], "local-exec" in sections["c"]) == (True, False)
+
+    (repository.top / "cured").touch()
+    done = repository.kl("apply -recursive -changed -jobs=1", 1, answers="yes\nno\n")
+    assert done.results == {"a": "applied", "b": "not run"}
+    assert (done.out.count("Only 'yes'"), stored(service, repository, "b")) == (2, None)
+    assert "init" not in done.runs["c"]
+    assert repository.apply().results == {"b": "applied"}
+    assert stored(service, repository, "b") == stored(service, repository, "a")
+
+    shutil.rmtree(repository.top / "c")
+    done = repository.apply("-allow-removed")
+    assert f"the state {repository.prefix}/c has no root module" in done.err
+    assert stored(service, repository, "c") == {"id": 1}
+    assert (
+        "no root module"
+        not in repository.kl(f"-chdir={repository.top}/a plan -recursive -list").err
+    )
+
+
+@pytest.mark.slow
+@pytest.mark.opentofu
+def test_each_state_of_a_directory_is_its_own_root(repository, service):
+    repository.root("net", 'variable "env" {}\nR "a" {}\noutput "env" { value = var.env }')
+    repository.write("net/backend.tf", 'terraform {\nbackend "http" {}\n}')
+    repository.write("net/dev.tfvars", 'env = "dev"')
+    repository.root(
+        "app",
+        'variable "env" { default = "prod" }\noutput "env" { value = O.net.env }\n'
+        'data "terraform_remote_state" "net" {\nbackend = "http"\n'
+        'config = { address = "STATES/net-${var.env}" }\n}',
+    )
+    table = '[[root]]\ndirectory = "net"\nname = "{0}"\naddress = "STATES/net-{0}"\n{1}\n'
+    repository.write(
+        ".kl.toml",
+        table.format("dev", 'var_files = ["dev.tfvars"]')
+        + table.format("prod", 'variables = { env = "prod" }'),
+    )
+    names = ("TF_HTTP_ADDRESS", "TF_HTTP_LOCK_ADDRESS", "TF_HTTP_UNLOCK_ADDRESS")
+    inherited = dict.fromkeys(names, repository.address("wrong"))
+    repository.apply(**inherited, TF_DATA_DIR=str(repository.top / "shared"))
+    assert {n: stored(service, repository, n) for n in ("net-dev", "net-prod", "app", "wrong")} == {
+        "net-dev": {"env": "dev"},
+        "net-prod": {"env": "prod"},
+        "app": {"env": "prod"},
+        "wrong": None,
+    }
+    assert repository.listed()["app"]["after"] == ["net:prod"]
+
+    # The data directory is initialized for the old address.
+    repository.root("app", 'output "env" { value = 1 }', repository.address("renamed"))
+    assert "migrate the state" in repository.apply("-only app", 1).table["app"][1]
+    repository.clean()
+    other = f"-backend-config=address={repository.address('net-dev')}"
+    done = repository.apply("-only app", 1, TF_CLI_ARGS_init=other)
+    assert ("another address" in done.table["app"][1], done.runs) == (True, {"app": ["init"]})
+
+
+@pytest.mark.slow
+def test_a_provider_is_installed_once(repository):
+    install_providers(repository.terraform, "random")
+    for name in "ab":
+        repository.root(name, 'resource "random_pet" "a" {}')
+    done = repository.plan("-jobs=2 -detailed-exitcode", 2)
+    assert done.out.count("providers lock") == 2
+    cache = repository.terraform.folder / ".cache/kilolock/plugins"
+    packages = [*repository.top.glob("*/.terraform/providers/*/hashicorp/random/*/*")]
+    assert [path.readlink().is_relative_to(cache) for path in packages] == [True, True]
+
+
+@pytest.mark.slow
+def test_a_root_of_unknown_order_goes_last(repository, service):
+    reader = (
+        'data "terraform_remote_state" "up" {\nbackend = "http"\n'
+        'config = { address = trimspace("STATES/%s") }\n}\noutput "v" { value = O.up.v }'
+    )
+    repository.root("a", reader % "z")
+    repository.root("z", 'output "v" { value = "one" }')
+    done = repository.apply()
+    assert "the order is unknown for a" in done.err
+    repository.edit("z/main.tf", "one", "two")
+    assert repository.plan().table["a"] == ("changes", "1 output (preview after z)")
+    repository.root("a", reader % "%7A")
+    assert repository.plan("-detailed-exitcode", 2).results["a"] == "waiting"
+    repository.edit("z/main.tf", '"two"', "var.missing")
+    repository.edit("a/main.tf", 'output "v"', 'output "w"')
+    assert repository.apply(code=1).results == {"z": "failed", "a": "not run"}
+    assert stored(service, repository, "a") == {"v": "one"}
+
+
+@pytest.mark.slow
+def test_sigterm_lets_terraform_end_in_order(repository, service):
+    waits = 'provisioner "local-exec" { command = "touch ../started; exec tail -f /dev/null" }'
+    repository.root("a", f'R "a" {{\n{waits}\n}}')
+    repository.root("b", 'R "a" {}')
+    with repository.client().running("apply", "-recursive", "-auto-approve", "-jobs=1") as running:
+        wait_for((repository.top / "started").exists)
+        running.process.send_signal(signal.SIGTERM)
+        done = running.finish()
+    assert (done.exit_code, "2 roots: 1 failed, 1 not run" in done.out) == (1, True), done.out
+    assert service.call("state_status", state=f"{repository.prefix}/a")["locks"] == []
+    assert "tainted" in json.dumps(service.backend(f"{repository.prefix}/a").get().json())
+
+
+def test_the_summary_fits_into_a_comment(tmp_path):
+    rows = [f"| create | `terraform_data.größe[{number}]` |  |" for number in range(500)]
+    outcomes = {
+        Root(f"apps/service-{number}", tmp_path): Outcome(Status.CHANGED, "500 to create", rows)
+        for number in range(1000)
+    }
+    outcomes[Root("last", tmp_path)] = Outcome(Status.FAILED, "the plan | failed")
+    text = report.as_markdown(
+        "Plan", SimpleNamespace(roots=list(outcomes)), outcomes, ["x" * 999] * 99
+    )
+    assert 25_000 < len(text.encode()) < 32_000
+    assert "**1001 roots: 1000 with changes, 1 failed**" in text
+    assert "| `last` | failed | `the plan \\| failed` |" in text
+    assert "more roots are in the log" in text

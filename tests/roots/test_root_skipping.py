@@ -1,0 +1,136 @@
+"""With -changed, an unchanged root module costs no init and no Terraform run."""
+
+import subprocess
+
+import pytest
+
+from tests.support.scoped_plans import install_providers
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.opentofu
+def test_every_input_ends_the_skip(repository, service):
+    repository.write("modules/m/main.tf", 'R "a" { input = file("${path.module}/data.txt") }')
+    repository.write("modules/m/data.txt", "one")
+    repository.root("net", 'output "used" { value = "one" }\noutput "other" { value = "a" }')
+    repository.root(
+        "app",
+        'READ(net)\nvariable "v" { default = 1 }\nR "a" { input = [O.net.used, var.v] }\n'
+        'module "m" { source = "../modules/m" }',
+    )
+    repository.settle()
+    repository.clean()
+    repository.edit("app/main.tf", "variable", "# a comment\nvariable")
+    done = repository.plan("-detailed-exitcode")
+    assert (done.planned, done.out.strip()) == (set(), "2 roots: 2 unchanged (2 skipped)")
+    assert not list(repository.top.rglob(".terraform"))
+
+    def reason(flags="", **variables):
+        return repository.listed(f"-changed -only app {flags}", **variables)["app"]["reason"]
+
+    for name, old, new in [
+        ("modules/m/data.txt", "one", "two"),
+        ("modules/m/main.tf", '"a"', '"b"'),
+        ("app/main.tf", "default = 1", "default = 2"),
+    ]:
+        repository.edit(name, old, new)
+        assert "input changed" in reason()
+        repository.edit(name, new, old)
+    assert "input changed" in reason("-var=v=2")
+    assert "input changed" in reason("-var=undeclared=2")
+    assert "input changed" in reason(TF_VAR_v="2")
+    assert "input changed" in reason(AWS_REGION="eu-west-3")
+    assert reason(TF_VAR_other="2") == "unchanged"
+
+    repository.edit("net/main.tf", '"a"', '"b"')
+    assert repository.listed("-changed")["app"]["action"] == "maybe"
+    assert repository.plan().planned == repository.apply().planned == {"net"}
+    repository.edit("net/main.tf", "one", "two")
+    repository.apply("-only net")
+    assert reason() == "an output that it reads changed"
+    backend = service.backend(f"{repository.prefix}/app")
+    document = backend.get().json()
+    assert backend.post(document | {"serial": document["serial"] + 1, "resources": []}).is_success
+    assert reason() == "its state changed"
+
+
+def test_roots_that_are_never_skipped(repository):
+    install_providers(repository.terraform, "local", "random")
+    repository.root("clock", 'locals { now = timestamp() }\nR "a" {}')
+    repository.root("file", 'data "local_file" "a" { filename = "main.tf" }')
+    repository.root("unlocked", 'resource "random_pet" "a" {}')
+    repository.root(
+        "foreign",
+        'R "a" {}\ndata "terraform_remote_state" "a" {\nbackend = "local"\nconfig = { path = "s" }\n}',
+    )
+    repository.write("foreign/s", '{"version": 4, "serial": 1, "lineage": "a", "outputs": {}}')
+    repository.write(".kl.toml", 'assume_unchanged = ["*"]')
+    repository.settle()
+    assert repository.listed("-changed")["unlocked"]["action"] == "skip"
+    (repository.top / "unlocked/.terraform.lock.hcl").unlink()
+    reasons = {name: row["reason"] for name, row in repository.listed("-changed").items()}
+    assert "timestamp()" in reasons["clock"]
+    assert "data.local_file.a is always planned" in reasons["file"]
+    assert "another backend" in reasons["foreign"]
+    assert "hashicorp/random is not in .terraform.lock.hcl" in reasons["unlocked"]
+
+
+def test_only_pinned_and_self_contained_modules_allow_a_skip(repository):
+    source = repository.terraform.folder / "source"
+    for name, text in {
+        "plain": 'resource "terraform_data" "a" {}',
+        "clock": "locals { now = timestamp() }",
+        "reads": 'resource "terraform_data" "a" { input = file("data.txt") }',
+    }.items():
+        (source / name).mkdir(parents=True)
+        (source / name / "main.tf").write_text(text)
+    git = "git -c user.name=t -c user.email=t@example.com"
+    script = (
+        f"git init -qb main && git add . && {git} commit -qm One && git tag v1 && git branch v2"
+    )
+    subprocess.run(["/bin/sh", "-c", script], cwd=source, check=True)
+    calls = {"tag": "plain?ref=v1", "branch": "plain?ref=v2", "head": "plain"}
+    for name, call in (calls | {"clock": "clock?ref=v1", "reads": "reads?ref=v1"}).items():
+        repository.root(
+            name, f'R "b" {{}}\nmodule "m" {{ source = "git::file://{source}//{call}" }}'
+        )
+    repository.write("reads/data.txt", "one")
+    repository.apply()
+    done = repository.plan("-explain")
+    assert "a downloaded module reads data.txt" in done.out
+    repository.clean()
+    rows = repository.listed("-changed")
+    assert [name for name, row in rows.items() if row["action"] == "skip"] == ["tag"]
+    assert "not pinned" in rows["head"]["reason"]
+
+
+def test_assumed_data_sources_and_verify(repository):
+    install_providers(repository.terraform, "null")
+    repository.root("app", 'data "null_data_source" "a" {}\nR "a" {}')
+    repository.apply()
+    assert "1 root could be skipped if assume_unchanged" in repository.plan().err
+    repository.write(".kl.toml", 'assume_unchanged = ["null_*"]')
+    repository.plan()
+    done = repository.plan()
+    assert (done.planned, "1 root skipped by relying on" in done.err) == (set(), True)
+    assert repository.plan("-verify").runs == {"app": ["plan", "plan"]}
+
+
+def test_verify_drops_a_contradicted_receipt(repository):
+    """A wrapper stands for a provider that plans a change for the same inputs."""
+    repository.root("app", 'R "a" {}')
+    repository.settle()
+    assert repository.plan().planned == set()
+    wrapper = repository.terraform.folder / "flaky" / "terraform"
+    wrapper.parent.mkdir()
+    program = " ".join(repository.terraform.program)
+    wrapper.write_text(
+        f'#!/bin/sh\ncase "$*" in plan*) set -- "$@" -replace=terraform_data.a;; esac\n'
+        f'exec {program} "$@"\n'
+    )
+    wrapper.chmod(0o755)
+    client = repository.client(KL_IAC_BIN=str(wrapper))
+    done = client.attempt("plan", "-recursive", "-changed", "-verify")
+    assert (done.exit_code, "differs from the full plan" in done.out) == (1, True), done
+    assert repository.listed("-changed")["app"]["action"] == "plan"
