@@ -8,6 +8,7 @@ from typing import Any, Final
 import click
 
 from cli.applying import saved_plan
+from cli.commands.recursive import is_recursive, recursive_options, run_recursive
 from cli.commands.terraform_options import (
     F,
     TerraformCommand,
@@ -21,6 +22,7 @@ from cli.configuration.addresses import parse_target
 from cli.output import escaped
 from cli.planning.entry import plan_request
 from cli.planning.hints import print_notice, print_output
+from cli.planning.plain import run_whole
 from cli.planning.planner import Planner
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
@@ -33,7 +35,7 @@ _SWITCHES: Final = {
     "-with-dependents": "With -f or -target: also plan the blocks that the changes affect.",
     "-allow-incomplete": "With -f or -target: go on although dependents are left behind.",
     "-changed": "Find the scope automatically; equals a full plan with -refresh=false.",
-    "-explain": "With -changed: say why each block is planned.",
+    "-explain": "With -changed: say why each block, or root module, is planned.",
     "-allow-removed": "With -changed: allow destroying resources whose block was deleted.",
 }
 
@@ -89,6 +91,14 @@ def _in_a_directory(_ctx: click.Context, _option: click.Parameter, name: str | N
     return name
 
 
+summary_option = click.option(
+    "-summary",
+    metavar="FILE",
+    callback=_in_a_directory,
+    help="Write a Markdown summary without values.",
+)
+
+
 def ask_variable(name: str, description: str, is_secret: bool) -> str | None:
     """Prompt as Terraform does."""
     click.echo(f"var.{name}" + (f"\n  {escaped(description)}\n" if description else ""))
@@ -105,13 +115,9 @@ def ask_variable(name: str, description: str, is_secret: bool) -> str | None:
 @click.command(cls=TerraformCommand)
 @click.argument("more_files", metavar="", nargs=-1)
 @scope_options
+@recursive_options
 @click.option("-verify", is_flag=True, help="Also run the full plan; exit with 1 if it disagrees.")
-@click.option(
-    "-summary",
-    metavar="FILE",
-    callback=_in_a_directory,
-    help="Write a Markdown summary without values.",
-)
+@summary_option
 @click.option(
     "-out", metavar="FILE", callback=_in_a_directory, help="Save the plan, for kl apply FILE."
 )
@@ -131,17 +137,29 @@ def plan(
 ) -> int:
     """Show what Terraform would change, planning only what changed or what you name.
 
-    Without -changed, -f and -target, this is terraform plan.
+    Without -changed, -f, -target and -recursive, this is terraform plan.
     """
     if more_files and not scope["files"]:
         raise click.UsageError(f"unexpected argument {more_files[0]!r}; a file needs -f", ctx)
+    if is_recursive(ctx):
+        return run_recursive(
+            ctx, scope, summary, verify=verify, detailed_exitcode=detailed_exitcode
+        )
     request = request_of(ctx, more_files, scope, will_apply=bool(out))
     if request is None:
         if verify or summary:
             raise click.UsageError("-verify and -summary need -changed, -f or -target", ctx)
         own = [f"-out={out}"] * bool(out) + ["-detailed-exitcode"] * detailed_exitcode
         return run_plain(ctx, "plan", *own)
-    root = root_module_of(ctx)
+    detailed_exitcode = detailed_exitcode or flags.is_on(request.flags, "-detailed-exitcode")
+    code = _plan_scope(root_module_of(ctx), request, out, summary, verify=verify)
+    return 0 if code == CHANGES and not detailed_exitcode else code
+
+
+def _plan_scope(
+    root: RootModule, request: Request, out: str | None, summary: str | None, *, verify: bool
+) -> int:
+    """Return the exit code of -detailed-exitcode."""
     planner, planned = Planner(root), None
     try:
         planned = plan_request(planner, request, ask_variable)
@@ -161,8 +179,7 @@ def plan(
         print_notice(f"kl apply would stop: {planned.objection}")
     if out:
         _save(root, planned.last, planner.fallback, request.flags, out)
-    detailed_exitcode = detailed_exitcode or flags.is_on(request.flags, "-detailed-exitcode")
-    return CHANGES if detailed_exitcode and planned.last.has_changes else 0
+    return CHANGES if planned.last.has_changes else 0
 
 
 def _save(root: RootModule, last: Round, reason: str | None, args: Sequence[str], out: str) -> None:
@@ -176,7 +193,16 @@ def run_plain(ctx: click.Context, name: str, *args: str) -> int:
     """Run Terraform's own command for the whole configuration."""
     binary = binary_of(ctx)
     print_notice(f"running {binary.name} {name}")
-    return binary.run([name, *flags_of(ctx), *args])
+    args = (name, *flags_of(ctx), *args)
+    return _run_relayed(ctx, args) if name == "plan" else binary.run(args)
+
+
+def _run_relayed(ctx: click.Context, args: Sequence[str]) -> int:
+    try:
+        root = root_module_of(ctx)
+    except (KilolockError, OSError, ValueError):  # another backend, or init has not run
+        return binary_of(ctx).run(args)
+    return run_whole(root, args)
 
 
 @click.command(cls=TerraformCommand)
@@ -187,7 +213,7 @@ def run_plain(ctx: click.Context, name: str, *args: str) -> int:
 def show(ctx: click.Context, file: str, *, as_json: bool, no_color: bool) -> int:
     """Show a saved plan."""
     flags = {"-json": as_json, "-no-color": no_color}
-    return binary_of(ctx).run(["show", *(name for name in flags if flags[name]), file])
+    return _run_relayed(ctx, ["show", *(name for name in flags if flags[name]), file])
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (plan, show)
