@@ -1,23 +1,28 @@
-"""kl migrate from and kl migrate to."""
+"""kl migrate from, switch and to."""
 
+import os
 from collections import Counter
+from collections.abc import Sequence
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any, Final
-from urllib.parse import quote, urlsplit
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import urlsplit
 
 import click
 
 from cli.client import call, use
 from cli.migration.batch import Batch
 from cli.migration.directory import Directory
-from cli.migration.store import Store, split_name
+from cli.migration.store import Store, split_name, state_url
 from cli.migration.transfer import Result
 from cli.options import TEXT, F, Group, format_of, settings_of, shared_options
 from cli.output import count, escaped, print_json, print_table, shorten
-from pyengine.errors import EXIT_FAILED
+from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.settings import split_state_url
 from pyengine.settings.values import invalid
+
+if TYPE_CHECKING:
+    from cli.migration.switch.repository import Switch
 
 _BACKEND: Final = """
 Backend settings for {name}; for another state, change the name:
@@ -32,11 +37,15 @@ Backend settings for {name}; for another state, change the name:
 
 If the server requires a token, set TF_HTTP_USERNAME=kl and TF_HTTP_PASSWORD to the token.
 In a checkout without .terraform and local state files, run `terraform init`.
-`terraform plan` must then show no changes."""
+`terraform plan` must then show no changes.
+`kl migrate switch DIRECTORY` rewrites backend blocks and readers for you."""
 _WORKSPACES: Final = (
     'with the http backend, terraform.workspace is always "default". Replace it with a variable'
     " before you switch, or Terraform may REPLACE RESOURCES. See docs/migrate.md."
 )
+_AFTER_SWITCH: Final = """
+Before you merge, stop applies and repeat `kl migrate from` for each bucket. Then, in each root
+module, run `terraform init -reconfigure` without -backend-config. The plan must show no changes."""
 _RULES: Final = {
     "backup": "backups",
     "cache": "cache directories",
@@ -112,8 +121,8 @@ def move_in(ctx: click.Context, /, source: str, *, no_history: bool, **options: 
         pool=True,
     )
     names = [one.state for one in results if one.outcome in ("imported", "unchanged", "advanced")]
-    server = _server(ctx)
-    addresses = {name: f"{server}/v1/states/{quote(name, safe='/@')}" for name in names}
+    server = _server(ctx) or "https://SERVER"
+    addresses = {name: state_url(server, name) for name in names}
     reads, ignored = call(ctx, "external_state_reads"), dict(batch.ignored)
     code = _report(ctx, batch, results, addresses=addresses, external_reads=reads, ignored=ignored)
     if ignored and format_of(ctx) != "json":
@@ -130,6 +139,68 @@ def move_in(ctx: click.Context, /, source: str, *, no_history: bool, **options: 
     affected = f" Workspaces: {escaped(shorten(workspaces))}" if workspaces else ""
     click.echo(f"kl: warning: {_WORKSPACES}{affected}", err=True)
     return code
+
+
+@migrate.command("switch")
+@click.argument("directory", type=click.Path(exists=True, file_okay=False, path_type=Path))
+@click.option("-dry-run", is_flag=True, help="Show the diff, but write nothing.")
+@click.option(
+    "-prefix",
+    multiple=True,
+    metavar="PATH",
+    type=TEXT,
+    help="Only states that were imported with this prefix. Repeatable.",
+)
+@click.option(
+    "-backend-config",
+    multiple=True,
+    metavar="KEY=VALUE|FILE",
+    help="Complete partial backend blocks. FILE is relative to each root module. Repeatable.",
+)
+@shared_options
+@click.pass_context
+def switch(
+    ctx: click.Context,
+    /,
+    directory: Path,
+    prefix: Sequence[str],
+    backend_config: Sequence[str],
+    *,
+    dry_run: bool,
+) -> int:
+    """Point the root modules below DIRECTORY at their imported states.
+
+    Rewrites s3 and local backend blocks and terraform_remote_state data sources, and declares
+    Terraform workspaces in .kl.toml. Lists what it cannot rewrite. The exit status is 1 while a
+    reader of a switched state still reads the old backend.
+    """
+    from cli.migration.switch.imports import Imports
+    from cli.migration.switch.repository import Switch
+
+    if not (server := _server(ctx)):
+        raise invalid("backend blocks need the URL of a server; set KL_STATE_URL or -state-url")
+    imports = use(ctx, lambda client: Imports.read(client, server, _prefixes(prefix)))
+    if not imports.names:
+        raise KilolockError(
+            "state_not_found", "this token can read no imported state; run kl migrate from first"
+        )
+    planned = Switch(directory, imports, backend_config)
+    planned.add_recorded_reads(call(ctx, "external_state_reads"))
+    report = {
+        "dry_run": dry_run,
+        "roots": [os.path.relpath(root.directory) for root in planned.roots],
+        "readers": planned.readers,
+        "diffs": [file.diff(os.path.relpath(file.path)) for file in planned.changed],
+        "backups": [os.path.relpath(path) for path in planned.state_files],
+        "left": planned.left,
+    }
+    if not dry_run:
+        planned.save()
+    if format_of(ctx) == "json":
+        print_json(report)
+    else:
+        _print_switch(planned, report)
+    return EXIT_FAILED if any(left.is_stale for left in planned.left) else 0
 
 
 @migrate.command("to")
@@ -156,9 +227,13 @@ def _batch(location: str, options: dict[str, Any]) -> Batch:
         line = f"[{number}/{total}] {result.state}: {result.outcome}{versions}{note}"
         click.echo(escaped(line), err=True)
 
-    prefixes = [f"{prefix.strip('/')}/".lstrip("/") for prefix in options["prefix"] or [""]]
+    prefixes = _prefixes(options["prefix"])
     store = _open(location, options)
     return Batch(store, prefixes, options["only"], options["exclude"], options["dry_run"], progress)
+
+
+def _prefixes(given: Sequence[str]) -> list[str]:
+    return [f"{prefix.strip('/')}/".lstrip("/") for prefix in given or [""]]
 
 
 def _open(location: str, options: dict[str, Any]) -> Store:
@@ -180,13 +255,31 @@ def _notify(text: str) -> None:
     click.echo(f"kl: {text}", err=True)
 
 
-def _server(ctx: click.Context) -> str:
-    """Return the server's URL without credentials, or a placeholder if kl uses a database."""
+def _server(ctx: click.Context) -> str | None:
+    """Return the server's URL without credentials, or None if kl uses a database."""
     settings = settings_of(ctx)
     if settings.transport != "http" or not settings.state_url:
-        return "https://SERVER"
+        return None
     parts = urlsplit(split_state_url(settings.state_url)[0])
     return parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
+
+
+def _print_switch(planned: "Switch", report: dict[str, Any]) -> None:
+    lines = [line.expandtabs() for diff in report["diffs"] for line in diff.split("\n")]
+    lines += [f"{path} becomes a backup" for path in report["backups"]]
+    note = " (dry run: nothing was written)" if report["dry_run"] else ""
+    totals = f"{count(len(planned.roots), 'root module')} and {count(planned.readers, 'reader')}"
+    lines += [""] * bool(lines) + [f"Switched {totals}{note}"]
+    for is_stale, title in ((False, "Left:"), (True, "Left, and STALE after the switch:")):
+        found = [f"  {e.place}: {e.reason}" for e in planned.left if e.is_stale == is_stale]
+        lines += ["", title, *found] if found else []
+    click.echo("\n".join(map(escaped, lines)))
+    if planned.roots and not report["dry_run"]:
+        click.echo(_AFTER_SWITCH)
+        if any(root.has_workspaces for root in planned.roots):
+            click.echo(
+                "Check the variables of each workspace in .kl.toml, and see docs/migrate.md."
+            )
 
 
 def _report(ctx: click.Context, batch: Batch, results: list[Result], **fields: object) -> int:

@@ -6,6 +6,7 @@ from collections.abc import Collection, Container, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Final, Protocol
+from urllib.parse import quote
 
 import msgspec
 
@@ -118,6 +119,11 @@ def state_name(path: str, workspace: str = "") -> str:
     name = "/".join(part for part in stem.split("/") if part not in ("", ".", "..")) or "default"
     name = re.sub(r"[\x00-\x1f\x7f]", "_", name)
     return f"{name}@{workspace}" if workspace else name
+
+
+def state_url(server: str, name: str) -> str:
+    """Return the address of a state for the http backend."""
+    return f"{server}/v1/states/{quote(name, safe='/@')}"
 
 
 def workspace_key(prefix: str, workspace: str, key: str) -> str:

@@ -1,0 +1,188 @@
+"""Find the states that a terraform_remote_state block can read, and rewrite it.
+
+A pipeline may set variables to other values than the files do. So an expression that depends on
+a root variable stays in the new address, and all states that it can select must have switched.
+"""
+
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from cli.configuration.addresses import Node, parent
+from cli.configuration.syntax import NativeElement
+from cli.migration.store import STATE_FILE
+from cli.migration.switch.files import ConfigurationFile, quoted
+from cli.migration.switch.imports import ARGUMENTS, Imports, LeftError, Source
+from cli.roots.checkout import Checkout
+from cli.roots.values import UNKNOWN, Values, arguments
+
+# A quoted template: the text before its first interpolation, the rest, and the text after the last.
+_TEMPLATE: Final = re.compile(r'"([^"\\$%]*)((?:[^"\\$%]*\$\{[^{}~"]*\})+)([^"\\$%]*)"')
+
+
+@dataclass
+class Reader:
+    """One block, with its instances in all root modules that use it.
+
+    general: the instances with the root variables unknown. actual: with the values that files
+    give them. is_unknown: the backend of an instance cannot be evaluated.
+    """
+
+    file: ConfigurationFile
+    name: str
+    is_overridden: bool = False
+    is_unknown: bool = False
+    general: list[Source] = field(default_factory=list)
+    actual: list[Source] = field(default_factory=list)
+
+    def add_use(self, variants: Sequence[Checkout], node: Node) -> None:
+        """Add its instances in one root module. variants: that root with each set of variables."""
+        first = variants[0]
+        unknown = dict.fromkeys(first.module("").keys("var"), UNKNOWN)
+        general = list(self._sources(first, Values(first, first.variables, known=unknown), node))
+        actual = general
+        if any(source.unknown for source in general):
+            roots = ((each, Values(each, each.variables)) for each in variants)
+            actual = [source for root in roots for source in self._sources(*root, node)] or general
+        self.general += general
+        self.actual += actual
+
+    def targets(self, imports: Imports) -> list[Source]:
+        """Return all that it is known to read, and the imported states that it may read."""
+        found = [source for source in self.actual if not source.unknown]
+        is_open = len(found) < len(self.actual)
+        patterns = {name: _pattern(text) for name, text in self._expressions().items()}
+        # Otherwise `key = var.key` would stand for the whole bucket.
+        is_narrow = patterns.get("key", ".*") != ".*"
+        for source in (source for source in self.general if source.unknown):
+            if is_open or (source.backend == "s3" and (is_narrow or source.values["key"])):
+                found += [each for each in imports.like(source) if _fits(each, source, patterns)]
+        return found
+
+    def rewrite(self, imports: Imports, switched: Collection[str]) -> None:
+        """Add the edits. switched: the old locations of the switched states. Raises LeftError."""
+        self._require_understood()
+        targets = self.targets(imports)
+        if not targets:
+            raise LeftError("it matches no imported state")
+        for target in targets:
+            state = imports.state_at(target.location)
+            if target.location not in switched:
+                raise LeftError(f"it can read {state}, which has not switched yet")
+        members = self.file.reader(self.name)
+        if "config" not in members:
+            raise LeftError("it has no config")
+        self.file.replace_reader(members, self._address(targets, imports))
+
+    def _sources(self, checkout: Checkout, root: Values, node: Node) -> Iterator[Source]:
+        given = arguments(checkout.module(node.module), node.key)
+        is_literal = re.fullmatch(r'"\w+"', given.get("backend", ""))
+        paths = {"path": {"module": checkout.module_path(node.module), "root": "."}}
+        for module in _module_instances(checkout, root, node.module):
+            for instance in list(module.instances(given)) or [module]:  # it may be enabled later
+                values = replace(instance, bound={**instance.bound, **paths})
+                backend, config, workspace = (
+                    values.of(given.get(name, "null"))
+                    for name in ("backend", "config", "workspace")
+                )
+                if not isinstance(backend, str) or (backend in ARGUMENTS and not is_literal):
+                    self.is_unknown = True
+                if isinstance(backend, str) and backend in ARGUMENTS:
+                    if not isinstance(config, dict):
+                        config = dict.fromkeys(ARGUMENTS[backend], config)
+                    yield Source.of(backend, checkout.directory, config | {"workspace": workspace})
+
+    def _require_understood(self) -> None:
+        if self.is_unknown:
+            raise LeftError("its backend is an expression")
+        if self.is_overridden:
+            raise LeftError("an override file changes it")
+        is_narrow = _pattern(self._expressions().get("key", "")) != ".*"
+        for source in self.actual:
+            for name in source.unknown:
+                if source.backend == "local" or not (
+                    name == "workspace" or (name == "key" and is_narrow)
+                ):
+                    raise LeftError(
+                        f"its {name} cannot be evaluated; if it needs a variable, set TF_VAR_NAME"
+                    )
+
+    def _expressions(self) -> dict[str, str]:
+        """Return the arguments that are written out in native syntax."""
+        members = self.file.reader(self.name)
+        found = [*members["config"].members()] if "config" in members else []
+        found += [members["workspace"]] if "workspace" in members else []
+        return {each.name: each.expression for each in found if isinstance(each, NativeElement)}
+
+    def _address(self, targets: Sequence[Source], imports: Imports) -> list[str]:
+        """Return the lines of an expression: a constant, a template, or a lookup in a map."""
+        urls = [imports.url(target.location) for target in targets]
+        varying = [
+            name
+            for name, value in self.general[0].values.items()
+            if value is None or any(source.values[name] != value for source in self.general)
+        ]
+        if len(set(urls)) == 1 and not any(source.unknown for source in self.general):
+            return [quoted(urls[0])]
+        expressions = self._expressions()
+        for name in varying:
+            if "\n" in expressions.get(name, "\n"):
+                raise LeftError(f"its {name} varies, and is not on one line of a .tf file")
+        selectors = [" ".join(each.values[name] or "" for name in varying) for each in targets]
+        table = dict(zip(selectors, urls, strict=True))
+        if [table[selector] for selector in selectors] != urls:
+            raise LeftError("the same arguments mean different states in different root modules")
+        if varying == ["key"] and (template := _as_template(expressions["key"], table)):
+            return [template]
+        selector = ", ".join(expressions[name] for name in varying)
+        selector = selector if len(varying) == 1 else f'join(" ", [{selector}])'
+        width = max(len(quoted(key)) for key in table)
+        rows = [f"  {quoted(key):<{width}} = {quoted(url)}" for key, url in sorted(table.items())]
+        return ["{", *rows, f"}}[{selector}]"]
+
+
+def _module_instances(checkout: Checkout, root: Values, module: str) -> Iterator[Values]:
+    if not module:
+        yield root
+        return
+    call = parent(module)
+    given = arguments(checkout.module(call.module), call.key)
+    for outer in _module_instances(checkout, root, call.module):
+        for caller in list(outer.instances(given)) or [outer]:
+            yield Values(checkout, checkout.variables, module, caller)
+
+
+def _pattern(expression: str) -> str:
+    """Return a regular expression for the values of an expression."""
+    if not _TEMPLATE.fullmatch(expression):
+        return ".*"
+    return ".*".join(map(re.escape, re.split(r"\$\{[^{}]*\}", expression[1:-1])))
+
+
+def _fits(candidate: Source, source: Source, patterns: Mapping[str, str]) -> bool:
+    if source.backend == "local":  # many paths name one file
+        return True
+    key, prefix = candidate.values["key"] or "", candidate.values["workspace_key_prefix"]
+    if re.match(r"\.\*.", patterns.get("key", "")) and key.startswith(f"{prefix}/"):
+        return False  # a leading variable stands for a directory, not for env:/WORKSPACE
+    return all(
+        re.fullmatch(patterns.get(name, ".*"), candidate.values[name] or "")
+        if value is None
+        else value == candidate.values[name]
+        for name, value in source.values.items()
+    )
+
+
+def _as_template(key: str, urls: Mapping[str, str]) -> str | None:
+    """Return the key's template as an address, if that gives the right URL for each key."""
+    if not (match := _TEMPLATE.fullmatch(key)):
+        return None
+    before, middle, after = match.groups()
+    ending = after.removesuffix(f"/{STATE_FILE}").removesuffix(".tfstate")
+    starts = set()
+    for value, url in urls.items():
+        rest = value.removeprefix(before).removesuffix(after) + ending
+        starts.add(url.removesuffix(rest) if url.endswith(rest) else None)
+    start = starts.pop()
+    return None if starts or start is None else f'"{start}{middle}{ending}"'

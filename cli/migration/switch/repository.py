@@ -1,0 +1,240 @@
+"""Plan the switch of a directory, and carry it out.
+
+The whole repository is read, because upstream root modules and readers may be outside the
+directory. Only files below the directory, and .kl.toml, are changed.
+"""
+
+import os
+import time
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from msgspec import Struct
+
+from cli.configuration.addresses import node_of
+from cli.configuration.data_files import repository_of
+from cli.configuration.expressions import CONFIGURATION
+from cli.migration.store import state_url
+from cli.migration.switch.backends import OldRoot
+from cli.migration.switch.files import Files, TextFile
+from cli.migration.switch.imports import Imports, LeftError
+from cli.migration.switch.readers import Reader
+from cli.roots.address import Address
+from cli.roots.checkout import Checkout, Directories
+from cli.roots.discovery import configuration_directories
+from pyengine.settings.project_file import (
+    PROJECT_FILE,
+    DeclaredRoot,
+    find_project_file,
+    read_declared_roots,
+)
+
+
+class Left(Struct):
+    """What stays on the old backend. is_stale: it uses the old copy of a switched state."""
+
+    place: str
+    reason: str
+    is_stale: bool = False
+
+
+class Switch:
+    """The edits for one directory. Nothing is written before `save`.
+
+    roots: those that switch now. readers: the number of rewritten ones.
+    """
+
+    def __init__(self, directory: Path, imports: Imports, backend_config: Sequence[str]) -> None:
+        self._directory, self._imports, self._files = directory.resolve(), imports, Files()
+        is_below = not directory.is_absolute() and self._directory.is_relative_to(Path.cwd())
+        self._top = repository_of(self._directory) or (Path.cwd() if is_below else self._directory)
+        self.roots: list[OldRoot] = []
+        self.readers = 0
+        self.left: list[Left] = []
+        self._shared: Directories = {}
+        self._declared: defaultdict[Path, list[DeclaredRoot]] = defaultdict(list)
+        self._checkouts = self._read_directories()
+        self._owners: dict[str, Checkout] = {}  # by `_origin` of their state
+        self._switched = self._switch_roots(backend_config)
+        self._switch_readers()
+
+    @property
+    def changed(self) -> list[TextFile]:
+        """Return the edited files. .kl.toml comes first, since empty backend blocks need it."""
+        files = (file for file in self._files.values() if file.edits)
+        return sorted(files, key=lambda file: (file.path.name != PROJECT_FILE, file.path))
+
+    @property
+    def state_files(self) -> list[Path]:
+        """Return the local state files that become backups."""
+        return [path for root in self.roots for path in root.state_files()]
+
+    def add_recorded_reads(self, rows: Sequence[Mapping[str, Any]]) -> None:
+        """List the stale readers that no file here has. rows: of kl.external_state_reads."""
+        for row in rows:
+            owner = self._owners.get(self._origin(row["state"]))
+            module = node_of(row["address"]).module
+            if owner and not any(f"{module}.".startswith(f"{each}.") for each in owner.remote):
+                continue
+            if stale := [each for each in self._switched if _was_read(row, each)]:
+                where = "a remote module" if owner else "another repository"
+                reason = f"its last apply read {stale[0]}; it is in {where}"
+                self.left.append(Left(f"state {row['state']}: {row['address']}", reason, True))
+
+    def save(self) -> None:
+        """Write the files."""
+        for file in self.changed:
+            file.require_unchanged()
+        for file in self.changed:
+            file.save()
+        for path in self.state_files:
+            path.rename(f"{path}.{int(time.time())}.backup")
+
+    def _read_directories(self) -> dict[Path, Checkout]:
+        # The first walk leaves out a hidden directory, which the user may have named.
+        places = dict(configuration_directories(self._top))
+        places |= dict(configuration_directories(self._directory))
+        project_files = {place / PROJECT_FILE for place in (*self._top.parents, *places)}
+        for path in sorted(filter(Path.is_file, project_files)):
+            if path.is_relative_to(self._top) or path == find_project_file(self._top):
+                for table in read_declared_roots(path):
+                    self._declared[table.directory].append(table)
+        return {
+            directory: Checkout(directory, (), self._shared)
+            for directory, names in sorted(places.items())
+            if any(name.endswith(CONFIGURATION) and name[0] != "." for name in names)
+        }
+
+    def _switch_roots(self, backend_config: Sequence[str]) -> set[str]:
+        """Rewrite the backends. Return the old locations of all states that have switched."""
+        switched, staying = set[str](), dict[str, Path]()
+        for directory, checkout in self._checkouts.items():
+            backend, given = checkout.backend() or ("local", {})
+            if backend == "http":
+                switched.update(self._origins_of(checkout, given.get("address")))
+                continue
+            root = OldRoot(checkout, self._files, self._imports, self._declared[directory])
+            can_switch = self._is_inside(directory)
+            try:
+                root.examine(backend_config)
+            except LeftError as exc:
+                can_switch = False
+                self._leave(directory, str(exc))
+            self._owners |= dict.fromkeys(root.locations.values(), checkout)
+            if can_switch and root.locations:
+                self.roots.append(root)
+            else:
+                staying |= dict.fromkeys(root.locations.values(), directory)
+        for location in sorted(switched & staying.keys()):
+            reason = f"it still writes {location}, though another directory has switched"
+            self._leave(staying[location], reason, is_stale=True)
+        for root in list(self.roots):
+            if shared := [each for each in root.locations.values() if each in staying]:
+                other = os.path.relpath(staying[shared[0]])
+                self._leave(root.directory, f"it shares its state with {other}, which stays")
+                self.roots.remove(root)
+                staying = dict.fromkeys(root.locations.values(), root.directory) | staying
+        for root in self.roots:
+            root.rewrite(find_project_file(root.directory) or self._top / PROJECT_FILE)
+            switched.update(root.locations.values())
+        # A root module in another repository has switched if its state was written here.
+        statuses = self._imports.statuses.values()
+        written = (each for each in statuses if each.refusal and not each.only_refreshed)
+        return switched | ({each.origin or "" for each in written} - staying.keys())
+
+    def _origins_of(self, checkout: Checkout, written: object) -> Iterator[str]:
+        """Note the states of a root module on this server, and yield their old locations."""
+        urls = [table.address or written for table in self._declared[checkout.directory]]
+        here = Address.parse(state_url(self._imports.server, "any"))
+        for address in filter(None, map(Address.parse, urls or [written])):
+            if here and address.server == here.server:
+                self._owners[self._origin(address.state)] = checkout
+                if address.state in self._imports.statuses:
+                    yield self._origin(address.state)
+
+    def _origin(self, state: str) -> str:
+        """Return the old location of a state, or its name if it was not imported."""
+        status = self._imports.statuses.get(state)
+        return status.origin if status and status.origin else state
+
+    def _switch_readers(self) -> None:
+        for reader in self._find_readers():
+            if not reader.general and not reader.is_unknown:
+                continue  # it reads another backend
+            try:
+                if not self._is_inside(reader.file.path):
+                    raise LeftError("it is outside the directory")  # noqa: TRY301
+                reader.rewrite(self._imports, self._switched)
+                self.readers += 1
+            except LeftError as exc:
+                read = {target.location for target in reader.targets(self._imports)}
+                is_stale = self._switched & read if reader.general else self._switched
+                block = f": data.terraform_remote_state.{reader.name}"
+                self._leave(reader.file.path, str(exc), block, is_stale=bool(is_stale))
+
+    def _find_readers(self) -> list[Reader]:
+        checkouts = self._checkouts.values()
+        called = {each.module(name).path for each in checkouts for name in each.modules[1:]}
+        owners = {owner.directory for owner in self._owners.values()}
+        found: dict[tuple[Path, str], Reader] = {}
+        for checkout in checkouts:
+            self._list_unreadable(checkout)
+            if checkout.directory in called - owners and not checkout.backend():
+                continue
+            nodes = [n for n in checkout.nodes("data") if n.type == "terraform_remote_state"]
+            variants = self._variants(checkout) if nodes else []
+            for node in nodes:
+                module = checkout.module(node.module)
+                first, *overrides = module.files_of(node.key)
+                file = self._files.configuration(module.path / first.name)
+                reader = found.setdefault((file.path, node.name), Reader(file, node.name))
+                reader.is_overridden |= bool(overrides)
+                reader.add_use(variants, node)
+        return list(found.values())
+
+    def _list_unreadable(self, checkout: Checkout) -> None:
+        module = checkout.module("")
+        for file in module.files:
+            text = module.sources[file.name].replace(b"\0", b"")
+            if file.bad_line and b"terraform_remote_state" in text:
+                reason = "it has a reader, but cannot be parsed"
+                line, is_stale = f":{file.bad_line}", bool(self._switched)
+                self._leave(module.path / file.name, reason, line, is_stale=is_stale)
+
+    def _variants(self, checkout: Checkout) -> list[Checkout]:
+        """Return a root module with the variables of each of its states."""
+        directory = checkout.directory
+        settings: list[tuple[Sequence[str], Mapping[str, str]]] = [
+            (table.var_files, table.variables) for table in self._declared[directory]
+        ] or [
+            root.settings(workspace)
+            for root in self.roots
+            if root.directory == directory and root.has_workspaces
+            for workspace in root.locations
+        ]
+        flags = (
+            [*(f"-var-file={f}" for f in files), *(f"-var={k}={v}" for k, v in variables.items())]
+            for files, variables in settings
+        )
+        return [Checkout(directory, each, self._shared) for each in flags] or [checkout]
+
+    def _is_inside(self, path: Path) -> bool:
+        return path.is_relative_to(self._directory)
+
+    def _leave(self, path: Path, reason: str, part: str = "", *, is_stale: bool = False) -> None:
+        if is_stale or self._is_inside(path):
+            self.left.append(Left(os.path.relpath(path) + part, reason, is_stale))
+
+
+def _was_read(row: Mapping[str, Any], location: str) -> bool:
+    """Tell whether a recorded read names a location. The row has no workspace_key_prefix."""
+    if row["backend"] != "s3":
+        return (row["backend"], row["location"]) == ("local", location)
+    if row["workspace"] in (None, "default"):
+        return location == f"s3://{row['location']}"
+    bucket, _, key = (row["location"] or "").partition("/")
+    return location.startswith(f"s3://{bucket}/") and location.endswith(
+        f"/{row['workspace']}/{key}"
+    )

@@ -1,0 +1,281 @@
+"""kl migrate switch: what it rewrites and what it leaves. No Terraform runs here."""
+
+import codecs
+import json
+import tomllib
+from pathlib import Path
+from uuid import uuid4
+
+import pytest
+
+from tests.support.documents import encoded, instance, resource, state
+
+
+def backend(key, more=""):
+    return f'terraform {{\n  backend "s3" {{\n    bucket = "b"\n    key = "{key}"\n{more}  }}\n}}\n'
+
+
+def reader(key, more="", bucket='"b"'):
+    config = f"  config = {{\n    bucket = {bucket}\n    key    = {key}\n  }}\n"
+    return f'data "terraform_remote_state" "up" {{\n  backend = "s3"\n{more}{config}}}\n'
+
+
+def write(files):
+    for name, text in files.items():
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        Path(name).write_bytes(text if isinstance(text, bytes) else text.encode())
+
+
+def read(name):
+    return Path(name).read_bytes().decode()
+
+
+def tree():
+    return {path: path.read_bytes() for path in Path().rglob("*") if path.is_file()}
+
+
+class Repository:
+    """The current directory, and states that were imported from the bucket `b`."""
+
+    def __init__(self, kl, service):
+        self._kl, self._service = kl, service
+        self.prefix, self.bucket = uuid4().hex, "b"
+        self.url = f"{service.url}/v1/states/{self.prefix}"
+
+    def imported(self, name, key=None, document=None, *, is_latest=True):
+        origin = {"location": f"s3://{self.bucket}/{key or f'{name}.tfstate'}", "revision": "1"}
+        origin |= {"written_at": "2020-01-01T00:00:00Z", "after": None, "is_latest": is_latest}
+        made = self._service.backend(f"{self.prefix}/{name}")
+        options = {"source": "import", "migrated_from": json.dumps(origin)}
+        made.post(document or state(), **options).raise_for_status()
+        return made
+
+    def run(self, *words):
+        return self._kl(
+            "migrate", *words, f"-prefix={self.prefix}", "-state-url", self._service.url
+        )
+
+    def switch(self, *words, exit_code=0):
+        """Return the reason for each place that is left."""
+        done = self.run("switch", *words or ["."], "-json")
+        assert done.exit_code == exit_code, (done.out, done.err)
+        return {left["place"].partition(":")[0]: left["reason"] for left in done.json["left"]}
+
+
+@pytest.fixture
+def repository(kl, service):
+    Path(".git").mkdir()
+    return Repository(kl, service)
+
+
+@pytest.mark.parametrize(("mark", "newline"), [("", "\n"), ("\ufeff", "\r\n")])
+def test_all_other_bytes_stay(repository, mark, newline):
+    old = """# é terraform.workspace
+terraform {
+\tbackend s3 { # shared
+\t\tbucket = "b"
+\t\tkey    = "net.tfstate"
+\t\tsecret_key = "hunter2#//"
+\t}  // end
+}
+variable "x" { description = "was terraform.workspace" }
+data "terraform_remote_state" "up" {
+  backend   =   "s3" # why
+  workspace = "default"
+  config = { bucket = "b", /* é */ "key": "net.tfstate" }
+  defaults = { a = 1 }
+}"""
+    new = f"""# é terraform.workspace
+terraform {{
+\tbackend "http" {{
+\t\t# shared
+\t\taddress        = "{repository.url}/net"
+\t\tlock_address   = "{repository.url}/net"
+\t\tunlock_address = "{repository.url}/net"
+\t}}  // end
+}}
+variable "x" {{ description = "was terraform.workspace" }}
+data "terraform_remote_state" "up" {{
+  backend   =   "http" # why
+  config = {{
+    /* é */
+    address = "{repository.url}/net"
+  }}
+  defaults = {{ a = 1 }}
+}}"""
+    repository.imported("net")
+    write({"main.tf": mark + old.replace("\n", newline)})
+    Path("main.tf").chmod(0o640)
+    before = tree()
+    done = repository.run("switch", ".", "-dry-run")
+    assert tree() == before
+    assert '+  backend   =   "http" # why' in done.lines
+    assert b"hunter2" not in done.out
+    for _ in range(2):
+        assert repository.switch() == {}
+        assert read("main.tf") == mark + new.replace("\n", newline)
+    assert Path("main.tf").stat().st_mode & 0o777 == 0o640
+
+
+def test_a_reader_switches_only_with_or_after_its_upstream(repository):
+    for name in ("net", "app"):
+        repository.imported(name)
+    write({"net/b.tf": backend("net.tfstate"), "app/b.tf": backend("app.tfstate")})
+    write({"app/r.tf": reader('"net.tfstate"')})
+    assert "not switched yet" in repository.switch("app")["app/r.tf"]
+    assert '"http"' in read("app/b.tf")
+    assert "outside the directory" in repository.switch("net", exit_code=1)["app/r.tf"]
+    assert read("app/r.tf") == reader('"net.tfstate"')
+    assert repository.switch("app") == {}
+    assert f'"{repository.url}/net"' in read("app/r.tf")
+
+
+def test_other_repositories(repository):
+    config = {"value": {"bucket": "b", "key": "net.tfstate"}}
+    values = instance({"backend": "s3", "config": config, "workspace": None})
+    stale = resource("up", values, mode="data", type="terraform_remote_state")
+    repository.bucket = config["value"]["bucket"] = uuid4().hex
+    net, far = repository.imported("net"), repository.imported("far", document=state(1, stale))
+    write({"r.tf": reader('"net.tfstate"', bucket=f'"{repository.bucket}"')})
+    net.post(state(2), source="refresh").raise_for_status()
+    assert list(repository.switch()) == ["r.tf"]
+    net.post(state(3)).raise_for_status()
+    assert list(repository.switch(exit_code=1)) == [f"state {far.name}"]
+    assert '"http"' in read("r.tf")
+
+
+@pytest.mark.parametrize(
+    ("files", "reason"),
+    [
+        ({"m.tf": 'locals { a = "db-${terraform.workspace}" }'}, "m.tf:1 uses terraform.workspace"),
+        (
+            {
+                "m.tf": 'module "m" { source = "../m" }',
+                "../m/m.tf": "locals { a = tofu.workspace }",
+            },
+            "../m/m.tf:1 uses",
+        ),
+        ({"m.tf.json": '{"locals": {"a": "${terraform.workspace}"}}'}, "m.tf.json:1 uses"),
+        ({"b_override.tf": backend("net.tfstate")}, "several backend blocks"),
+        ({"b.tf": backend("other.tfstate")}, "imported from s3://b/other.tfstate"),
+        ({"b.tf": backend("half.tfstate")}, "has not finished"),
+        ({"b.tf": backend("${var.key}")}, "no constant key"),
+        ({"b.tf": 'terraform {\n  backend "s3" {}\n}'}, "-backend-config"),
+        ({"b.tf": 'terraform {\n  backend "gcs" {}\n}'}, "its backend is gcs"),
+        ({"m.tf": "locals {"}, "syntax error"),
+        ({"terragrunt.hcl": ""}, "Terragrunt"),
+        ({"../twin/b.tf": backend("net.tfstate")}, "shares its state with twin"),
+    ],
+)
+def test_root_modules_that_are_left(repository, files, reason):
+    repository.imported("net")
+    repository.imported("half", is_latest=False)
+    write({"net/b.tf": backend("net.tfstate"), "net/r.tf": reader('"net.tfstate"')})
+    write({f"net/{name}": text for name, text in files.items()})
+    before = tree()
+    assert reason in repository.switch("net")["net"]
+    assert tree() == before
+
+
+def test_partial_backends(repository):
+    repository.imported("net")
+    write({"net/b.tf": 'terraform {\n  backend "s3" {}\n}', "net/s3.hcl": 'key = "net.tfstate"'})
+    assert repository.switch(".", "-backend-config=bucket=b", "-backend-config=s3.hcl") == {}
+    assert f'"{repository.url}/net"' in read("net/b.tf")
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_workspaces_are_declared(repository, encoding):
+    repository.imported("net")
+    repository.imported("net@prod", "env:/prod/net.tfstate")
+    old = 'always_plan = ["a"]\r\n# no line end'.encode(encoding)
+    module = 'variable "workspace" {}\nmodule "m" { source = "a/b/c" }'
+    write({".kl.toml": old, "net/b.tf": backend("net.tfstate"), "net/m.tf": module})
+    write({"net/env/prod.tfvars": ""})
+    assert "terraform init" in repository.switch("net")["net"]
+    manifest = {"Modules": [{"Key": "m", "Source": "a/b/c", "Dir": ".terraform/modules/m"}]}
+    write({"net/.terraform/modules/modules.json": json.dumps(manifest)})
+    write({"net/.terraform/modules/m/m.tf": "locals { a = terraform.workspace }"})
+    assert "uses terraform.workspace" in repository.switch("net")["net"]
+    write({"net/.terraform/modules/m/m.tf": ""})
+
+    assert repository.switch("net") == repository.switch("net") == {}
+    assert read("net/b.tf") == 'terraform {\n  backend "http" {}\n}\n'
+    new = Path(".kl.toml").read_bytes()
+    assert new.startswith(old)
+    assert "\n" not in new.decode(encoding).replace("\r\n", "")
+    common = {"directory": "net"}
+    assert tomllib.loads(new.decode(encoding))["root"] == [
+        common
+        | {"name": "default", "address": f"{repository.url}/net"}
+        | {"variables": {"workspace": "default"}},
+        common
+        | {"name": "prod", "address": f"{repository.url}/net@prod"}
+        | {"variables": {"workspace": "prod"}, "var_files": ["env/prod.tfvars"]},
+    ]
+
+
+def test_a_variable_is_not_replaced_by_its_default(repository):
+    for name in ("dev/net", "prod/net"):
+        repository.imported(name)
+        write({f"{name}/b.tf": backend(f"{name}.tfstate")})
+    old = 'variable "env" { default = "dev" }\n' + reader('"${var.env}/net.tfstate"')
+    write({"dev/app/r.tf": old})
+    assert "prod/net, which has not" in repository.switch("dev", exit_code=1)["dev/app/r.tf"]
+    assert repository.switch() == {}
+    assert f'address = "{repository.url}/${{var.env}}/net"' in read("dev/app/r.tf")
+
+
+def test_keys_of_workspaces_and_disabled_readers(repository):
+    for name, key in {"dev": "env:/dev/a/net.tfstate", "a/net": "a/net.tfstate"}.items():
+        repository.imported(name, key)
+    write({"net/b.tf": backend("a/net.tfstate")})
+    readers = {
+        "workspace": reader('"env:/${var.env}/a/net.tfstate"'),
+        "default": reader('"${var.env}/net.tfstate"'),
+        "disabled": reader('"a/net.tfstate"', "  count = 0\n"),
+    }
+    write({f"{name}/r.tf": 'variable "env" {}\n' + text for name, text in readers.items()})
+    assert repository.switch() == {}
+    assert f'"env:/dev/a/net.tfstate" = "{repository.url}/dev"' in read("workspace/r.tf")
+    assert f'"{repository.url}/${{var.env}}/net"' in read("default/r.tf")
+    assert f'"{repository.url}/a/net"' in read("disabled/r.tf")
+
+
+@pytest.mark.parametrize(
+    ("files", "reason"),
+    [
+        ({"r.tf": 'variable "b" {}\n' + reader('"net.tfstate"', bucket="var.b")}, "TF_VAR_"),
+        ({"r.tf": reader('lower("NET.tfstate")')}, "key cannot be evaluated"),
+        (
+            {"r.tf": reader('"${each.key}.tfstate"', '  for_each = toset(["net", "other"])\n')},
+            "imported from s3://b/other.tfstate",
+        ),
+        ({"r.tf": reader('"net.tfstate"'), "override.tf": reader('"net.tfstate"')}, "override"),
+        ({"r.tf": reader('"net.tfstate"').replace('"s3"', "lower(var.b)")}, "an expression"),
+        ({"r.tf": reader('"net.tfstate"') + "{"}, "cannot be parsed"),
+        ({"r.tf": codecs.BOM_UTF16_LE + reader('"x"').encode("utf-16-le")}, "cannot be parsed"),
+    ],
+)
+def test_stale_readers_that_are_left(repository, files, reason):
+    repository.imported("net")
+    write({"net/b.tf": backend("net.tfstate")} | {f"app/{k}": v for k, v in files.items()})
+    before = Path("app/r.tf").read_bytes()
+    assert reason in repository.switch(exit_code=1)["app/r.tf"]
+    assert Path("app/r.tf").read_bytes() == before
+
+
+def test_a_local_state_must_equal_its_import(repository):
+    write({"m.tf": "", "terraform.tfstate": encoded(state(1))})
+    repository.run("from", ".")
+    write({"terraform.tfstate": encoded(state(2))})
+    assert "changed since its import" in repository.switch()["."]
+    repository.run("from", ".")
+    write({"terraform.tfstate.d/new/terraform.tfstate": encoded(state(1))})
+    assert "no state that this token can read" in repository.switch()["."]
+    assert not Path("backend.tf").exists()
+
+
+def test_it_needs_a_server_and_an_import(repository, here):
+    assert "run kl migrate from" in repository.run("switch", ".").err
+    assert "KL_STATE_URL" in here("migrate", "switch", ".").err
