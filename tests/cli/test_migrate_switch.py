@@ -12,10 +12,12 @@ from tests.support.documents import encoded, instance, resource, state
 
 
 def backend(key, more=""):
-    return f'terraform {{\n  backend "s3" {{\n    bucket = "b"\n    key = "{key}"\n{more}  }}\n}}\n'
+    return (
+        f'terraform {{\n  backend "s3" {{\n    bucket = "sw"\n    key = "{key}"\n{more}  }}\n}}\n'
+    )
 
 
-def reader(key, more="", bucket='"b"'):
+def reader(key, more="", bucket='"sw"'):
     config = f"  config = {{\n    bucket = {bucket}\n    key    = {key}\n  }}\n"
     return f'data "terraform_remote_state" "up" {{\n  backend = "s3"\n{more}{config}}}\n'
 
@@ -35,11 +37,11 @@ def tree():
 
 
 class Repository:
-    """The current directory, and states that were imported from the bucket `b`."""
+    """The current directory, and states imported from a bucket that only this file names."""
 
     def __init__(self, kl, service):
         self._kl, self._service = kl, service
-        self.prefix, self.bucket = uuid4().hex, "b"
+        self.prefix, self.bucket = uuid4().hex, "sw"
         self.url = f"{service.url}/v1/states/{self.prefix}"
 
     def imported(self, name, key=None, document=None, *, is_latest=True):
@@ -73,7 +75,7 @@ def test_all_other_bytes_stay(repository, mark, newline):
     old = """# é terraform.workspace
 terraform {
 \tbackend s3 { # shared
-\t\tbucket = "b"
+\t\tbucket = "sw"
 \t\tkey    = "net.tfstate"
 \t\tsecret_key = "hunter2#//"
 \t}  // end
@@ -82,7 +84,7 @@ variable "x" { description = "was terraform.workspace" }
 data "terraform_remote_state" "up" {
   backend   =   "s3" # why
   workspace = "default"
-  config = { bucket = "b", /* é */ "key": "net.tfstate" }
+  config = { bucket = "sw", /* é */ "key": "net.tfstate" }
   defaults = { a = 1 }
 }"""
     new = f"""# é terraform.workspace
@@ -157,7 +159,7 @@ def test_other_repositories(repository):
         ),
         ({"m.tf.json": '{"locals": {"a": "${terraform.workspace}"}}'}, "m.tf.json:1 uses"),
         ({"b_override.tf": backend("net.tfstate")}, "several backend blocks"),
-        ({"b.tf": backend("other.tfstate")}, "imported from s3://b/other.tfstate"),
+        ({"b.tf": backend("other.tfstate")}, "imported from s3://sw/other.tfstate"),
         ({"b.tf": backend("half.tfstate")}, "has not finished"),
         ({"b.tf": backend("${var.key}")}, "no constant key"),
         ({"b.tf": 'terraform {\n  backend "s3" {}\n}'}, "-backend-config"),
@@ -180,7 +182,7 @@ def test_root_modules_that_are_left(repository, files, reason):
 def test_partial_backends(repository):
     repository.imported("net")
     write({"net/b.tf": 'terraform {\n  backend "s3" {}\n}', "net/s3.hcl": 'key = "net.tfstate"'})
-    assert repository.switch(".", "-backend-config=bucket=b", "-backend-config=s3.hcl") == {}
+    assert repository.switch(".", "-backend-config=bucket=sw", "-backend-config=s3.hcl") == {}
     assert f'"{repository.url}/net"' in read("net/b.tf")
 
 
@@ -249,7 +251,7 @@ def test_keys_of_workspaces_and_disabled_readers(repository):
         ({"r.tf": reader('lower("NET.tfstate")')}, "key cannot be evaluated"),
         (
             {"r.tf": reader('"${each.key}.tfstate"', '  for_each = toset(["net", "other"])\n')},
-            "imported from s3://b/other.tfstate",
+            "imported from s3://sw/other.tfstate",
         ),
         ({"r.tf": reader('"net.tfstate"'), "override.tf": reader('"net.tfstate"')}, "override"),
         ({"r.tf": reader('"net.tfstate"').replace('"s3"', "lower(var.b)")}, "an expression"),
