@@ -124,6 +124,12 @@ def status(ctx: click.Context, name: str | None) -> None:
         print_list(heading, lines, "-json")
     unreadable = [f"{item['address']}: {item['problem']}" for item in found["unreadable"]]
     print_list("unreadable", unreadable, "kl verify")
+    clashes = [
+        f"{clash['output']}: slice {clash['slice']} has its own value; the whole state has the"
+        f" value of slice {clash['owner']}"
+        for clash in found.get("output_clashes", ())
+    ]
+    print_list("output clashes", clashes, "-json")
 
 
 def _tell_unfinished() -> None:

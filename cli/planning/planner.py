@@ -121,6 +121,15 @@ def _find_obstacle(root: RootModule) -> str | None:
         return f"{setting} is http"
     if root.state.slice_name not in ("", "rest") or root.state.has_slice_token:
         return f"the backend address is the slice {root.state.slice_name}"
+    if root.state.slice_name == "rest" and (output := _find_foreign_output(root)):
+        return f"{output} belongs to another slice"
     if re.search(r"\bstate\b", os.environ.get("TF_ENCRYPTION", "")) and root.binary.is_tofu:
         return "TF_ENCRYPTION encrypts the state"
     return None
+
+
+def _find_foreign_output(root: RootModule) -> str | None:
+    """Return an output that the slice of a plan would overwrite although `rest` does not own it."""
+    declared = {f"output.{node.name}" for node in root.configuration.root("output")}
+    others = [s for s in root.state.call("list_slices") if s["permanent"] and s["slice"] != "rest"]
+    return min(declared & {a for s in others for a in s["writes"] + s["made"]}, default=None)

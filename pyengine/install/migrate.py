@@ -110,10 +110,14 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
     )
     if is_format_1:
         await format_1.copy_versions(conn)
-        repair = "migrations/0010_repair_masks.sql"  # it first ran before the versions were copied
-        await _run(conn, repair, sql.migrations[repair])
     elif "0009_masking" in applied and "0001_schemas" not in applied:
         await conn.execute("select kl_internal.abbreviate_stored()")
+    has_flagged = any(name.endswith("_output_secrets") for name in applied) and (
+        await db.fetch_value(conn, "select kl_internal.review_stored_secrets()")
+    )
+    if is_format_1 or has_flagged:  # it first ran without these versions or flags
+        repair = "migrations/0010_repair_masks.sql"
+        await _run(conn, repair, sql.migrations[repair])
     if applied or deployed.rowcount:  # this release may mask differently
         await conn.execute(
             "select kl_internal.invalidate_states(array(select s.id from kl_internal.states as s))"

@@ -5,8 +5,10 @@ import json
 import pytest
 
 from tests.support.client import Kl
+from tests.support.documents import state
+from tests.support.output_types import CASES
 from tests.support.service import Backend
-from tests.support.terraform import Terraform
+from tests.support.terraform import Folders, Terraform
 
 pytestmark = pytest.mark.opentofu
 
@@ -60,3 +62,11 @@ def test_outputs_over_http(backend: Backend, terraform: Terraform) -> None:
     assert (missing.status_code, missing.json()["error"]) == (404, "address_not_found")
     older = backend.request("GET", url, params={"version": "v1"})
     assert (older.status_code, older.json()["error"]) == (400, "invalid_request")
+
+
+@pytest.mark.slow
+def test_terraform_agrees_on_which_outputs_are_readable(folder: Folders) -> None:
+    terraform = folder()
+    for body, is_readable in CASES:
+        terraform.write(json.dumps(state(outputs={"o": body})), "terraform.tfstate")
+        assert (terraform.attempt("state", "list").exit_code == 0) == is_readable, body

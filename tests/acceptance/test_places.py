@@ -23,7 +23,7 @@ from pyengine.states import read_state
 from server.auth import COOKIE
 from server.commands import kld
 from tests.support.clusters import Cluster, Connection, Database, running_cluster
-from tests.support.documents import instance, lock_info, resource, state
+from tests.support.documents import instance, lock_info, output, remote_state, resource, state
 from tests.support.refreshing import Refreshing, thing, widget
 from tests.support.service import Server, running_server
 from tests.support.terraform import Folders
@@ -222,6 +222,28 @@ def test_newer_states_survive_an_old_backup(
         assert (_versions(changed), _versions(aside), _versions(away)) == (0, 2, 2)
         with aside.connect() as conn:
             assert len(_rows(conn, "select from kl.list_states()")) == 1
+
+
+def test_a_reader_is_masked_once_it_shares_a_database_with_its_upstream(
+    newest_cluster: Cluster, other_cluster: Cluster
+) -> None:
+    with newest_cluster.clone() as main, other_cluster.empty_database() as away:
+        with main.connect("postgres") as conn:
+            conn.execute("select kl.create_workspace('acme')")
+            ((prefix,),) = _rows(conn, "select kl.create_environment('acme', 'prod')")
+        secrets = {"key": output("made-up-key", sensitive=True)}
+        put(main, f"{prefix}/db", state(1, outputs=secrets), login="postgres")
+        assert "states moved: 1" in _move(main, "acme/prod", away)
+        app = resource("app", instance({"id": "made-up-key"}))
+        put(main, "app", state(1, remote_state(f"{prefix}/db"), app), login="postgres")
+        shown = []
+        for target in (None, away):
+            with main.connect("postgres") as conn:
+                shown += _rows(conn, "select resource_id from kl.resources where name = 'app'")
+            assert "states moved: 1" in _move(main, "acme/prod", target)
+        with main.connect("postgres") as conn:
+            shown += _rows(conn, "select resource_id from kl.resources where name = 'app'")
+        assert shown == [("made-up-key",), ("(sensitive value)",), ("(sensitive value)",)]
 
 
 def test_a_database_in_use_is_left_alone(newest_cluster: Cluster) -> None:

@@ -21,3 +21,40 @@ def test_a_reader_with_a_sensitive_token(service, backend, terraform):
     consumers = service.call("output_consumers", state=source.name)
     assert [row["state_name"] for row in consumers] == [backend.name], backend.get().text
     assert "hunter22" not in str(backend.rows("select * from kl.resources"))
+
+
+_DATABASE = """
+resource "terraform_data" "db" {
+  input = { key = sensitive("made-up-key"), region = "eu-central-1" }
+}
+output "password" {
+  value     = "made-up-<password>"
+  sensitive = true
+}
+output "login" {
+  value     = terraform_data.db.input
+  sensitive = true
+}
+"""
+_APP = """
+locals { db = data.terraform_remote_state.network.outputs }
+resource "terraform_data" "json" { input = jsonencode({ url = "pg://u:${local.db.password}@db" }) }
+resource "terraform_data" "key" { input = local.db.login.key }
+resource "terraform_data" "arn" { input = "arn:aws:ecs:${local.db.login.region}:1:app" }
+output "copy" { value = local.db.password }
+"""
+
+
+@pytest.mark.slow
+def test_sensitive_outputs_are_masked_in_the_reader(service, backend, terraform, folder):
+    source = service.backend()
+    folder(source).apply(_DATABASE)
+    terraform.apply(_READER % source.address + _APP)
+    assert backend.get().text.count("made-up") >= 5
+    shown = str(
+        backend.rows(
+            "select attributes from kl.resources where state_name = %(name)s"
+            " union all select value from kl.outputs where state_name = %(name)s"
+        )
+    )
+    assert ("made-up" in shown, "arn:aws:ecs:eu-central-1:1:app" in shown) == (False, True)

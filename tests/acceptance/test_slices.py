@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.support.equality import objects
+from tests.support.scoped_plans import run
 from tests.support.service import Backend
 from tests.support.terraform import Folders, Terraform
 
@@ -70,3 +71,22 @@ def test_a_state_of_its_own_moves_into_a_slice(
     whole = objects(backend.get().content)
     assert objects(moved).items() < whole.items()
     assert len(whole) == 2
+
+
+@pytest.mark.slow
+def test_two_slices_write_the_same_outputs(
+    backend: Backend, terraform: Terraform, folder: Folders
+) -> None:
+    terraform.apply(REST)
+    team = folder(backend.slice("network", "module.network"))
+    team.apply('output "app" { value = "of network" }\noutput "vpc" { value = "of network" }')
+    rest = folder(backend.slice("rest"))
+    rest.write(REST + 'output "vpc" { value = terraform_data.app.output }')
+    done = run(rest, "apply -f main.tf -auto-approve")
+    assert "because output.vpc belongs to another slice" in done.err
+    rest.apply()
+    for each, value in ((team, "of network"), (rest, "app")):
+        assert each("output") == f'app = "{value}"\nvpc = "{value}"\n'
+        assert "No changes" in each("plan")
+    assert terraform("output") == 'app = "app"\nvpc = "of network"\n'
+    assert "app: slice network has its own value" in run(terraform, "status").out

@@ -7,14 +7,14 @@ import httpx
 import pytest
 
 from pyengine import install
-from tests.support.documents import instance, resource, state
+from tests.support.documents import instance, output, remote_state, resource, state
 from tests.support.releases import FORMAT_2, Checkout, rows
 from tests.support.service import running_server
 
 pytestmark = pytest.mark.slow
 
 MARKED = [[{"type": "get_attr", "value": "password"}]]
-CASES = ("renamed", "moved", "rolled-back", "scrubbed")
+CASES = ("renamed", "moved", "rolled-back", "scrubbed", "restamped", "taken-along", "read")
 LARGE = state(1, resource("a", instance({"id": "large", "content": "x" * (5 << 20)})))
 
 
@@ -43,6 +43,14 @@ def fill(client):
     call("rollback_state", state="rolled-back", to="v1", addresses=["terraform_data.a"])
     post("scrubbed", state(1, login("a", "scrubbed", MARKED)), state(2))
     call("scrub_state", state="scrubbed", text="password")
+    generated = resource("r", instance({"result": "x"}), type="random_password")
+    post("restamped", state(1, generated, login("a", "restamped"), login("b", "taken-along")))
+    moves = [{"address": "terraform_data.b", "to": "terraform_data.b"}]
+    call("move_resources", state="restamped", moves=moves, to_state="target")
+    post("reader", state(1, remote_state("upstream"), login("a", "read")))
+    post("upstream", state(1, outputs={"o": output("hunter2-read")}))
+    post("upstream", state(2, outputs={"o": output("rotated since", sensitive=True)}))
+    post("mistyped", state(1, outputs={"o": {"value": "a", "type": "STRING"}}))
     post("large", LARGE)
 
 
@@ -68,6 +76,11 @@ def test_exposed_secrets_are_masked(upgrade):
     cases = [*CASES, "unrelated"]
     exposed = [[c for c in cases if f"hunter2-{c}" in text] for text in (before, history(database))]
     assert exposed == [cases, ["unrelated"]]
+    with database.connect("postgres") as conn:
+        while rows(conn, "select kl.fill_cache() as batches") != [{"batches": 0}]:
+            pass
+        cached = json.dumps(rows(conn, "select attributes from kl_internal.resource_cache"))
+    assert [case for case in cases if f"hunter2-{case}" in cached] == ["unrelated"]
 
 
 def test_large_objects_are_abbreviated_and_stay_whole(upgrade):
@@ -78,4 +91,5 @@ def test_large_objects_are_abbreviated_and_stay_whole(upgrade):
         stored = "select abbreviated #>> '{attributes,id}' from kl_internal.objects"
         assert set(server.rows(stored)) == {(None,), ("large",)}
         assert server.backend("large").get().json()["resources"] == LARGE["resources"]
-        assert server.rows("select from kl.states as s, kl.verify_state(s.state)") == []
+        found = "select s.state_name, v.address from kl.states as s, kl.verify_state(s.state) as v"
+        assert server.rows(found) == [("mistyped", "output.o")]

@@ -2,6 +2,9 @@
 
 Each object has a password, which its provider calls sensitive, and a token, which is public until
 a configuration marks it. From then on, no token that the object ever had may appear.
+
+Objects also use the keys that a third state shares through its outputs. A key is public until the
+state that has used it reads that state, and the output is sensitive.
 """
 
 import itertools
@@ -11,12 +14,21 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, instance, lock_info, resource, state
+from tests.support.documents import (
+    ENCRYPTED,
+    instance,
+    lock_info,
+    output,
+    remote_state,
+    resource,
+    state,
+)
 from tests.support.engine import begin, delta
 from tests.support.readers import marks, pages, query_results
 from tests.support.service import running_server
 
 _PLANTED = re.compile(r"planted-(pw|token)-(id-\d+)-")
+_KEY = re.compile(r"shared-key-\w+-\d+-")
 _WRITES = []
 
 
@@ -34,6 +46,11 @@ class Estate:
         self.numbers = itertools.count(1)
         self.marked = set()  # the IDs of objects whose token is a secret
         self.responses = []
+        self.vault = server.backend("vault")
+        self.keys = {}  # the current value of each of its outputs
+        self.hidden_keys = set()  # the outputs that are sensitive
+        self.is_reading = False
+        self.publish()
         self.backends = [server.backend("old"), server.backend("new")]
         for backend, release in zip(self.backends, ("1.5.7", "1.11.4"), strict=True):
             resources = [self.plant(release) for _ in range(3)]
@@ -50,7 +67,18 @@ class Estate:
         password, token = f"planted-pw-{suffix}", f"planted-token-{suffix}"
         one["attributes"] |= {"password": password, "url": f"pg://u:{password}@db"}
         one["attributes"] |= {"token": token, "copies": [{"header": f"Bearer {token}"}]}
+        one["attributes"] |= {name: [f"-k {key}"] for name, key in self.keys.items()}
         one["sensitive_attributes"] = [] if release == "1.5.7" else marks("password")
+
+    def publish(self):
+        """Rotate the keys. One is a string, the other is in an object beside a public region."""
+        serial = next(self.numbers)
+        self.keys = {name: f"shared-key-{name}-{serial}-" for name in ("plain", "nested")}
+        values = self.keys | {"nested": {"key": self.keys["nested"], "region": "planted-token-"}}
+        outputs = {n: output(v, sensitive=n in self.hidden_keys) for n, v in values.items()}
+        source = instance({"key": self.keys["nested"]}, sensitive_attributes=marks("key"))
+        document = state(serial, resource("source", source), outputs=outputs)
+        self.vault.post(document).raise_for_status()
 
     def new_name(self):
         return f"r{next(self.numbers)}"
@@ -58,7 +86,9 @@ class Estate:
     def choose(self):
         self.backend, self.other = self.random.sample(self.backends, 2)
         self.document = self.backend.get().json()
-        if not self.document["resources"]:
+        blocks = self.document["resources"]
+        blocks[:] = [block for block in blocks if block["mode"] == "managed"]  # after a rollback
+        if not blocks:
             self.create()
         self.block = self.random.choice(self.document["resources"])
         self.address = f"terraform_data.{self.block['name']}"
@@ -93,6 +123,27 @@ class Estate:
         one["sensitive_attributes"] = marks("password", "token")
         self.marked.add(one["attributes"]["id"])
         self.save()
+
+    @write
+    def read_the_vault(self):
+        """Terraform stores the data source, and a later save drops it, as a scoped apply does."""
+        for backend in self.backends:
+            self.backend, self.document = backend, backend.get().json()
+            self.document["resources"].append(remote_state("vault"))
+            self.save()
+            self.document["resources"].pop()
+            self.save()
+        self.is_reading = True
+
+    @write
+    def rotate_keys(self):
+        self.publish()
+        self.apply()
+
+    @write
+    def hide_keys(self):
+        self.hidden_keys.update(self.keys)
+        self.publish()
 
     @write
     def rename_in_terraform(self):
@@ -217,7 +268,10 @@ class Estate:
         """Fail if a place shows a secret. Return how many public tokens they show."""
         public = 0
         for place, text in places:
-            for kind, owner in _PLANTED.findall(re.sub(r"</?(ins|del|span|wbr)[^>]*>", "", text)):
+            plain = re.sub(r"</?(ins|del|span|wbr)[^>]*>", "", text)
+            if self.is_reading and self.hidden_keys:
+                assert not _KEY.search(plain), (place, after)
+            for kind, owner in _PLANTED.findall(plain):
                 assert kind == "token", (owner, place, after)
                 assert owner not in self.marked, (place, after)
                 public += 1
@@ -238,6 +292,7 @@ def test_no_sequence_of_writes_shows_a_secret(newest_cluster, capfd, seed, round
         done = []
         assert estate.search(query_results(analyst), done), "the search finds what is public"
         assert estate.search(pages(server), done)
+        assert server.rows("select from kl.resources where attributes -> 'plain' ->> 0 ~ 'shared'")
         for step in estate.random.sample(_WRITES * rounds, len(_WRITES) * rounds):
             if step is Estate.prune:
                 estate.search(pages(server), done)
@@ -248,6 +303,11 @@ def test_no_sequence_of_writes_shows_a_secret(newest_cluster, capfd, seed, round
             estate.responses.clear()
             estate.check_cache()
         estate.search(pages(server), done)
+        estate.choose()
+        estate.document["resources"].append(resource("z", instance({"id": "planted-token-id-0-"})))
+        estate.save()
+        public = "select from kl.resources where resource_id = 'planted-token-id-0-'"
+        assert server.rows(public), "the leaf beside a key is no secret"
         estate.cache_schema()  # last, since it masks every password whatever the writes did
         estate.search(query_results(analyst), done)
         estate.check_cache()
@@ -256,3 +316,4 @@ def test_no_sequence_of_writes_shows_a_secret(newest_cluster, capfd, seed, round
     assert "POST /v1/call/scrub_state 200" in log
     log += (Path(directory).parent / "server.log").read_text(encoding="utf-8")
     assert not _PLANTED.search(log)
+    assert not _KEY.search(log)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.documents import instance, resource, state
+from tests.support.documents import instance, output, remote_state, resource, state
 from tests.support.measuring import Writer, large_body, request
 from tests.support.readers import marks
 from tests.support.service import running_server
@@ -63,6 +63,17 @@ def test_writes_to_a_new_state(database):
         "moved module": rows_per_object(database, document(4, "module.n", size=2)),
     }
     assert all(0 < count < LINEAR for count in rows.values()), rows
+
+
+def test_a_reader_whose_every_object_has_an_upstream_secret(database):
+    secrets = {"leaves": output(["a public leaf"], sensitive=True)}
+    put(database, "upstream", state(1, outputs={"a": output("secret-1", sensitive=True)}))
+    reader = document(1, size="secret-1") | {"outputs": secrets}
+    reader["resources"].append(remote_state("upstream"))
+    assert rows_per_object(database, reader) < LINEAR
+    with database.connect("kl_query") as conn:
+        masked = "select from kl.resources where attributes ->> 'size' = '(sensitive value)'"
+        assert conn.execute(masked).rowcount == OBJECTS
 
 
 def test_a_later_write_analyzes_what_a_vacuum_prevented(database):

@@ -28,6 +28,20 @@ def resource(name: str = "a", *instances: Json, **members: Any) -> Json:  # noqa
     )
 
 
+def remote_state(name: str) -> Json:
+    """Return a terraform_remote_state that reads a state of Kilolock."""
+    config = {"address": f"https://kilolock.example.com/v1/states/{name}"}
+    typed = {"value": config, "type": ["object", {"address": "string"}]}
+    one = instance({"backend": "http", "config": typed})
+    return resource("upstream", one, mode="data", type="terraform_remote_state")
+
+
+def output(value: str | list[str] | dict[str, str], *, sensitive: bool = False) -> Json:
+    """Return an output of strings."""
+    kind = {str: "string", list: ["list", "string"], dict: ["map", "string"]}[type(value)]
+    return {"value": value, "type": kind} | ({"sensitive": True} if sensitive else {})
+
+
 def state(serial: int = 1, *resources: Json, **top: Any) -> Json:  # noqa: ANN401 - any JSON
     """Return a whole document."""
     return {

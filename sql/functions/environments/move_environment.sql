@@ -131,6 +131,14 @@ begin
     ));
     analyze kl_internal.states, kl_internal.state_versions, kl_internal.objects,
         kl_internal.blocks, kl_internal.dependency_sets;
+    -- A state and its reader may have been in different databases until now.
+    perform kl_internal.mark_secrets(r.id, kl_internal.upstream_secrets(r.id))
+    from (
+        select distinct r.reader_id as id
+        from kl_internal.readers as r
+        join kl_internal.states as s on s.id = r.reader_id
+        where (s.environment_id = p_environment_id) <> (r.environment_id = p_environment_id)
+    ) as r;
 
     return query
     select s.name, d.problem

@@ -182,6 +182,7 @@ begin
     where d.state_id = p_state_id and d.before_id = any (p_objects);
     delete from kl_internal.objects as o
     where o.state_id = p_state_id and o.id = any (p_objects);
+    perform kl_internal.forget_secrets(p_state_id);
     delete from kl_internal.blocks as b
     where b.state_id = p_state_id and not exists (
         select

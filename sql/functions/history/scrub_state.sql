@@ -16,6 +16,13 @@ begin
         if p_apply then
             select s.* into v_state from kl_internal.states as s where s.id = v_state.id for update;
             perform kl_internal.scrub_objects(v_state, v_forms);
+            update kl_internal.slices as s
+            set clashing_bodies = array(
+                select coalesce(kl_internal.scrub_json(o.body, v_forms), o.body)
+                from unnest(s.clashing_bodies) as o (body)
+            )
+            where s.state_id = v_state.id and v_state.deleted_at is not null;
+            perform kl_internal.forget_secrets(v_state.id);
             perform kl_internal.drop_cache(v_state.id);
             update kl_internal.state_versions as v
             set rest = kl_internal.scrub_json(v.rest, v_forms)
@@ -227,7 +234,7 @@ begin
         from kl_internal.state_tables as t
         join pg_attribute as a on a.attrelid = ('kl_internal.' || t.name)::regclass
         where t.key = 'state_id' and a.attnum > 0 and not a.attisdropped
-            and t.name not in ('objects', 'resource_cache', 'cache_backlog')
+            and t.name not in ('objects', 'resource_cache', 'cache_backlog', 'output_secrets')
             and a.atttypid <> all ('{uuid,bytea,timestamptz}'::regtype[])
         group by t.name
         order by t.name

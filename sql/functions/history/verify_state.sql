@@ -9,7 +9,9 @@ begin
     return query
     select d.* from kl_internal.damage(v_state) as d
     union all
-    select d.* from kl_internal.unreadable_resources(v_state.id) as d;
+    select d.* from kl_internal.unreadable_resources(v_state.id) as d
+    union all
+    select d.* from kl_internal.unreadable_outputs(v_state.id) as d;
     if not found then  -- a corrupt object also differs from its cached row
         return query select d.* from kl_internal.damaged_cache(v_state) as d;
     end if;
@@ -21,7 +23,8 @@ comment on function kl.verify_state(text) is
 
 version_no: the first version that is affected. This finds accidents, not attackers: who can change
 a row can change its digest. Some commands of OpenTofu write states that it cannot read. That counts
-as corruption, too, and problem has the command that repairs it.
+as corruption, too, and problem has the command that repairs it. So does an output whose type
+Terraform cannot load.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl_internal.damage(p_state kl_internal.states)

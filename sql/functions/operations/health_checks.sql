@@ -20,6 +20,8 @@ begin
         select 'backup', p.* from kl_internal.backup_problems() as p
         union all
         select 'places', p.* from kl_internal.place_problems() as p
+        union all
+        select 'outputs', p.* from kl_internal.output_problems() as p
     )
     select c.name, coalesce(p.status, 'ok'), coalesce(p.message, c.message), p.command
     from (
@@ -30,7 +32,8 @@ begin
             (4, 'versions', 'all are complete'),
             (5, 'tokens', 'no long-lived token expires in the next two weeks'),
             (6, 'backup', 'none is missing'),
-            (7, 'places', 'all environments can be used')
+            (7, 'places', 'all environments can be used'),
+            (8, 'outputs', 'no two slices write the same name')
     ) as c (no, name, message)
     left join problems as p on p.name = c.name
     order by c.no, p.status, p.message;
@@ -132,6 +135,23 @@ as $$
     cross join lateral kl_internal.damaged_versions(s) as d
     where s.deleted_at is null
     group by s.id;
+$$;
+
+create or replace function kl_internal.output_problems()
+returns table (status text, message text, command text)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select
+        'warning', format(
+            'slice "%s" of %s writes output %s, which belongs to slice "%s"; rename one of them',
+            c.slice, s.name, c.output, c.owner
+        ),
+        format('kl status %s', kl_internal.shell_word(kl_internal.short_name(s)))
+    from kl_internal.states as s
+    cross join lateral kl_internal.output_clashes(s.id) as c
+    where s.deleted_at is null
+        and s.id in (select l.state_id from kl_internal.slices as l where l.clashing <> '{}');
 $$;
 
 create or replace function kl_internal.token_problems()

@@ -61,6 +61,12 @@ as $$
 declare
     v_state_id uuid;
 begin
+    if (jsonb_typeof(p_provider), jsonb_typeof(p_resources)) is distinct from ('object', 'object')
+    then
+        raise exception using
+            errcode = 'KL001', detail = '{}',
+            message = 'provider and resources must be JSON objects';
+    end if;
     if p_state is not null then
         v_state_id := (kl_internal.lock_state_row(p_state)).id;
         insert into kl_internal.state_schemas (state_id, type, source, hash, version, schema, marks)
@@ -72,6 +78,7 @@ begin
         on conflict (state_id, type, source, hash) do nothing;
         if found then
             perform kl_internal.invalidate_states(array[v_state_id]);
+            perform kl_internal.follow_schemas(v_state_id, p_resources);
         end if;
 
         -- Without a schema, earlier refreshes took every change for drift.
@@ -104,6 +111,7 @@ begin
             from kl_internal.resource_cache as c
             where c.type in (select jsonb_object_keys(p_resources))
         ));
+        perform kl_internal.follow_schemas(null, p_resources);
     end if;
 end;
 $$;

@@ -11,7 +11,8 @@ select
     kl_internal.masked_attributes(
         d.document, b.type, o.unmarked or kl_internal.omits_marks(v.terraform_version),
         d.marks, d.schema_marks, p_digests => true
-    ) as compared
+    ) as compared,
+    d.marks, d.schema_marks
 from kl_internal.objects as o
 join kl_internal.blocks as b on b.state_id = o.state_id and b.digest = o.block
 left join kl_internal.state_versions as v on v.state_id = o.state_id and v.version_no = o.opened_no

@@ -1,5 +1,5 @@
 -- Compare a document with a slice of the state, and unstage what the slice may not write.
--- p_digests: null for a document that its client encrypted. Raises: KL307, KL308.
+-- p_digests: null for a document that its client encrypted. Raises: KL001, KL307, KL308.
 create or replace function kl_internal.find_changes(
     p_state_id   uuid,
     p_slice      kl_internal.slice_paths,
@@ -14,7 +14,8 @@ as $$
 declare
     v_found   record;
     v_outside record;
-    v_changes kl_internal.document_changes := ('{}', false, '{}', '{}', '{}', '{}');
+    v_row     kl_internal.slices%rowtype;
+    v_changes kl_internal.document_changes := ('{}', false, '{}', '{}', '{}', '{}', '{}', '{}');
 begin
     if p_digests is null then
         return v_changes;
@@ -36,32 +37,38 @@ begin
     delete from kl_internal.staged_objects as s
     where s.xact = pg_current_xact_id() and s.digest not in (select unnest(v_found.missing));
 
+    perform kl_internal.require_readable_outputs();
+    if p_slice_name <> '' then
+        v_row := kl_internal.require_slice(p_state_id, p_slice_name);
+    end if;
+
     if p_slice.writes = '{(,)}' then
         v_changes.closed := v_found.gone;
     else
         v_outside := kl_internal.changes_outside(p_state_id, p_slice, v_found.gone);
         perform kl_internal.refuse_taken(p_state_id, v_outside.taken);
         perform kl_internal.refuse_takeover(p_state_id, p_slice, v_outside.made);
+        v_changes.skipped := v_outside.skipped;
+        v_changes := kl_internal.keep_clashing(v_row, v_changes);
         delete from kl_internal.staged_objects as s
         where s.xact = pg_current_xact_id()
             and not p_slice.writes @> kl_internal.object_path(s.address, s.deposed)
             and s.digest <> all (v_outside.kept);
         v_changes.made := v_outside.made;
         v_changes.refused := v_outside.refused;
-        v_changes.skipped := v_outside.skipped;
         v_changes.closed := v_outside.closed || array(
             select o.id
             from kl_internal.objects as o
             where o.state_id = p_state_id and o.id = any (v_found.gone) and p_slice.writes @> o.path
         );
-        v_changes := kl_internal.withhold_outputs(
-            kl_internal.require_slice(p_state_id, p_slice_name), p_run_id, v_outside.stale,
-            v_changes
-        );
+        v_changes := kl_internal.withhold_outputs(v_row, p_run_id, v_outside.stale, v_changes);
     end if;
     v_changes.differ := v_changes.closed <> '{}' or exists (
         select from kl_internal.staged_objects as s where s.xact = pg_current_xact_id()
-    );
+    ) or (
+        (v_row.clashing, v_row.clashing_bodies::text)
+            <> (v_changes.clashing, v_changes.clashing_bodies::text)
+    ) is true;
     return v_changes;
 end;
 $$;

@@ -46,7 +46,10 @@ begin
     if p_type = 'terraform_remote_state' then
         v_value := kl_internal.mask_remote_state(v_value, p_digests);
     elsif p_type <> '' then
-        if v_path is not null and v_value <> v_clear then
+        if p_schema_marks = '{}' and p_type <> 'terraform_data' then  -- which has no secrets
+            v_value := kl_internal.mask_likely(v_value, p_type, p_digests);
+        end if;
+        if v_value <> v_clear then
             v_value := kl_internal.mask_copies(v_clear, v_value, p_digests);
         end if;
         if p_unmarked and p_schema_marks = '{}' then
@@ -142,8 +145,6 @@ declare
     v_copies  jsonb[] := '{}';
     v_secret  jsonb;
     v_form    text;
-    v_escaped text;
-    v_forms   text[];
 begin
     foreach v_secret in array v_hidden loop
         v_form := v_secret #>> '{}';
@@ -157,15 +158,7 @@ begin
             v_copies := v_copies || v_secret;
         end if;
         continue when length(v_form) < 8;
-        -- As it is, inside JSON, and inside the JSON of Go and jsonencode.
-        v_forms := array[v_form];
-        if v_form ~ '["\\&<>\x01-\x1f]' then
-            v_escaped := kl_internal.json_escaped(v_form);
-            v_forms := array[v_form, v_escaped, replace(replace(replace(
-                v_escaped, '&', '\u0026'), '<', '\u003c'), '>', '\u003e'
-            )];
-        end if;
-        foreach v_form in array v_forms loop
+        foreach v_form in array kl_internal.secret_forms(v_form) loop
             continue when strpos(v_text, kl_internal.json_escaped(v_form)) = 0;
             v_copies := v_copies || array(
                 select distinct s.value
@@ -181,6 +174,21 @@ begin
     end if;
     return kl_internal.mask_values(p_shown, p_digests, jsonb_build_object('values', v_copies));
 end;
+$$;
+
+-- A string as it is, inside JSON, and inside the JSON of Go and jsonencode. Inlined.
+create or replace function kl_internal.secret_forms(p_text text)
+returns text[]
+language sql stable parallel safe
+as $$
+    select case
+        when p_text ~ '["\\&<>\x01-\x1f]' then array[
+            p_text, kl_internal.json_escaped(p_text), replace(replace(replace(
+                kl_internal.json_escaped(p_text), '&', '\u0026'), '<', '\u003c'), '>', '\u003e'
+            )
+        ]
+        else array[p_text]
+    end;
 $$;
 
 -- A string as JSON has it, without the quotes. Inlined.

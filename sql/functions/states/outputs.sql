@@ -40,22 +40,21 @@ begin
     select
         string_agg(
             format(
-                '%s:{"sensitive":%s,"type":%s,"value":%s}', to_json(b.name),
+                '%s:{"sensitive":%s,"type":%s,"value":%s}', to_json(o.name),
                 to_json(kl_internal.projected(o.body) @> '{"sensitive": true}'),
                 coalesce(kl_internal.json_member(o.body, 'type'), '"dynamic"'),
                 coalesce(kl_internal.json_member(o.body, 'value'), 'null')
             ),
-            ',' order by b.name collate "C"
+            ',' order by o.name collate "C"
         ),
         (
-            array_agg(kl_internal.json_member(o.body, 'value')) filter (where b.name = p_output)
+            array_agg(kl_internal.json_member(o.body, 'value')) filter (where o.name = p_output)
         )[1]
     into v_outputs, v_value
     from kl_internal.find_slice(v_state.id, p_slice) as s
-    cross join lateral kl_internal.open_objects(
-        v_state.id, (s.writes + s.reads + s.seen) * kl_internal.paths_below('{output}')
-    ) as o
-    cross join lateral kl_internal.block_of(o.state_id, o.block) as b;
+    cross join lateral kl_internal.visible_outputs(
+        v_state.id, v_state.version_no, p_slice, s.writes + s.reads + s.seen
+    ) as o;
 
     if p_output is null then
         return format('{%s}', v_outputs);

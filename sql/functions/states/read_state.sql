@@ -40,7 +40,7 @@ begin
     select h.serial, h.lineage into serial, lineage
     from kl_internal.slice_head(v_state.id, read_state.version_no, p_slice) as h;
     if not encrypted then
-        head := kl_internal.document_start(v_version, serial, lineage, v_paths);
+        head := kl_internal.document_start(v_version, serial, lineage, v_paths, p_slice);
     end if;
     return next;
 end;
@@ -154,7 +154,8 @@ create or replace function kl_internal.document_start(
     p_version kl_internal.state_versions,
     p_serial  numeric,
     p_lineage text,
-    p_paths   kl_internal.paths
+    p_paths   kl_internal.paths,
+    p_slice   text default ''
 )
 returns text
 language sql stable
@@ -172,12 +173,11 @@ as $$
         || ',"outputs":{' || coalesce(o.outputs, '') || '},"resources":['
     from (
         select string_agg(
-            to_json(b.name) || ':' || o.body, ',' order by b.name collate "C"
+            to_json(o.name) || ':' || o.body, ',' order by o.name collate "C"
         ) as outputs
-        from kl_internal.objects_at(
-            p_version.state_id, p_version.version_no, p_paths * kl_internal.paths_below('{output}')
+        from kl_internal.visible_outputs(
+            p_version.state_id, p_version.version_no, p_slice, p_paths
         ) as o
-        cross join lateral kl_internal.block_of(o.state_id, o.block) as b
     ) as o
     left join kl_internal.state_versions as r
         on r.state_id = p_version.state_id and r.version_no = p_version.rest_no;

@@ -82,6 +82,9 @@ begin
         'unreadable', (
             select coalesce(json_agg(u), '[]')
             from kl_internal.unreadable_resources(v_state_id) as u
+        ),
+        'output_clashes', (
+            select coalesce(json_agg(c), '[]') from kl_internal.output_clashes(v_state_id) as c
         )
     );
     perform set_config('kl.local', '', true);
@@ -93,6 +96,7 @@ comment on function kl.state_status(text) is
 'Show the current version, the locks, the runs and the last refresh of a state.
 
 unreadable: resources that keep OpenTofu from reading the state, as in kl.verify_state.
+output_clashes: outputs that a slice has written, although their names belong to another, the owner.
 locks, reservations, apply_runs, refresh_runs and last_refresh have the columns of the views, with
 ages in seconds. current_version is null during the first apply. waiting: refused requests. Until
 they expire, they go before later ones.

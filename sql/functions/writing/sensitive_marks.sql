@@ -1,5 +1,5 @@
--- What a write records for kl_internal.masked_attributes. Marks are only added here, and so is the
--- flag unmarked of an object that is already stored.
+-- What a write records for kl_internal.masked_attributes. Marks are never removed, and neither is
+-- the flag unmarked of an object. upstream_secrets.sql and likely_secrets.sql add to them.
 
 -- Store the marks of the staged objects.
 create or replace function kl_internal.keep_marks(p_state_id uuid)
@@ -25,6 +25,7 @@ begin
     if v_paths is not null then
         perform kl_internal.invalidate_paths(p_state_id, v_paths);
         perform kl_internal.share_marks(p_state_id, v_paths);
+        perform kl_internal.follow_marks(p_state_id, v_paths);
     end if;
 end;
 $$;
@@ -86,6 +87,7 @@ begin
     from added as a;
     perform kl_internal.invalidate_paths(p_state_id, v_own_paths);
     perform kl_internal.invalidate_states(v_other_states);
+    perform kl_internal.follow_marks(p_state_id, v_own_paths);
 end;
 $$;
 
@@ -116,6 +118,11 @@ begin
     if found then
         perform kl_internal.share_marks(p_state_id, p_paths);
         perform kl_internal.share_marks(p_other_state_id, p_other_paths);
+    end if;
+    if p_other_state_id <> p_state_id then  -- the objects may have secrets that nobody marked yet
+        perform kl_internal.record_upstreams(p_other_state_id, array(
+            select u.place || u.name from kl_internal.upstreams as u where u.state_id = p_state_id
+        ));
     end if;
 end;
 $$;

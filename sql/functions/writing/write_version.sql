@@ -61,12 +61,13 @@ begin
             s.provider, s.body, s.unmarked, kl_internal.abbreviated(s.body)
         from kl_internal.staged_objects as s
         where s.xact = pg_current_xact_id()
-        returning id, digest, starts_with(address, 'output.') as is_output
+        returning id, digest, address, starts_with(address, 'output.') as is_output
     )
     select
         count(*) filter (where not o.is_output) as objects,
         count(*) filter (where o.is_output) as outputs,
-        coalesce(bit_xor(kl_internal.digest_bits(o.digest)), 0) as bits, array_agg(o.id) as ids
+        coalesce(bit_xor(kl_internal.digest_bits(o.digest)), 0) as bits, array_agg(o.id) as ids,
+        array_agg(o.id) filter (where kl_internal.is_shared(o.address)) as shared_ids
     into v_opened
     from opened as o;
     delete from kl_internal.staged_objects as s where s.xact = pg_current_xact_id();
@@ -107,6 +108,14 @@ begin
         or p_scopes <> '{}'  -- a document that was pushed with the source refresh
     ) then
         perform kl_internal.carry_masks(v_version);
+    end if;
+    if v_opened.ids is not null then
+        if p_origin.source in ('http_backend', 'import') or p_scopes = '{(,)}' then  -- a document
+            perform kl_internal.flag_unmarked(
+                p_state_id, v_version.version_no, v_version.version_no
+            );
+        end if;
+        perform kl_internal.follow_secrets(p_state_id, v_opened.ids, v_opened.shared_ids);
     end if;
     perform kl_internal.settle_drift(p_state_id, v_version.version_no, p_origin.source, p_scopes);
     perform kl_internal.invalidate_objects(p_state_id, v_closed.ids || v_opened.ids);

@@ -1,0 +1,77 @@
+-- Outputs share one namespace. If a permanent slice writes a name that belongs to another slice,
+-- the whole state keeps the owner's value, and the slice keeps its own, without a history.
+
+-- Add the staged outputs that belong to other slices to the changes, before they are unstaged.
+create or replace function kl_internal.keep_clashing(
+    p_slice   kl_internal.slices,
+    p_changes kl_internal.document_changes
+)
+returns kl_internal.document_changes
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if p_slice.permanent then
+        select
+            coalesce(array_agg(substr(s.address, 8) order by s.address collate "C"), '{}'),
+            coalesce(array_agg(s.body order by s.address collate "C"), '{}')
+        into p_changes.clashing, p_changes.clashing_bodies
+        from kl_internal.staged_objects as s
+        where s.xact = pg_current_xact_id()
+            and s.address in (select 'output.' || unnest(p_changes.skipped));
+        p_changes.skipped := '{}';
+    end if;
+    return p_changes;
+end;
+$$;
+
+-- The outputs that Terraform reads through a slice, or from the whole state, at a version.
+create or replace function kl_internal.visible_outputs(
+    p_state_id   uuid,
+    p_version_no bigint,
+    p_slice      text,
+    p_paths      kl_internal.paths
+)
+returns table (name text, body json)
+language sql stable
+as $$
+    with own as materialized (
+        select c.name, c.body
+        from kl_internal.slices as s
+        cross join lateral unnest(s.clashing, s.clashing_bodies) as c (name, body)
+        where s.state_id = p_state_id and s.name = p_slice and s.serial_no <= p_version_no
+    )
+    select b.name, o.body
+    from kl_internal.objects_at(
+        p_state_id, p_version_no, p_paths * kl_internal.paths_below('{output}')
+    ) as o
+    cross join lateral kl_internal.block_of(o.state_id, o.block) as b
+    where b.name not in (select c.name from own as c)
+    union all
+    select c.name, c.body from own as c;
+$$;
+
+-- The names that clash now. owner: the slice whose value the whole state has.
+create or replace function kl_internal.output_clashes(p_state_id uuid)
+returns table (output text, slice text, owner text)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select c.name, s.name, w.name
+    from kl_internal.slices as s
+    cross join lateral unnest(s.clashing) as c (name)
+    cross join lateral kl_internal.address_path('output.' || c.name) as p (path)
+    cross join lateral (
+        select w.name
+        from kl_internal.slices as w
+        where w.state_id = s.state_id and w.permanent and w.name <> 'rest'
+            and kl_internal.paths_below(w.writes || w.made) @> p.path
+        union all
+        select 'rest'
+        from kl_internal.objects as o
+        where o.state_id = s.state_id and o.closed_no is null and o.path = p.path
+        limit 1
+    ) as w (name)
+    where s.state_id = p_state_id and w.name <> s.name
+    order by 1, 2;
+$$;

@@ -1,0 +1,121 @@
+-- terraform state pull and init -migrate-state write their own version number into a state of
+-- Terraform before 1.8, and add no marks. So the number does not prove that the marks are complete.
+-- Until a provider's schema is cached, the objects themselves are the only evidence.
+
+-- Common resource types, each with an attribute that its provider calls sensitive. Inlined.
+create or replace function kl_internal.known_secrets()
+returns jsonb
+language sql immutable parallel safe
+as $$
+    select '{
+        "aws_api_gateway_api_key": "value",
+        "aws_cognito_user_pool_client": "client_secret",
+        "aws_db_instance": "password",
+        "aws_docdb_cluster": "master_password",
+        "aws_elasticache_replication_group": "auth_token",
+        "aws_iam_access_key": "secret",
+        "aws_rds_cluster": "master_password",
+        "aws_redshift_cluster": "master_password",
+        "aws_secretsmanager_secret_version": "secret_string",
+        "aws_ssm_parameter": "value",
+        "aws_vpn_connection": "tunnel1_preshared_key",
+        "azuread_application_password": "value",
+        "azurerm_key_vault_secret": "value",
+        "azurerm_kubernetes_cluster": "kube_config_raw",
+        "azurerm_storage_account": "primary_access_key",
+        "google_secret_manager_secret_version": "secret_data",
+        "google_service_account_key": "private_key",
+        "google_sql_user": "password",
+        "kubernetes_secret": "data",
+        "kubernetes_secret_v1": "data",
+        "local_sensitive_file": "content",
+        "random_bytes": "base64",
+        "random_password": "result",
+        "tls_private_key": "private_key_pem",
+        "vault_generic_secret": "data_json",
+        "vault_kv_secret_v2": "data_json"
+    }'::jsonb;
+$$;
+
+-- If a known secret lacks its mark, no other object that the same version opened can be trusted.
+-- Data sources are no evidence: OpenTofu does not record their schema's marks.
+-- Returns whether it flagged an object.
+create or replace function kl_internal.flag_unmarked(
+    p_state_id uuid,
+    p_from_no  bigint,
+    p_to_no    bigint
+)
+returns boolean
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a plan that was made while a table was small outlives that
+set jit = off
+as $$
+declare
+    v_attributes constant jsonb := (
+        select jsonb_object_agg(b.digest, k.value)
+        from jsonb_each(kl_internal.known_secrets()) as k
+        cross join lateral (
+            select b.digest
+            from kl_internal.blocks as b
+            where b.type = k.key and b.state_id = p_state_id and b.mode = 'managed'
+            offset 0
+        ) as b
+    );
+begin
+    if v_attributes is null then
+        return false;
+    end if;
+    update kl_internal.objects as o
+    set unmarked = true
+    where o.state_id = p_state_id and not o.unmarked and o.opened_no = any (array(
+        select v.version_no
+        from kl_internal.state_versions as v
+        where v.state_id = p_state_id and v.version_no between p_from_no and p_to_no
+            and v.source in ('http_backend', 'import', 'apply', 'refresh')
+            and not kl_internal.omits_marks(v.terraform_version)
+            and exists (
+                select
+                from kl_internal.objects as w
+                cross join lateral (select v_attributes ->> w.block::text) as a (name)
+                where w.state_id = p_state_id and w.opened_no = v.version_no and case
+                    when a.name is null then false
+                    when strpos(w.body::text, '"value":"' || a.name || '"') > 0 then false
+                    else kl_internal.projected(w.body) -> 'attributes' ? a.name
+                end
+                offset 0
+            )
+    ));
+    return found;
+end;
+$$;
+
+-- Mask the known secret of a type, and the strings whose attribute is named like a secret.
+create or replace function kl_internal.mask_likely(p_value jsonb, p_type text, p_digests boolean)
+returns jsonb
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_key   constant text := '["_](?:password|passphrase|private_key(?:_pem|_openssh|_pem_pkcs8)?'
+        '|(?:client|shared|signing|webhook)_secret|secret_(?:string|binary|token)'
+        '|(?:api|secret|preshared|primary|secondary|(?:secret|primary|secondary)_access)_key'
+        '|(?:access|api|auth|oauth|refresh|session)_token|connection_string)": ';
+    v_known constant text := kl_internal.known_secrets() ->> p_type;
+    v_text  text;
+begin
+    if v_known is not null then
+        p_value := kl_internal.mask_path(p_value, jsonb_build_array(
+            jsonb_build_object('type', 'get_attr', 'value', v_known)
+        ), p_digests);
+    end if;
+    v_text := replace(p_value::text, ': "(sensitive value)', ':');
+    if v_text ~ (v_key || '"[^"]') then
+        return kl_internal.mask_values(p_value, p_digests, jsonb_build_object('values', array(
+            select m.found[1]::jsonb
+            from regexp_matches(v_text, v_key || '("(?:[^"\\]|\\.)+")', 'g') as m (found)
+        )));
+    end if;
+    return p_value;
+end;
+$$;

@@ -1,0 +1,96 @@
+"""A slice writes an output whose name belongs to another slice."""
+
+import pytest
+
+from tests.support.documents import instance, output, remote_state, resource, state
+
+VPC = resource("vpc", module="module.network")
+CLASH = {"output": "vpc", "slice": "network", "owner": "rest"}
+
+
+@pytest.fixture
+def network(backend):
+    backend.post(
+        state(1, resource("a"), VPC, outputs={"vpc": output("of rest")})
+    ).raise_for_status()
+    yield backend.slice("network", "module.network")
+    backend.delete()  # other tests run kld doctor on this database
+
+
+def save(part, **outputs):
+    document = part.get().json()
+    response = part.post(document | {"serial": document["serial"] + 1, "outputs": outputs})
+    return response.json()["outcome"]
+
+
+def values(part):
+    """Return the outputs of the document, which must be those of kl output too."""
+    found = part.server.call("read_outputs", state=part.name, slice=part.slice_name)
+    stored = {name: body["value"] for name, body in part.get().json()["outputs"].items()}
+    assert stored == {name: body["value"] for name, body in found.items()}
+    return stored
+
+
+def clashes(backend):
+    return backend.server.call("state_status", state=backend.name)["output_clashes"]
+
+
+@pytest.mark.parametrize("value", ["of network", "of rest", "a\0b"])
+def test_each_side_reads_its_own_value(backend, network, value):
+    assert [save(network, vpc=output(value)) for _ in range(2)] == ["written", "unchanged"]
+    assert values(network) == {"vpc": value}
+    assert values(backend) == values(backend.slice("rest")) == {"vpc": "of rest"}
+    save(backend.slice("rest"), vpc=output("changed"))
+    assert (values(network), clashes(backend)) == ({"vpc": value}, [CLASH])
+
+
+def test_a_stale_writer_cannot_replace_the_value(network):
+    stale = network.get().json()
+    save(network, vpc=output("first"))
+    stale |= {"serial": stale["serial"] + 1, "outputs": {"vpc": output("second")}}
+    assert network.post(stale).status_code == 409
+
+
+def test_renaming_the_output_ends_the_clash(backend, network):
+    save(network, vpc=output("of network"))
+    save(network, vpc_id=output("of network"))
+    assert (values(network), clashes(backend)) == ({"vpc_id": "of network"}, [])
+    assert values(backend) == {"vpc": "of rest", "vpc_id": "of network"}
+
+
+def test_the_next_save_takes_a_name_that_its_owner_gave_up(backend, network):
+    save(network, vpc=output("of network"))
+    save(backend.slice("rest"))
+    assert (values(network), clashes(backend)) == ({"vpc": "of network"}, [])
+    save(network, vpc=output("of network"))
+    assert values(backend) == values(network) == {"vpc": "of network"}
+
+
+def test_rest_can_clash_and_outlive_the_owner(backend, network):
+    rest = backend.slice("rest")
+    save(network, own=output("of network"))
+    save(rest, own=output("of rest"))
+    assert clashes(backend) == [{"output": "own", "slice": "rest", "owner": "network"}]
+    backend.server.call("delete_slice", state=backend.name, slice="network")
+    assert rest.get().text.count('"own"') == 1
+    assert save(rest, own=output("of rest")) == "written"
+    assert values(backend) == {"own": "of rest"}
+
+
+def test_the_doctor_names_the_clash(backend, network):
+    save(network, vpc=output("of network"))
+    query = "select status, message from kl.health_checks() where message ~ %(name)s"
+    [(status, message)] = backend.rows(query)
+    assert status == "warning"
+    assert message.endswith('writes output vpc, which belongs to slice "rest"; rename one of them')
+
+
+def test_a_sensitive_value_is_masked_in_the_slice_that_reads_it(backend, network):
+    save(network, vpc=output("made-up-secret", sensitive=True))
+    rest = backend.slice("rest")
+    document = rest.get().json()
+    user = resource("a", instance({"id": "made-up-secret"}))
+    document["resources"] = [remote_state(f"{backend.name}?slice=network"), user]
+    rest.post(document | {"serial": document["serial"] + 1}).raise_for_status()
+    query = "select resource_id from kl.resources where state_name = %(name)s and name = 'a'"
+    assert backend.rows(query) == [("(sensitive value)",)]

@@ -1,0 +1,80 @@
+"""A current terraform_version does not prove that a state has the marks of its providers."""
+
+import json
+
+import psycopg
+import pytest
+
+from tests.support.documents import instance, resource, state
+from tests.support.readers import marks
+from tests.support.writing import put
+
+pytestmark = pytest.mark.slow
+
+MASK = "(sensitive value)"
+OTHER = resource("other", instance({"id": "i-1", "pin": "unheard-of"}), type="acme_lock")
+_CACHE = "select kl.cache_provider_schema('a/b/c', '1', %s, %s, p_state => %s)"
+
+
+@pytest.fixture
+def database(newest_cluster):
+    with newest_cluster.clone() as clone:
+        yield clone
+
+
+def known(value="hunter2", *marked, **members):
+    one = instance({"password": value}, sensitive_attributes=marks(*marked))
+    return resource("known", one, type="aws_db_instance", **members)
+
+
+def shown(database, name):
+    with database.connect("kl_query") as conn:
+        query = "select attributes from kl.resources where name = %s"
+        return conn.execute(query, (name,)).fetchone()[0]
+
+
+@pytest.mark.parametrize("source", ["import", "http_backend", "refresh"])
+@pytest.mark.parametrize("value", ["hunter2", None])
+def test_a_missing_mark_discredits_the_whole_write(database, source, value):
+    put(database, "s", state(1), state(2, known(value), OTHER), source=source)
+    assert shown(database, "other") == {"id": MASK, "pin": MASK}
+
+
+@pytest.mark.parametrize(
+    "beside",
+    [[], [known("hunter2", "password")], [known(mode="data")]],
+    ids=["none", "marked", "data"],
+)
+def test_a_complete_state_stays_searchable(database, beside):
+    put(database, "s", state(1, OTHER, *beside))
+    assert shown(database, "other") == {"id": "i-1", "pin": "unheard-of"}
+    assert not beside or shown(database, "known") == {"password": MASK}
+
+
+def test_attributes_named_like_secrets_are_masked_until_the_schema_is_known(database):
+    public = {"id": "i-1", "password_policy": "strict", "secret_arn": "arn:1", "api_key": ""}
+    values = {"users": [{"admin_password": 'quo"ted\\'}], "auth_token": "abcdefgh"}
+    values |= public | {"url": "https://abcdefgh@host"}
+    put(database, "s", state(1, resource("a", instance(values), type="acme_db")))
+    hidden = {"users": [{"admin_password": MASK}], "auth_token": MASK, "url": MASK}
+    assert shown(database, "a") == public | hidden
+    with database.connect() as conn:
+        conn.execute(_CACHE, ("{}", json.dumps({"acme_db": {"block": {}}}), "s"))
+    assert shown(database, "a") == values
+
+
+def test_a_diff_shows_that_such_an_attribute_changed(database):
+    for serial in (1, 2):
+        one = instance({"password": f"secret-{serial}"})
+        put(database, "s", state(serial, resource("a", one, type="acme_db")))
+    with database.connect("kl_query") as conn:
+        [(changes,)] = conn.execute("select changes from kl.diff_versions('s')")
+    assert changes == [{"path": "password", "old": MASK, "new": MASK}]
+
+
+@pytest.mark.parametrize("only_for", [None, "s"])
+@pytest.mark.parametrize("schemas", [("1", "{}"), ("[]", "{}"), (None, "{}"), ("{}", '"a"')])
+def test_schemas_must_be_objects(conn, schemas, only_for):
+    with pytest.raises(psycopg.Error, match="must be JSON objects") as refused:
+        conn.execute(_CACHE, (*schemas, only_for))
+    assert refused.value.sqlstate == "KL001"

@@ -1,0 +1,245 @@
+"""A sensitive output is masked in the states that read it through terraform_remote_state."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from itertools import permutations
+
+import pytest
+
+from tests.support.documents import instance, output, remote_state, resource, state
+from tests.support.readers import marks, query_results
+from tests.support.waiting import wait_for
+from tests.support.writing import put
+
+pytestmark = pytest.mark.slow
+
+SECRET, NEXT, REGION = "made-up-Passw0rd-1", "made-up-Passw0rd-2", "eu-central-1"
+MASK = "(sensitive value)"
+ARN = f"arn:aws:ecs:{REGION}:1:app"
+LOGIN = {"password": SECRET, "region": REGION}
+
+
+@pytest.fixture
+def database(newest_cluster):
+    with newest_cluster.clone() as clone:
+        yield clone
+
+
+def upstream(serial=1, value=SECRET, *resources, sensitive=True):
+    return state(serial, *resources, outputs={"login": output(value, sensitive=sensitive)})
+
+
+def app(secret=SECRET):
+    values = {"id": "app", "arn": ARN, "env": [{"url": f"pg://u:{secret}@db", "port": "5432"}]}
+    return resource("app", instance(values))
+
+
+def reader(serial=1, secret=SECRET, name="db", **top):
+    return state(serial, remote_state(name), app(secret), **top)
+
+
+def login(*marked, **members):
+    return resource("db", instance(LOGIN, sensitive_attributes=marks(*marked)), **members)
+
+
+def rows(database, query, *values, role="postgres"):
+    with database.connect(role) as conn:
+        return conn.execute(query, values).fetchall()
+
+
+def shown(database, name="app"):
+    """Return the attributes of the app in all versions, and check the cache of current ones."""
+    while rows(database, "select kl.fill_cache()") != [(0,)]:
+        pass
+    assert rows(database, "select v.* from kl.states, kl.verify_state(state) as v") == []
+    query = (
+        "select attributes from kl.resource_history"
+        " where state_name = %s and name = 'app' order by create_version_no"
+    )
+    return [attributes for (attributes,) in rows(database, query, name, role="kl_query")]
+
+
+MASKED = {"id": "app", "arn": ARN, "env": [{"url": MASK, "port": "5432"}]}
+CLEAR = app()["instances"][0]["attributes"]
+
+
+@pytest.mark.parametrize("order", [*permutations(["output", "mark", "read"])], ids="-".join)
+def test_the_order_of_writes_does_not_matter(database, order):
+    put(database, "app", state(1, app()))
+    put(database, "bystander", state(1, app()))
+    value, sensitive = "another value", False
+    for serial, step in enumerate(order, 2):
+        assert shown(database) == [CLEAR]
+        value, sensitive = SECRET if step == "output" else value, sensitive or step == "mark"
+        if step == "read":
+            put(database, "app", reader(serial))
+        else:
+            put(database, "db", upstream(serial, value, sensitive=sensitive))
+    assert (shown(database), shown(database, "bystander")) == ([MASKED], [CLEAR])
+
+
+def test_no_view_shows_current_or_rotated_values(database):
+    put(database, "db", upstream(1, sensitive=False), upstream(2, NEXT, sensitive=False))
+    put(database, "app", reader(1, outputs={"copy": output([f"<{SECRET}>"])}))
+    put(database, "app", state(2, resource("other", instance({"id": "id-1", "x": NEXT}))))
+    put(database, "db", upstream(3, "a third value"))
+    with database.connect("kl_query") as analyst:
+        assert [query for query, text in query_results(analyst) if "Passw0rd" in text] == []
+
+
+def test_a_reader_whose_data_source_is_gone_stays_a_reader(database):
+    put(database, "db", upstream())
+    put(database, "app", state(1, remote_state("db")), state(2), state(3, app()))
+    assert shown(database) == [MASKED]
+
+
+@pytest.mark.parametrize(("secret", "is_masked"), [("1234567", False), ("12345678", True)])
+def test_secrets_have_8_characters(database, secret, is_masked):
+    put(database, "db", upstream(1, secret))
+    put(database, "app", reader(1, secret))
+    assert (shown(database) == [MASKED]) == is_masked
+
+
+@pytest.mark.parametrize("secret", ['a"b\\c<d>&/\n%', "ключ-пароль", '"<<<&&&>>>"'])
+def test_escaped_copies(database, secret):
+    go = json.dumps(secret, ensure_ascii=False)
+    for character in "<>&":
+        go = go.replace(character, f"\\u{ord(character):04x}")
+    values = {"raw": f"x{secret}", "json": json.dumps([secret], ensure_ascii=False), "go": go}
+    put(database, "db", upstream(1, secret))
+    copies = [
+        resource("app", instance({"id": "i", key: value}), module=f"module.{key}")
+        for key, value in values.items()
+    ]
+    put(database, "app", json.dumps(state(1, remote_state("db"), *copies)).encode())
+    assert sorted(shown(database), key=str) == sorted(
+        ({"id": "i", key: MASK} for key in values), key=str
+    )
+
+
+def dynamic_login():
+    typed = {"value": LOGIN, "type": ["object", dict.fromkeys(LOGIN, "string")]}
+    path = [*marks("input")[0], *marks("password")[0]]
+    return resource("db", instance({"input": typed, "output": typed}, sensitive_attributes=[path]))
+
+
+@pytest.mark.parametrize(
+    "versions",
+    [
+        [upstream(1, LOGIN, login("password"))],
+        [upstream(1, LOGIN, dynamic_login())],
+        [upstream(1, LOGIN), upstream(2, LOGIN, login("password"))],
+        [
+            upstream(1, LOGIN, login()),
+            upstream(
+                2, "other", resource("db", instance({}, sensitive_attributes=marks("password")))
+            ),
+        ],
+        [upstream(1, LOGIN, login("password"), sensitive=False), upstream(2, "other")],
+        [upstream(1, [REGION, f"pg://u:{SECRET}@db"], login("password"))],
+        [
+            upstream(
+                1,
+                LOGIN,
+                resource("a", instance({"result": SECRET, "id": REGION}), type="random_password"),
+            )
+            | {"terraform_version": "1.5.7"}
+        ],
+    ],
+    ids=["marked", "dynamic", "later resource", "later mark", "later output", "url", "1.5"],
+)
+def test_of_an_object_only_the_marked_leaves_are_secrets(database, versions):
+    put(database, "app", reader())
+    put(database, "db", *versions)
+    assert shown(database) == [MASKED]
+
+
+@pytest.mark.parametrize("only_for", [None, "db"])
+def test_a_schema_marks_a_leaf(database, only_for):
+    put(database, "app", reader())
+    put(database, "db", upstream(1, LOGIN, login()))
+    assert shown(database) == [CLEAR]
+    schemas = {
+        "terraform_data": {"block": {"attributes": [{"name": "password", "sensitive": True}]}}
+    }
+    query = "select kl.cache_provider_schema('a/b/c', '1', '{}', %s, p_state => %s)"
+    rows(database, query, json.dumps(schemas), only_for)
+    assert shown(database) == [MASKED]
+
+
+@pytest.mark.parametrize("passed_on", [SECRET, LOGIN], ids=["string", "object"])
+@pytest.mark.parametrize("is_last", [False, True])
+def test_a_secret_passes_through_a_state(database, passed_on, is_last):
+    writes = [
+        ("db", upstream()),
+        ("middle", upstream(1, passed_on, remote_state("db"), sensitive=False)),
+        ("app", reader(name="middle")),
+    ]
+    for name, document in reversed(writes) if is_last else writes:
+        put(database, name, document)
+    assert shown(database) == [MASKED]
+
+
+def test_states_that_read_each_other(database):
+    put(database, "db", upstream(1, SECRET, remote_state("app")))
+    put(database, "app", reader(outputs={"back": output(f"{SECRET}!")}))
+    assert shown(database) == [MASKED]
+
+
+def test_a_name_means_one_environment(database):
+    rows(database, "select kl.create_workspace('w')")
+    rows(database, "select kl.create_environment('w', 'e')")
+    [(place,)] = rows(
+        database,
+        "select w.public_id || '/' || e.public_id from kl_internal.environments as e"
+        " join kl_internal.workspaces as w on w.id = e.workspace_id where e.name = 'e'",
+    )
+    put(database, f"{place}/db", upstream())
+    put(database, "app", reader())
+    assert shown(database) == [CLEAR]
+    put(database, "app", reader(2, name=f"{place}/db".replace("/", "%2F")))
+    assert shown(database) == [MASKED]
+
+
+@pytest.mark.parametrize(
+    "removal",
+    ["kl.prune_state('db', '0 seconds', true)", f"kl.scrub_state('db', '{SECRET}', true)"],
+    ids=["prune", "scrub"],
+)
+def test_the_mask_outlasts_the_upstream_history(database, removal):
+    put(database, "app", reader())
+    put(database, "db", upstream(), upstream(2, NEXT))
+    rows(database, f"select {removal}")
+    assert shown(database) == [MASKED]
+    assert rows(database, "select value from kl_internal.output_secrets") == [(NEXT,)]
+
+
+def test_a_resource_that_moved_to_another_state(database):
+    put(database, "app", reader())
+    put(database, "other", state(1))
+    moves = json.dumps([{"address": "terraform_data.app", "to": "terraform_data.app"}])
+    rows(database, "select kl.move_resources('app', %s, 'other', true)", moves)
+    put(database, "other", state(5, resource("app", instance({"renamed": SECRET}))))
+    put(database, "db", upstream())
+    assert shown(database, "other") == [MASKED, {"renamed": MASK}]
+
+
+@pytest.mark.parametrize("order", [("db", "app"), ("app", "db")], ids="-".join)
+def test_concurrent_writes_see_each_other(database, order):
+    documents = {"db": upstream(2), "app": reader(2)}
+    for name in order:
+        put(database, name, state(1))
+    waiting = (
+        "select from pg_stat_activity"
+        " where datname = current_database() and wait_event_type = 'Lock'"
+    )
+    with ThreadPoolExecutor() as pool, database.connect("postgres") as gate, gate.transaction():
+        # Each write stops shortly before its commit.
+        gate.execute("lock kl_internal.resource_cache in share mode")
+        writes = []
+        for name in order:
+            writes.append(pool.submit(put, database, name, documents[name]))
+            wait_for(lambda: len(rows(database, waiting)) == len(writes))
+    for write in writes:
+        write.result()
+    assert shown(database) == [MASKED]
