@@ -114,6 +114,8 @@ def test_outputs_lists_and_objects_change_in_any_combination(kept: Backend) -> N
     assert document["outputs"] == {"o": {"value": 2, "type": "number"}, "p": ONE}
     run.commit(delta(output_delete_set=["o", "never"]), 2)
     assert kept.get().json()["outputs"] == {"p": ONE}
+    mistyped = run.commit(delta(output_writes={"p": ONE | {"type": "NUMBER"}}), 3, 400)
+    assert "its type is missing or invalid" in mistyped["message"]
     refused = run.commit(delta(output_writes={"p": ONE}, output_delete_set=["p"]), 3, 400)
     assert refused["details"]["pointer"] == "/delta/output_delete_set"
 

@@ -84,8 +84,6 @@ ACCEPTED: dict[str, Json | bytes] = {
     "ephemeral dependency": _object(dependencies=["ephemeral.random_password.p", "a.b"]),
     "odd dependency": _object(dependencies=["", "a b", 'module.m["a.b"].x.y']),
     "odd sensitive paths": _object(sensitive_attributes=[None, [{"type": "index", "value": None}]]),
-    "output without a type": _output(value="x"),
-    "output of another type": _output(value="x", type=["list", "number"]),
     "output with more": _output(value="x", type="string", deprecated="use y"),
     "half a surrogate pair": _replace(_object(attributes={"x": "HALF"}), "HALF", "\\ud800"),
     "NUL": _object(attributes={"x\0": "a\0b"}),

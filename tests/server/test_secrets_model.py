@@ -83,12 +83,15 @@ class Estate:
     def new_name(self):
         return f"r{next(self.numbers)}"
 
-    def choose(self):
-        self.backend, self.other = self.random.sample(self.backends, 2)
-        self.document = self.backend.get().json()
+    def load(self, backend):
+        self.backend, self.document = backend, backend.get().json()
         blocks = self.document["resources"]
         blocks[:] = [block for block in blocks if block["mode"] == "managed"]  # after a rollback
-        if not blocks:
+
+    def choose(self):
+        backend, self.other = self.random.sample(self.backends, 2)
+        self.load(backend)
+        if not self.document["resources"]:
             self.create()
         self.block = self.random.choice(self.document["resources"])
         self.address = f"terraform_data.{self.block['name']}"
@@ -128,7 +131,7 @@ class Estate:
     def read_the_vault(self):
         """Terraform stores the data source, and a later save drops it, as a scoped apply does."""
         for backend in self.backends:
-            self.backend, self.document = backend, backend.get().json()
+            self.load(backend)
             self.document["resources"].append(remote_state("vault"))
             self.save()
             self.document["resources"].pop()

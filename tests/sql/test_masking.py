@@ -90,7 +90,7 @@ def document(serial: int) -> Json:
         resource("r", instance(remote), mode="data", type="terraform_remote_state"),
         outputs={
             "secret": {"value": f"{SECRET}{serial}", "type": "string", "sensitive": True},
-            "open": {"value": {"sensitive": True}, "type": "dynamic", "deprecated": SECRET},
+            "open": {"value": {"sensitive": True}, "type": ["map", "bool"], "deprecated": SECRET},
         },
         check_results=[{"config_addr": "a.b", "objects": [{"failure_messages": [SECRET]}]}],
     )

@@ -62,7 +62,9 @@ _headers = st.fixed_dictionaries(
 )
 _outputs = st.dictionaries(
     st.sampled_from(["o", "é", "a b", 'q"\u2028']),
-    st.fixed_dictionaries({"value": values}, optional={"type": values, "sensitive": st.booleans()}),
+    st.fixed_dictionaries({"value": values}, optional={"sensitive": st.booleans()}).map(
+        lambda output: output | {"type": _type_of(output["value"])}
+    ),
     max_size=2,
 )
 
@@ -98,6 +100,16 @@ def histories(draw: st.DrawFn) -> list[bytes]:
         top = {"outputs": draw(_outputs), "future": draw(values)}
         documents.append(_encoded(state(serial, *draw(st.permutations(resources)), **top)))
     return documents
+
+
+def _type_of(value: object) -> object:
+    if isinstance(value, list):
+        return ["tuple", [_type_of(each) for each in value]]
+    if isinstance(value, dict):
+        return ["object", {key: _type_of(each) for key, each in value.items()}]
+    if isinstance(value, str):
+        return "number" if value.startswith("numeral ") else "string"
+    return "dynamic" if value is None else "bool"
 
 
 def _encoded(document: Json) -> bytes:

@@ -110,7 +110,11 @@ begin
         ), p_digests);
     end if;
     v_text := replace(p_value::text, ': "(sensitive value)', ':');
-    if v_text ~ (v_key || '"[^"]') then
+    -- The regular expression alone would take as long as all other masking.
+    if strpos(v_text, 'password": "') + strpos(v_text, 'passphrase') + strpos(v_text, 'secret')
+        + strpos(v_text, 'private_key') + strpos(v_text, '_key": "') + strpos(v_text, '_token": "')
+        + strpos(v_text, 'connection_string') > 0 and v_text ~ (v_key || '"[^"]')
+    then
         return kl_internal.mask_values(p_value, p_digests, jsonb_build_object('values', array(
             select m.found[1]::jsonb
             from regexp_matches(v_text, v_key || '("(?:[^"\\]|\\.)+")', 'g') as m (found)

@@ -50,6 +50,7 @@ begin
     perform kl_internal.require_lineage(v_current, p_lineage, p_version_id);
     perform kl_internal.require_unchanged(v_base, v_current, v_held, v_delta.closed);
     v_outputs := kl_internal.change_outputs(v_base, v_current, v_run.id, p_output_delete_set);
+    perform kl_internal.require_readable_outputs();
 
     perform set_config('kl.actor', v_run.actor, true);
     return kl_internal.describe_commit(

@@ -1,5 +1,5 @@
 -- Wherever a state has a secret of a state that it reads, that attribute or output gets a sensitive
--- mark, as if Terraform had kept it. So the mask outlasts the upstream's history, and follows moves.
+-- mark, as if Terraform had kept it. So it outlasts the upstream's history, and follows moves.
 -- A write searches its new objects for all secrets, and a new secret is searched for in all stored
 -- objects. A lock on the upstream's name makes sure that one of the two sees the other.
 
