@@ -87,6 +87,22 @@ def test_no_view_shows_current_or_rotated_values(database):
         assert [query for query, text in query_results(analyst) if "Passw0rd" in text] == []
 
 
+@pytest.mark.parametrize("is_recorded_first", [False, True])
+def test_a_reader_that_only_its_configuration_names(database, is_recorded_first):
+    """kl apply -changed stores no data sources."""
+    block = "data.terraform_remote_state.db"
+    reads = json.dumps([{"block": block, "outputs": ["login"], "instances": {block: "db"}}])
+    steps = [
+        lambda: put(database, "app", state(2, app())),
+        lambda: rows(database, "select kl.record_state_reads('app', %s)", reads),
+    ]
+    put(database, "db", upstream())
+    put(database, "app", state(1))
+    for step in reversed(steps) if is_recorded_first else steps:
+        step()
+    assert shown(database) == [MASKED]
+
+
 def test_a_reader_whose_data_source_is_gone_stays_a_reader(database):
     put(database, "db", upstream())
     put(database, "app", state(1, remote_state("db")), state(2), state(3, app()))

@@ -80,6 +80,9 @@ begin
     set outputs = excluded.outputs, stored = excluded.stored, ended = excluded.ended,
         version_no = excluded.version_no,
         read_since = case when t.ended then excluded.read_since else t.read_since end;
+    perform kl_internal.record_upstreams(v_state.id, array(
+        select r.reads_state from kl_internal.state_reads as r where r.state_id = v_state.id
+    ));
     perform kl_internal.forget_unwritten(v_state);
 end;
 $$;
