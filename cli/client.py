@@ -97,10 +97,13 @@ def run(work: Callable[[], Coroutine[Any, Any, T]]) -> T:
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
         return await work()
 
+    before = signal.getsignal(signal.SIGTERM)
     try:
         return asyncio.run(cancellable())
     except asyncio.CancelledError:
         raise click.exceptions.Exit(_TERMINATED) from None
+    finally:
+        signal.signal(signal.SIGTERM, before)  # closing the loop sets the default handler
 
 
 def decode(result: bytes) -> Any:  # noqa: ANN401 - any JSON

@@ -9,6 +9,7 @@
 
 import os
 import re
+import signal
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -28,7 +29,7 @@ from cli.configuration.provider_graph import ProviderAddress, without_default_ho
 from cli.configuration.providers import add_resources, find_problem
 from cli.configuration.variables import Variables
 from cli.planning.root_module import RootModule
-from cli.planning.rounds import PlanFailedError, scratch_workplace
+from cli.planning.rounds import PlanFailedError, Workplace, scratch_workplace
 from cli.terraform import flags as terraform_flags
 from cli.terraform.plan_file import marked
 from pyengine.codec import ProviderConfig
@@ -43,6 +44,8 @@ Steps = tuple[str | int, ...]  # to a value, such as ("assume_role", 0, "externa
 
 _PLAN_FLAGS: Final = ("-refresh=false", "-lock=false", "-no-color")
 _BY_HAND: Final = "to store this block, use -from-json"
+# Source lines in an error. Our generated file has the whole block on one line, secrets included.
+_EXCERPT: Final = re.compile(r"(?m)^ *(?:\d+: .*|on \S*zz_kl_.*|├─+)$")
 _VARIABLE: Final = re.compile(r"\$\{\s*var\s*\.\s*([\w-]+)\s*\}")
 
 
@@ -205,7 +208,7 @@ def _evaluate(root: RootModule, nodes: Sequence[Node], flags: Sequence[str]) -> 
         if len(planned) > 1:
             return found + [each for node in planned for each in _evaluate(root, [node], flags)]
         text = exc.output.decode(errors="replace") if isinstance(exc, PlanFailedError) else str(exc)
-        problem = " ".join(text.split("Error: ", 1)[-1].split()).rstrip(".")
+        problem = " ".join(_EXCERPT.sub("", text).split("Error: ", 1)[-1].split()).rstrip(".")
         return [*found, _Evaluated(planned[0], problem or f"{root.binary.name} plan failed")]
 
 
@@ -229,19 +232,29 @@ def _plan(root: RootModule, nodes: Sequence[Node], flags: Sequence[str]) -> list
     with scratch_workplace(root, chosen, held, [*flags, *_PLAN_FLAGS]) as (workplace, scratch):
         copy = Configuration(scratch.mirror.root, scratch.data, tofu=root.binary.is_tofu)
         written = add_resources(copy, named)
-        try:
-            workplace.plan()
-        except PlanFailedError as exc:
-            if b"Interrupt received" in exc.output:
-                raise KeyboardInterrupt from exc
-            raise
-        plan = msgspec.json.decode(workplace.show(), type=_Plan)
+        plan = _plan_and_erase(root, workplace)
     given = Variables(root.directory, flags).texts
     return [
         _read_change(node, resource, written[resource.name], _defaults(configuration, node, given))
         for resource in plan.resource_changes
         if (node := named.get(resource.name))
     ]
+
+
+def _plan_and_erase(root: RootModule, workplace: Workplace) -> _Plan:
+    """Return the plan. Its files have secrets, so they go even if the run has to stay."""
+    before = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        try:
+            workplace.plan()
+        finally:
+            if root.binary.interrupts:  # Terraform may have finished regardless, or said nothing
+                raise KeyboardInterrupt
+        return msgspec.json.decode(workplace.show(), type=_Plan)
+    finally:
+        for path in set(workplace.run.directory.iterdir()) - {workplace.run.lock}:
+            path.unlink()
+        signal.signal(signal.SIGTERM, before)
 
 
 def _defaults(configuration: Configuration, block: Node, given: Mapping[str, object]) -> list[str]:

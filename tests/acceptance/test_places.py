@@ -140,10 +140,12 @@ def test_terraform_goes_on(
         server.backend("s").lock(lock_info("x"))
         assert 'ann@ci-1 has locked state "s"' in _move(main, "default/default", away)
         server.backend("s").unlock(lock_info("x"))
+        server.call("ignore_drift", state="s", address="*", attribute="input", reason="why")
         assert asyncio.run(_read_while_moving(main, away)) == server.backend("s").get().content
         assert (_versions(main), _versions(away)) == (0, 2)
         terraform.apply('resource "terraform_data" "a" { input = 3 }')
         assert (_versions(main), _versions(away)) == (0, 3)
+        assert [rule["reason"] for rule in server.call("list_drift_rules", state="s")] == ["why"]
 
         with away.connect("postgres") as conn:
             conn.execute("select kl.limit_analyst('kl_query', '{default/default}')")

@@ -100,6 +100,13 @@ def test_slices(at: Refreshing) -> None:
     assert at.drift() == {"widget_thing.a": "deleted", "widget_thing.c": ["size"]}
     assert at.last_run()["slice"] == "rest"
     is_due = "select from kl.stale_states('1h') as s where s.name = %(name)s"
+    last = (
+        "select kl.state_status(%(name)s) #>> '{last_refresh,to_version_no}' as status,"
+        " f.last_refresh_version_no from kl.freshness as f where f.state_name = %(name)s"
+    )
     assert at.rows(is_due)
+    assert at.rows(last) == [{"status": None, "last_refresh_version_no": None}]
     assert _kept(at.refresh()) == {"widget_thing.a": True}
     assert not at.rows(is_due)
+    at.refresh(slice="one")
+    assert at.rows(last) == [{"status": "4", "last_refresh_version_no": 4}]

@@ -67,6 +67,7 @@ def test_a_backup_is_complete_while_others_write(
         for name in ("kept", "busy"):
             assert server.client.post(f"/v1/states/{name}", content=document).is_success
         kept = server.client.get("/v1/states/kept").content
+        server.call("ignore_drift", state="kept", address="*", attribute="size", reason="why")
         writer = pool.submit(_write_until, done, server)
         assert kld("backup", str(file), "--database-url", migrated.conninfo("postgres"))[0] == 0
         done.set()
@@ -80,6 +81,7 @@ def test_a_backup_is_complete_while_others_write(
         assert (code, "states restored: 2, no damage" in text) == (0, True), text
         with running_server(target) as server:  # its login has all rights again
             assert server.client.get("/v1/states/kept").content == kept
+            assert len(server.call("list_drift_rules", state="kept")) == 1
             assert server.client.post("/v1/states/kept", content=encoded(state(2))).is_success
         code, text = kld("restore", str(file), *url)
         assert (code, "has states already" in text) == (1, True)

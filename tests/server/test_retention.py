@@ -142,6 +142,8 @@ def test_deleted_states_lose_everything_unless_they_have_a_tag(backend: Backend)
         documents = [state(number, _object(text, n=number)) for number in (1, 2, 3)]
         put(backend.server.database, backend.name, *documents)
         backend.slice("part", f"terraform_data.{text}")
+        rule = {"address": "*", "attribute": "n", "reason": "why"}
+        backend.server.call("ignore_drift", state=backend.name, **rule)
         if text == "tagged":
             backend.server.call("set_tag", state=backend.name, tag="release", version="v1")
             first = backend.get("v1").content
@@ -155,6 +157,11 @@ def test_deleted_states_lose_everything_unless_they_have_a_tag(backend: Backend)
     assert prune() == [(3, None, []), (1, 3, ["release"])]
     assert places() == set()
     assert prune() == []
+    rules = (
+        "select from kl_internal.drift_rules as r"
+        " join kl_internal.states as s on s.id = r.state_id where s.name = %(name)s"
+    )
+    assert len(backend.server.rows(rules, name=backend.name)) == 1  # of the tagged state
 
     [[emptied]] = backend.server.rows(
         "select s.id::text from kl_internal.states as s where s.name = %(name)s"
@@ -234,9 +241,11 @@ def test_what_people_and_programs_said_is_scrubbed_too(backend: Backend) -> None
     backend.server.call("finish_refresh", state=backend.name, run_id=run["run_id"], **said)
     backend.lock(lock_info("1", Info=SECRET))
     backend.unlock(lock_info("1"))
+    rule = {"address": "*", "attribute": "n", "reason": SECRET}
+    backend.server.call("ignore_drift", state=backend.name, **rule)
     arguments = {"state": backend.name, "text": SECRET}
     found = backend.server.call("scrub_state", **arguments)
-    assert [row["place"] for row in found] == ["events", "events", "refresh_runs"]
+    assert [row["place"] for row in found] == ["drift_rules", *["events"] * 3, "refresh_runs"]
     assert backend.server.call("scrub_state", **arguments, apply=True) == []
     query = "select r.error_summary from kl.refresh_runs as r where r.state_name = %(name)s"
     assert backend.rows(query) == [("login with (scrubbed) refused",)]

@@ -6,6 +6,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.documents import instance, resource, state
+from tests.support.guarded import Guarded
+from tests.support.service import running_server
 
 ADDRESS = 'module.app["a.b"].x_group.web[0]'
 BEFORE = {"id": "g", "size": 1, "size_max": 5, "tags": {"team": "x"}, "disk": [{"gb": 1, "io": 1}]}
@@ -40,6 +42,8 @@ CASES = [
     ("module.ap", "size", {"size": 2}, False),
     ("module.app.x_group.web", "size", {"size": 2}, True),
     ("module.app.x_group.we_", "size", {"size": 2}, False),
+    ("module.app.x_group.w%", "size", {"size": 2}, False),
+    ('module.app["a.*"]', "size", {"size": 2}, True),
     (ADDRESS, "size", {"size": 2}, True),
     (ADDRESS.replace("[0]", "[1]"), "size", {"size": 2}, False),
 ]
@@ -121,3 +125,40 @@ def test_invalid_rules(backend, changed, words):
     rule = {"state": backend.name, "address": "*", "attribute": "size", "reason": "why"} | changed
     response = backend.server.client.post("/v1/call/ignore_drift", json=rule)
     assert (response.status_code, words in response.text) == (400, True), response.text
+
+
+@pytest.mark.slow
+def test_one_grant_must_allow_the_whole_request(newest_cluster):
+    grants = [
+        {"permissions": ["state:read", "state:write"], "state_prefix": "mine"},
+        {"permissions": ["state:read"], "state_prefix": "read"},
+        {"permissions": ["outputs:read"], "state_prefix": "outputs"},
+    ]
+    with newest_cluster.clone() as database, running_server(database, KL_AUTH="database") as server:
+        guarded = Guarded(server)
+        server.client.headers["Authorization"] = f"Bearer {guarded.token('admin')}"
+        [made] = server.call("create_token", name="several", grants=grants)
+
+        def allowed(name):
+            backend = server.backend(name)
+            push(backend, 1, {}, "import")
+            ignore(backend, "*", "size")
+            backend.slice("part", "module.app")
+            rule = {"address": "*", "attribute": "size"}
+            calls = {
+                "list_drift_rules": {},
+                "ignore_drift": rule | {"reason": "why"},
+                "remove_drift_rule": rule,
+                "required_providers": {"slice": "part"},
+                "begin_refresh": {"slice": "part"},
+            }
+            return [
+                guarded.request(
+                    made["token"], "POST", f"/v1/call/{function}", json={"state": name} | arguments
+                ).status_code
+                for function, arguments in calls.items()
+            ]
+
+        assert allowed("mine") == [200] * 5
+        assert allowed("read") == [200] + [403] * 4
+        assert allowed("outputs") == [403] * 5

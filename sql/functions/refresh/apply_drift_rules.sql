@@ -48,9 +48,17 @@ begin
         union all
         select kl_internal.attribute_pattern(r.attribute, true)
         from kl_internal.drift_rules as r
-        cross join concat('^', kl_internal.text_pattern(r.address, '.*'), '($|[.[])') as p (pattern)
-        where r.state_id = p_state_id and r.source = 'user'
-            and (p_address ~ p.pattern or v_block ~ p.pattern)
+        -- No regular expression: PostgreSQL keeps only 32 of them compiled.
+        cross join lateral (
+            select replace(replace(replace(replace(
+                r.address, '\', '\\'), '_', '\_'), '%', '\%'), '*', '%'
+            )
+            offset 0
+        ) as p (pattern)
+        where r.state_id = p_state_id and r.source = 'user' and (
+            p_address || '.' like p.pattern || '.%' or p_address like p.pattern || '[%'
+            or v_block || '.' like p.pattern || '.%'
+        )
     ) as r (pattern);
     if v_pattern is null then
         return false;

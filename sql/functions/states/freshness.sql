@@ -21,7 +21,12 @@ left join lateral (
 left join lateral (
     select v.created_at, v.version_no, v.actor
     from kl_internal.state_versions as v
-    where v.state_id = s.id and v.source = 'refresh'
+    where v.state_id = s.id and v.source = 'refresh' and not exists (
+        select
+        from kl_internal.refresh_runs as p
+        where p.state_id = s.id and p.to_no = v.version_no and p.slice <> ''
+        offset 0  -- by index, whatever the planner believes of the sizes
+    )
     order by v.version_no desc
     limit 1
 ) as r on true;
@@ -29,4 +34,5 @@ left join lateral (
 comment on view kl.freshness is
 'When each state was last written, applied and refreshed.
 
-age: the time since the last apply or refresh. Null: there was none.';
+age: the time since the last apply or refresh. Null: there was none. A refresh of one slice does not
+count.';

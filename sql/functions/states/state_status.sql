@@ -95,10 +95,10 @@ comment on function kl.state_status(text) is
 unreadable: resources that keep OpenTofu from reading the state, as in kl.verify_state.
 locks, reservations, apply_runs, refresh_runs and last_refresh have the columns of the views, with
 ages in seconds. current_version is null during the first apply. waiting: refused requests. Until
-they expire, they go before later ones.
+they expire, they go before later ones. A refresh of one slice is no last_refresh.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- The last refresh run that wrote a version, or else the last import with source refresh.
+-- The last refresh of the whole state that wrote a version, or else the last such import.
 create or replace function kl_internal.last_refresh(p_state_id uuid)
 returns json
 language sql stable
@@ -108,7 +108,7 @@ as $$
         (
             select to_json(r)
             from kl.refresh_runs as r
-            where r.state_id = p_state_id and r.to_version_no is not null
+            where r.state_id = p_state_id and r.to_version_no is not null and r.slice is null
             order by r.to_version_no desc
             limit 1
         ),
@@ -119,6 +119,11 @@ as $$
             )))
             from kl_internal.state_versions as v
             where v.state_id = p_state_id and v.source = 'refresh' and v.version_no > 1
+                and not exists (
+                    select
+                    from kl_internal.refresh_runs as r
+                    where r.state_id = v.state_id and r.to_no = v.version_no
+                )
             order by v.version_no desc
             limit 1
         )
