@@ -221,6 +221,8 @@ def test_refresh_needs_no_more_setup(terraform: Terraform, backend: Backend) -> 
     terraform.find_providers_in(mirror)
     terraform.variables["TF_VAR_key"] = "s3cret"
     with running_cloud() as url:
+        # A provider that missed its block must still stay on this machine.
+        terraform.variables.update(AWS_ENDPOINT_URL=url, AWS_EC2_METADATA_DISABLED="true")
         settings, block = provider_block(url).split('provider "aws" {')
         block = block.replace('secret_key = "test"', "secret_key = var.key")
         terraform.write(settings + 'variable "key" { sensitive = true }\n')
