@@ -58,6 +58,13 @@ def test_it_cannot_release_another_lock(guarded, backend, send):
     assert lock["slice"] == "rest"
 
 
+def test_force_unlock_with_a_released_id_names_the_holder(backend, send):
+    for method, lock_id in (("LOCK", "old"), ("UNLOCK", "old"), ("LOCK", "new")):
+        assert send(method, lock_info(lock_id)).is_success
+    body = {"state": backend.name, "slice": "mine", "lock_id": "old"}
+    assert "has locked it (new)" in send("POST", body, "/v1/call/force_unlock").json()["message"]
+
+
 def test_a_temporary_slice_of_the_same_name_does_not_count(guarded, send):
     other = guarded.server.backend()
     assert send("LOCK", lock_info("a"), other.path).status_code == 403

@@ -65,6 +65,18 @@ def test_it_saves_and_unlocks(users, document):
     assert [ann.lock(MINE).status_code, ann.post(state(4), "mine").status_code] == [401, 401]
 
 
+def test_it_repeats_its_own_unlock(users):
+    ann, bob = users
+    theirs = lock_info("theirs")
+    assert bob.lock(theirs).status_code == bob.unlock(theirs).status_code == 200
+    ann.lock(MINE)
+    expire(ann)
+    assert [ann.unlock(MINE).status_code for _ in range(2)] == [200, 200]
+    assert bob.lock(lock_info("next")).status_code == 200
+    assert [ann.unlock(info).status_code for info in (MINE, theirs, None)] == [200, 401, 401]
+    assert bob.post(state(2), "next").status_code == 200
+
+
 def test_a_server_that_has_not_seen_the_token_accepts_the_save(users):
     ann, _ = users
     ann.lock(MINE)

@@ -35,6 +35,7 @@ class Model:
     document: Json | None = None
     versions: int = 0
     holders: dict[str, Json] = field(default_factory=dict)
+    released: set[str] = field(default_factory=set)  # by their own UNLOCK
     refused: set[str] = field(default_factory=set)  # for a while, their applies go before plans
 
     def may_lock(self, info: Json) -> bool:
@@ -115,9 +116,10 @@ class TwoClients(RuleBasedStateMachine):
     def unlock(self, info: Json) -> None:
         """UNLOCK with a run's own ID, whether it still holds or not."""
         answer = self.backend.unlock(info)
-        if info["ID"] in self.model.holders or not self.model.holders:
+        if self.model.holders.pop(info["ID"], None):
+            self.model.released.add(info["ID"])
+        if info["ID"] in self.model.released or not self.model.holders:
             assert answer.status_code == 200
-            self.model.holders.pop(info["ID"], None)
         else:
             self._assert_conflict(answer, 409)
 

@@ -198,6 +198,30 @@ def test_unlock_answers_200_if_nothing_is_held(written: Backend) -> None:
     assert [kind for kind, _ in written.events()] == ["lock", "unlock"]
 
 
+@pytest.mark.parametrize("target", ["written", "unwritten", "deleted", "slice"])
+def test_a_repeated_unlock_succeeds_and_releases_nothing(backend: Backend, target: str) -> None:
+    if target != "unwritten":
+        backend.post(FIRST)
+    if target == "slice":
+        backend = backend.slice("a", "terraform_data.a")
+    assert backend.lock(A).status_code == backend.unlock(A).status_code == 200
+    if target == "deleted":
+        assert backend.delete().status_code == 200
+    assert backend.lock(B).status_code == 200
+    assert backend.unlock(A).status_code == 200
+    assert backend.lock(lock_info("third")).json()["ID"] == B["ID"]
+    assert backend.unlock(lock_info("third")).status_code == 409
+    assert backend.post(state(9), A["ID"]).status_code == 409
+
+
+def test_an_unlock_repeats_only_a_release_of_its_own(written: Backend) -> None:
+    for other in (written.server.backend(), written.slice("a", "terraform_data.a")):
+        assert other.lock(A).status_code == other.unlock(A).status_code == 200
+    assert written.lock(A).status_code == written.unlock(None).status_code == 200
+    assert written.lock(B).status_code == 200
+    assert written.unlock(A).status_code == 409
+
+
 def test_force_unlock_frees_the_lock_and_is_an_event(written: Backend) -> None:
     written.lock(A)
     assert written.unlock(None).status_code == 200

@@ -57,6 +57,12 @@ begin
                     kl_internal.shell_word(v_conflict.holder)
                 );
         end if;
+    elsif not found and exists (
+        select from kl_internal.reservations as r
+        where r.state_id = v_state.id and r.slice = v_slice and not r.waits
+    ) then
+        -- kl.unlock_state would take the ID of a released lock for a retry.
+        perform kl_internal.raise_lock_mismatch(v_state.id, v_slice, p_lock_id);
     end if;
     perform kl.unlock_state(p_state, p_lock_id, v_slice);
 end;

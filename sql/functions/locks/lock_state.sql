@@ -84,11 +84,17 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state kl_internal.states%rowtype := kl_internal.lock_state_row(
-        p_state, true, 'finish', p_slice
-    );
+    v_state kl_internal.states%rowtype;
     v_freed json;
 begin
+    -- An expired token lost its access to the state with the first of these requests.
+    if (kl_internal.caller()).permissions = '{finish}'
+        and kl_internal.is_repeated_unlock(p_state, p_slice, p_lock_id)
+        and not exists (select from kl_internal.reservations as r where r.holder = p_lock_id)
+    then
+        return;
+    end if;
+    v_state := kl_internal.lock_state_row(p_state, true, 'finish', p_slice);
     perform kl_internal.require_own_lock(v_state.id, p_lock_id);
     with freed as (
         delete from kl_internal.reservations as r
@@ -102,12 +108,12 @@ begin
     if v_freed is not null then
         perform kl_internal.record_event(
             v_state.id, case when p_lock_id is null then 'force_unlock' else 'unlock' end,
-            json_build_object('locks', v_freed, 'slice', p_slice)
+            json_build_object('locks', v_freed, 'slice', p_slice, 'state', p_state)
         );
     elsif p_lock_id is not null and exists (
         select from kl_internal.reservations as r
         where r.state_id = v_state.id and r.slice = p_slice and not r.waits
-    ) then
+    ) and not kl_internal.is_repeated_unlock(p_state, p_slice, p_lock_id) then
         perform kl_internal.raise_lock_mismatch(v_state.id, p_slice, p_lock_id);
     end if;
     perform kl_internal.forget_unwritten(v_state);
@@ -117,10 +123,37 @@ $$;
 comment on function kl.unlock_state(text, text, text) is
 'Release a lock that Terraform holds on a state, or on a slice of it.
 
-If nothing is locked, nothing happens. Without an ID (terraform force-unlock) every lock of this
-state or slice is released, and an event is recorded. What runs of the state engine protocol hold
-stays.
+If nothing is locked, or the caller has released this lock within the last day, nothing happens.
+Without an ID (terraform force-unlock) every lock of this state or slice is released, and an event
+is recorded. What runs of the state engine protocol hold stays.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL304.';
+
+-- By name, because a state that was never written gets a new id with each lock.
+create or replace function kl_internal.is_repeated_unlock(
+    p_state   text,
+    p_slice   text,
+    p_lock_id text
+)
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_principal text := (kl_internal.caller()).principal;
+    v_detail    jsonb := jsonb_build_object(
+        'state', p_state, 'slice', p_slice,
+        'locks', jsonb_build_array(jsonb_build_object('ID', p_lock_id))
+    );
+begin
+    perform
+    from kl_internal.events as e
+    where e.occurred_at > now() - interval '1 day' and e.kind = 'unlock'
+        and e.principal = v_principal and e.detail @> v_detail
+    order by e.occurred_at desc
+    limit 1;
+    return found;
+end;
+$$;
 
 create or replace function kl_internal.raise_lock_mismatch(
     p_state_id uuid,
