@@ -3,7 +3,8 @@
 No write is lost or made twice, nobody writes over another, nobody reads half a write or an old
 version, and nobody is refused without a reason.
 `make chaos` runs it with 64 clients for some minutes, and prints the numbers for
-docs/reliability.md.
+docs/reliability.md. KL_TEST_SEED fixes the order of faults and each client's choices, but not how
+the processes interleave.
 """
 
 import os
@@ -37,6 +38,7 @@ pytestmark = pytest.mark.slow
 
 # The clients of one state. tests/support/chaos_client.py tells what they do.
 KINDS = ("backend", "terraform", "refresh", "reader", "slice", "sleeper", *["protocol"] * 10)
+SEED = int(os.environ.get("KL_TEST_SEED", "1000"))
 _BYTES = 1000  # of notes about one write
 
 
@@ -48,6 +50,7 @@ class World:
     proxy: Proxy
     stack: ExitStack
     clients: dict[tuple[str, str, str], subprocess.Popen[bytes]] = field(default_factory=dict)
+    chance: random.Random = field(default_factory=lambda: random.Random(SEED))
 
     def start_server(self) -> None:
         """Start `kld` with the embedded database."""
@@ -63,7 +66,7 @@ class World:
         """Start a client. It goes on with the notes of the last one of its name."""
         notes = self.folder / f"{name}.notes"
         notes.touch()
-        words = [self.proxy.url, state, kind, name, str(notes)]
+        words = [self.proxy.url, state, kind, name, str(notes), str(self.chance.random())]
         command = [sys.executable, "-m", "tests.support.chaos_client", *words]
         client = subprocess.Popen(command, start_new_session=True)
         self.clients[state, kind, name] = client
@@ -92,14 +95,14 @@ class World:
 
     def kill_a_client(self) -> None:
         """SIGKILL, whatever it holds."""
-        key = random.choice([*self.clients])
+        key = self.chance.choice([*self.clients])
         _send(self.clients[key], signal.SIGKILL)
         self.clients[key].wait()
         self.start_client(*key)
 
     def pause_a_client(self) -> None:
         """Stop a client while others write."""
-        client = random.choice([*self.clients.values()])
+        client = self.chance.choice([*self.clients.values()])
         _send(client, signal.SIGSTOP)
         self.wait_for_writes(5)
         _send(client, signal.SIGCONT)
@@ -157,6 +160,7 @@ def _has_worked(notes: Path) -> bool:
 
 def _run(clients: int, seconds: int, megabytes: int) -> tuple[Notes, Counter[str]]:
     """Let clients write until every fault has happened, and the time is over."""
+    print(f"\nKL_TEST_SEED={SEED}")
     happened: Counter[str] = Counter()
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kl-", dir="/tmp")))
@@ -182,7 +186,7 @@ def _run(clients: int, seconds: int, megabytes: int) -> tuple[Notes, Counter[str
         end = time.monotonic() + seconds
         while time.monotonic() < end or len(happened) < len(faults):
             missing = [fault for fault in faults if fault.__name__ not in happened]
-            fault = random.choice(missing or faults)
+            fault = world.chance.choice(missing or faults)
             world.wait_for_writes(clients)
             fault(world)
             happened[fault.__name__] += 1
@@ -205,7 +209,7 @@ def test_nothing_is_lost() -> None:
 def test_nothing_is_lost_for_minutes() -> None:
     notes, happened = _run(64, int(os.environ.get("KL_CHAOS_SECONDS", "300")), megabytes=6000)
     cuts = quantiles(notes.seconds, n=1000)
-    print(f"\nacknowledged writes: {len(notes.written)}")
+    print(f"acknowledged writes: {len(notes.written)}")
     for kind, count in Counter(seen.who.partition("-")[0] for seen in notes.written).most_common():
         print(f"  by {kind}: {count}")
     print(f"reads: {len(notes.read)}")

@@ -126,8 +126,7 @@ class Client:
         answer = self.send("POST", path, document, ID=info["ID"], **part)
         assert answer.status_code == 200, answer.text
         self.note("written", since=since, seen={changed["name"]: number})
-        # 409: the first answer was lost, and somebody else has locked since.
-        assert self.send("UNLOCK", path, info, **part).status_code in (200, 409)
+        assert self.send("UNLOCK", path, info, **part).status_code == 200
         self.note("free")
 
     def _with_a_lease(self) -> None:
@@ -274,7 +273,8 @@ def new_state() -> Json:
 
 def main() -> None:
     """Run a client. What the last process of this name has locked is freed first."""
-    url, name_of_state, kind, name, file = sys.argv[1:]
+    url, name_of_state, kind, name, file, seed = sys.argv[1:]
+    random.seed(seed)
     path = Path(file)
     earlier = [json.loads(line) for line in path.read_text("utf-8").splitlines(keepends=True)
                if line.startswith("{") and line.endswith("\n")]  # fmt: skip
