@@ -4,11 +4,9 @@ import base64
 import itertools
 import re
 import ssl
-import time
 from asyncio import sleep
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import aclosing, asynccontextmanager, contextmanager
-from email.utils import mktime_tz, parsedate_tz
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -16,6 +14,7 @@ import click
 import httpx
 import msgspec
 
+from cli import retries
 from cli.http_transport import Transport
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, split_state_url
@@ -24,7 +23,6 @@ from pyengine.settings.trust import saved_token
 _BLOCK: Final = 1 << 20
 # Storing a very large state takes minutes.
 _TIMEOUT: Final = httpx.Timeout(60.0, connect=10.0, read=600.0)
-_LONGEST_WAIT_SECONDS: Final = 300
 _MOST_REDIRECTS: Final = 10
 _OUR_PARAMETERS: Final = ("ID", "slice", "version", "source", "force", "output")
 # The wording of kl.call in every release that has it.
@@ -45,7 +43,11 @@ class HttpClient:
 
     async def call(self, function: str, arguments: dict[str, Any]) -> bytes:
         """Call /v1/call/FUNCTION. Raises `server_too_old` for an unknown function or argument."""
-        return await self._post(f"/v1/call/{function}", msgspec.json.encode(arguments), {})
+        body, repeatable = (
+            msgspec.json.encode(arguments),
+            retries.is_repeatable(function, arguments),
+        )
+        return await self._post(f"/v1/call/{function}", body, {}, repeatable=repeatable)
 
     async def query(self, sql: str) -> bytes:
         """Call /v1/query."""
@@ -56,9 +58,11 @@ class HttpClient:
         return await self._post("/v1/token", msgspec.json.encode(proof), {})
 
     async def write_state(self, state: str, document: bytes, options: dict[str, str]) -> bytes:
-        """Post a document, as Terraform does."""
+        """Post a document, as Terraform does. The server recognizes one that it has stored."""
         await self._require_options(state, "state:write")
-        return await self._post(_path(state), document, options)
+        # A forced one would replace what another client has written since the first attempt.
+        repeatable = options.get("force") != "true"
+        return await self._post(_path(state), document, options, repeatable=repeatable)
 
     async def read_state(self, state: str, options: dict[str, str]) -> AsyncGenerator[bytes, None]:
         """Yield a document as it arrives."""
@@ -73,24 +77,31 @@ class HttpClient:
         """Refuse a server without /v1/call: it would ignore the slice, version and source."""
         await self.call("require_access", {"state": state, "permission": permission})
 
-    async def _post(self, path: str, body: bytes, options: dict[str, str]) -> bytes:
+    async def _post(
+        self, path: str, body: bytes, options: dict[str, str], *, repeatable: bool = True
+    ) -> bytes:
         with _translated(self._client):
-            async with aclosing(await self._request(path, body, options)) as response:
+            response = await self._request(path, body, options, repeatable=repeatable)
+            async with aclosing(response):
                 return await response.aread()
 
     async def _request(
-        self, path: str, body: bytes | None, options: dict[str, str]
+        self, path: str, body: bytes | None, options: dict[str, str], *, repeatable: bool = True
     ) -> httpx.Response:
-        """Return a successful response, unread. Retry while the server is unavailable."""
+        """Return a successful response, unread. Retry while the server is unavailable.
+
+        repeatable: also retry if the request may have succeeded.
+        """
         params = self._params | {name: value for name, value in options.items() if value}
         url = self._client.build_request("GET", path, params=params).url
         for attempt in itertools.count():
             seconds = min(2**attempt, 30)
             try:
                 response = await self._follow(url, body)
-            except (httpx.ConnectError, httpx.ConnectTimeout):
-                # Nothing was sent. A wrong URL fails at once, but a server may restart.
-                if attempt == self._retry_max or not self._was_reached:
+            except (httpx.NetworkError, httpx.ConnectTimeout, httpx.RemoteProtocolError) as exc:
+                is_safe = repeatable or isinstance(exc, httpx.ConnectError | httpx.ConnectTimeout)
+                # A wrong URL fails at once, but a server may restart.
+                if attempt == self._retry_max or not (self._was_reached and is_safe):
                     raise
             else:
                 self._was_reached = True
@@ -98,8 +109,10 @@ class HttpClient:
                     break
                 async with aclosing(response):
                     error = await _error(response)
-                seconds = _retry_after(response, seconds)
-                if attempt == self._retry_max or not _may_retry(response, error, seconds):
+                seconds = retries.retry_after(response, seconds)
+                if attempt == self._retry_max or not retries.may_retry(
+                    response.status_code, error, seconds, repeatable=repeatable
+                ):
                     raise error
             click.echo(f"kl: the server is unavailable; retrying in {seconds} s", err=True)
             await sleep(seconds)
@@ -215,11 +228,14 @@ async def _error(response: httpx.Response) -> KilolockError:
         content = await response.aread() if _is_json(response) else b""
         body = msgspec.json.decode(content, type=_ErrorBody)
     except (msgspec.DecodeError, UnicodeDecodeError):
+        status = f"{url} returned {response.status_code} {response.reason_phrase}"
+        if response.status_code in retries.GATEWAY_ERRORS:
+            advice = "if this was a change, it may have been applied, so check kl history"
+            return KilolockError("unexpected_answer", f"{status}: kld did not respond; {advice}")
         codes = {401: "unauthenticated", 403: "forbidden"}
         return KilolockError(
             codes.get(response.status_code, "unexpected_answer"),
-            f"{url} returned {response.status_code} {response.reason_phrase}, but not as Kilolock"
-            " does; check the state URL and any proxy",
+            f"{status}, but not as Kilolock does; check the state URL and any proxy",
         )
     if body.error == "not_found":  # only servers without /v1/call have this code
         lack = "it has no /v1/call or /v1/query"
@@ -234,28 +250,6 @@ async def _error(response: httpx.Response) -> KilolockError:
         f"the server at {url.netloc.decode()} is too old for this request ({lack}); upgrade kld, or"
         " use the kl of the server's release",
         body.details,
-    )
-
-
-def _retry_after(response: httpx.Response, default: int) -> int:
-    """Return the seconds of Retry-After, which is a number or a date."""
-    text = response.headers.get("Retry-After", "")
-    try:
-        moment = parsedate_tz(text)
-        return max(0, mktime_tz(moment) - int(time.time()) if moment else int(text))
-    except (ValueError, OverflowError):
-        return default
-
-
-def _may_retry(response: httpx.Response, error: KilolockError, seconds: int) -> bool:
-    """Tell whether waiting can help, and cannot apply a change twice."""
-    # The server recognizes a document that it has already stored.
-    is_idempotent = "/v1/call/" not in response.request.url.path
-    return (
-        response.status_code in (429, 503)
-        and seconds <= _LONGEST_WAIT_SECONDS
-        and error.code != "query_door_closed"
-        and (is_idempotent or not error.details.get("may_have_committed"))
     )
 
 

@@ -7,11 +7,15 @@ import tempfile
 from collections.abc import Mapping
 from contextlib import suppress
 from ipaddress import ip_address, ip_network
+from pathlib import Path
+from typing import Final
 
 import httpx
 
 from pyengine.settings import Settings, is_loopback
 from pyengine.settings.values import invalid
+
+_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 
 
 class Transport(httpx.AsyncBaseTransport):
@@ -87,7 +91,7 @@ def _tls(settings: Settings) -> ssl.SSLContext:
         context.verify_mode = ssl.CERT_NONE
     elif not settings.server_ca or settings.sources.get("state_url") != "backend":
         # A CA replaces the system's only for the backend's own address.
-        context = _system_trust()
+        context = system_trust()
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # Go accepts an intermediate CA as a root
     if settings.server_ca:
         try:
@@ -101,18 +105,32 @@ def _tls(settings: Settings) -> ssl.SSLContext:
     return context
 
 
-def _system_trust() -> ssl.SSLContext:
+def system_trust() -> ssl.SSLContext:
+    """Return a context that trusts the system's CAs, SSL_CERT_FILE and SSL_CERT_DIR."""
     import truststore
 
     context = truststore.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     # On macOS, truststore does not read these variables.
-    file, directory = (os.environ.get(name) or None for name in ("SSL_CERT_FILE", "SSL_CERT_DIR"))
-    if file or directory:
+    if file := os.environ.get("SSL_CERT_FILE"):
         try:
-            context.load_verify_locations(file, directory)
+            context.load_verify_locations(file)
         except OSError as exc:
             raise invalid(f"cannot use SSL_CERT_FILE {file}: {exc}") from exc
+    for certificate in _certificates_in(os.environ.get("SSL_CERT_DIR", "")):
+        with suppress(ssl.SSLError):
+            context.load_verify_locations(cadata=certificate)
     return context
+
+
+def _certificates_in(directories: str) -> set[str]:
+    """Read every file, and skip what is unreadable, as Go does. OpenSSL reads only hashed names."""
+    found: set[str] = set()
+    for directory in filter(None, directories.split(os.pathsep)):
+        for path in Path(directory).glob("*"):
+            with suppress(OSError):
+                if path.is_file():
+                    found.update(_CERTIFICATE.findall(path.read_text("ascii", "ignore")))
+    return found
 
 
 def _load_client_certificate(context: ssl.SSLContext, settings: Settings) -> None:

@@ -2,7 +2,6 @@
 
 import queue
 import secrets
-import ssl
 import threading
 import webbrowser
 from collections.abc import Mapping
@@ -13,9 +12,8 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import click
 import httpx
-import truststore
 
-from cli.http_transport import proxy_for
+from cli.http_transport import proxy_for, system_trust
 from pyengine.errors import KilolockError
 from pyengine.pkce import challenge_of
 from pyengine.settings.values import invalid, parse_token
@@ -41,7 +39,7 @@ def find_id_token(audience: str, file: Path | None, env: Mapping[str, str]) -> s
         response = httpx.get(
             url,
             headers={"Authorization": f"Bearer {bearer}"},
-            verify=truststore.SSLContext(ssl.PROTOCOL_TLS_CLIENT),
+            verify=system_trust(),
             proxy=proxy_for(url, env),
             trust_env=False,
             timeout=30,

@@ -331,8 +331,9 @@ _JSON = b"Content-Type: application/json\r\n"
     ],
 )
 def test_an_answer_that_is_not_ours_leaves_no_file(
-    kl: Kl, tmp_path: Path, answer: bytes, code: str
+    kl: Kl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, answer: bytes, code: str
 ) -> None:
+    monkeypatch.setenv("TF_HTTP_RETRY_MAX", "0")
     for args in (("list",), ("state", "pull", "-o", "state.json")):
         with _one_answer(answer) as url:
             assert kl(*args, "--state-url", url).code == code

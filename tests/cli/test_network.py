@@ -11,13 +11,15 @@ from pathlib import Path
 import httpx
 import pytest
 
-from cli import http_client
+from cli import http_client, retries
 from cli.http_transport import proxy_for
 from pyengine.errors import KilolockError
 from pyengine.settings import load
 from tests.support.certificates import self_signed
+from tests.support.client import ROOT
 from tests.support.documents import encoded, resource, state
 from tests.support.gateway import running_gateway
+from tests.support.proxy import losing_answers
 from tests.support.service import serving
 from tests.support.terraform import Terraform, programs
 
@@ -81,10 +83,12 @@ def test_retries_honour_retry_after_and_repeat_the_body(kl, gateway, backend, wa
     [
         (_error("database_unavailable"), "", 4),
         (_error("database_unavailable"), "0", 0),
-        (_error("database_unavailable", may_have_committed=True), "", 0),
+        (_error("database_unavailable", may_have_committed=True), "", 4),
         (_error("query_door_closed"), "", 0),
         ((503, {"Retry-After": "86400"}, b""), "", 0),
-        ((504, {}, b""), "", 0),
+        ((502, {}, b"<html>"), "", 4),
+        ((504, {}, b""), "2", 2),
+        ((500, {}, b""), "", 0),
     ],
 )
 def test_retries_end(kl, gateway, waits, monkeypatch, response, retry_max, retries):
@@ -93,6 +97,67 @@ def test_retries_end(kl, gateway, waits, monkeypatch, response, retry_max, retri
     front.script = [response] * 9
     assert kl("list", "-state-url", front.url).exit_code == 1
     assert (len(waits), len(front.requests)) == (retries, retries + 1)
+
+
+def test_reads_uploads_and_previews_outlive_gateway_errors(kl, gateway, backend, waits):
+    front = gateway()
+    Path("s.json").write_bytes(encoded(state(1, resource("a"))))
+    for words, script in (
+        (("state", "push", "s.json"), [None]),
+        (("state", "pull"), []),
+        (("history",), []),
+        (("query", "select 1"), []),
+        (("state", "rm", "-dry-run", "terraform_data.a"), []),
+    ):
+        front.script = [*script, (502, {}, b"<html>"), (504, {}, b"")]
+        assert kl(*words, "-state-url", front.url + backend.path).exit_code == 0
+    assert (waits, backend.versions()) == ([1, 2] * 5, 1)
+
+
+@pytest.mark.parametrize(
+    "response",
+    [(502, {}, b""), (504, {}, b""), _error("database_unavailable", may_have_committed=True)],
+)
+def test_a_change_that_may_be_applied_is_not_repeated(kl, gateway, backend, waits, response):
+    front = gateway()
+    front.script = [_error("database_unavailable"), response]
+    done = kl("rollback", "-to", "@1", "-state-url", front.url + backend.path)
+    assert (done.exit_code, waits, len(front.requests)) == (1, [1], 2)
+    assert ("may have been applied" in done.err) == (response[0] != 503)
+
+
+def test_a_forced_upload_is_not_repeated(kl, gateway, backend, waits):
+    front = gateway()
+    front.script = [None, (502, {}, b"")]
+    Path("s.json").write_bytes(encoded(state(1)))
+    done = kl("state", "push", "-force", "s.json", "-state-url", front.url + backend.path)
+    assert (done.code, waits) == ("unexpected_answer", [])
+
+
+def test_a_lost_response_is_requested_again_if_that_is_safe(service, backend, waits, tmp_path):
+    async def run(proxy):
+        settings = load({"state_url": proxy.url}, env={}, cwd=tmp_path)
+        async with http_client.open_http(settings) as client:
+            await client.call("check_health", {})
+            proxy.lose += ["POST"]
+            await client.call("state_history", {"state": backend.name})
+            proxy.lose += ["POST"]
+            await client.call("rollback_state", {"state": backend.name, "to": "@1", "apply": True})
+
+    backend.post(state(1, resource("a")))
+    backend.post(state(2))
+    with losing_answers(service.url) as proxy, pytest.raises(KilolockError, match="broke"):
+        asyncio.run(run(proxy))
+    assert (waits, backend.versions()) == ([1], 3)
+
+
+def test_the_retried_reads_are_the_read_only_functions_that_kl_calls(service):
+    files = (path for name in ("cli", "pyengine") for path in (ROOT / name).rglob("*.py"))
+    source = "".join(path.read_text() for path in files if path.name != "retries.py")
+    functions = dict(service.rows("select name, read_only from kl.functions"))
+    reads = {name for name, read_only in functions.items() if read_only}
+    assert {name for name in reads if f'"{name}"' in source} <= retries.READS <= reads
+    assert functions.keys() - reads >= retries.REPEATABLE_WRITES
 
 
 @pytest.mark.parametrize("status", [307, 308])
@@ -135,6 +200,18 @@ def test_tls_settings_of_the_backend_hold_for_its_server_only(kl, gateway, tls, 
     assert kl("list").exit_code == 0
     monkeypatch.setenv("TF_HTTP_CLIENT_CA_CERTIFICATE_PEM", "cert.pem")
     assert "must contain a PEM certificate" in kl("list").err
+
+
+def test_ssl_cert_dir_takes_plain_pem_files(kl, gateway, tls, monkeypatch):
+    front, directory = gateway(tls), Path("trusted")
+    (directory / "subdirectory").mkdir(parents=True)
+    (directory / "dangling").symlink_to("nothing")
+    (directory / "binary").write_bytes(b"\xff\0")
+    monkeypatch.setenv("SSL_CERT_DIR", f"missing{os.pathsep}{directory}")
+    assert "CERTIFICATE_VERIFY_FAILED" in kl("list", "-state-url", front.url).err
+    broken = "# Zürich\n-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+    (directory / "company").write_text(broken + Path("cert.pem").read_text(), newline="\r\n")
+    assert kl("list", "-state-url", front.url).exit_code == 0
 
 
 def test_a_gateway_sees_from_kl_what_it_sees_from_terraform(kl, gateway, tls, backend, tmp_path):

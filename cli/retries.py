@@ -1,0 +1,61 @@
+"""Decide which failed HTTP requests `kl` repeats, and when."""
+
+import time
+from email.utils import mktime_tz, parsedate_tz
+from typing import Any, Final
+
+import httpx
+
+from pyengine.errors import KilolockError
+
+# A proxy returns these when it cannot tell whether the server has done the work.
+GATEWAY_ERRORS: Final = (502, 504)
+# The read-only functions that `kl` calls.
+READS: Final = frozenset(
+    """
+    apply_run_status blast_radius blast_radius_across_states dependency_graph diff_versions
+    external_state_reads last_applies list_deleted_states list_drift list_resources list_slices
+    list_states list_tags locate_resources migration_status new_dependents output_consumers
+    provider_configs provider_schema read_outputs refresh_page require_access require_not_deleted
+    required_providers resource_at resource_timeline slice_access stale_states state_history
+    state_id state_outline state_status stored_providers unconfigured_resources unmatched_receipts
+    verify_state version_no
+    """.split()  # noqa: SIM905 - one name per line would hide the rest of the module
+)
+# Steps of a plan, apply or refresh. A second call changes nothing, or the server refuses it. At
+# most it leaves a trace: a second event, or an unused refresh run, which expires.
+REPEATABLE_WRITES: Final = frozenset(
+    """
+    begin_refresh begin_scoped_apply cache_provider_schema commit_refresh continue_scoped_apply
+    create_slice drop_receipts finish_refresh finish_scoped_apply narrow_slice record_destroyed
+    record_receipts renew_refresh
+    """.split()  # noqa: SIM905
+)
+_LONGEST_WAIT_SECONDS: Final = 300
+
+
+def is_repeatable(function: str, arguments: dict[str, Any]) -> bool:
+    """Tell whether a call can be sent again although it may have succeeded."""
+    is_preview = arguments.get("apply") is False
+    return function in READS or function in REPEATABLE_WRITES or is_preview
+
+
+def may_retry(status: int, error: KilolockError, seconds: int, *, repeatable: bool) -> bool:
+    """Tell whether waiting can help, and cannot apply a change twice."""
+    may_have_committed = status in GATEWAY_ERRORS or error.details.get("may_have_committed")
+    return (
+        status in (429, 503, *GATEWAY_ERRORS)
+        and seconds <= _LONGEST_WAIT_SECONDS
+        and error.code != "query_door_closed"
+        and (repeatable or not may_have_committed)
+    )
+
+
+def retry_after(response: httpx.Response, default: int) -> int:
+    """Return the seconds of Retry-After, which is a number or a date."""
+    text = response.headers.get("Retry-After", "")
+    try:
+        moment = parsedate_tz(text)
+        return max(0, mktime_tz(moment) - int(time.time()) if moment else int(text))
+    except (ValueError, OverflowError):
+        return default
