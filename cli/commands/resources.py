@@ -143,11 +143,17 @@ def rm(ctx: click.Context, addresses: tuple[str, ...], *, dry_run: bool) -> None
 @click.argument("addresses", metavar="SOURCE DESTINATION...", nargs=-1, required=True, type=ADDRESS)
 @state_option
 @click.option("-to-state", metavar="NAME", type=STATE, help="Move to this other state.")
+@click.option("-create", is_flag=True, help="With -to-state: create it if it does not exist.")
 @_dry_run
 @shared_options
 @click.pass_context
 def mv(
-    ctx: click.Context, addresses: tuple[str, ...], to_state: str | None, *, dry_run: bool
+    ctx: click.Context,
+    addresses: tuple[str, ...],
+    to_state: str | None,
+    *,
+    create: bool,
+    dry_run: bool,
 ) -> None:
     """Give a resource another address, in its state or in another one.
 
@@ -156,6 +162,8 @@ def mv(
     """
     if len(addresses) % 2:
         raise click.UsageError("each SOURCE needs a DESTINATION", ctx)
+    if create and to_state is None:
+        raise click.UsageError("-create needs -to-state NAME", ctx)
     pairs = zip(addresses[::2], addresses[1::2], strict=True)
     done = call(
         ctx,
@@ -163,6 +171,7 @@ def mv(
         state=state_of(ctx),
         moves=[{"address": source, "to": target} for source, target in pairs],
         to_state=to_state,
+        create=create or None,  # older servers lack the argument
         apply=not dry_run,
     )
     _print(ctx, done)

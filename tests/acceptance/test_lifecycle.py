@@ -89,6 +89,27 @@ def test_lost_answers_are_asked_for_again(backend: Backend, terraform: Terraform
     assert [kind for kind, _ in backend.events()] == ["lock", "unlock"]
 
 
+@pytest.mark.slow
+def test_terraform_uses_a_state_that_a_move_created(
+    backend: Backend, terraform: Terraform, folder: Folders
+) -> None:
+    text = 'resource "terraform_data" "a" {}\n'
+    terraform.apply(text)
+    target = backend.server.backend()
+    backend.server.call(
+        "move_resources",
+        state=backend.name,
+        moves=[{"address": "terraform_data.a", "to": "terraform_data.a"}],
+        to_state=target.name,
+        create=True,
+        apply=True,
+    )
+    assert "1 added, 0 changed, 0 destroyed" in folder(target).apply(
+        text + 'resource "terraform_data" "b" {}'
+    )
+    assert target.versions() == 2
+
+
 def test_names_with_escapes_and_the_long_form_of_a_name(backend: Backend, folder: Folders) -> None:
     address = f"{backend.server.url}/v1/states/team%2Fweiß%20%25%3F%23/{backend.name}"
     terraform = folder()

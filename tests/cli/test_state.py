@@ -88,6 +88,26 @@ def test_mv(at: Kl, name: str, put: Put) -> None:
     assert _ids(at, other) == {G: "b", "terraform_data.z": "z"}
 
 
+def test_mv_creates_its_target_only_on_request(at: Kl, name: str, put: Put) -> None:
+    put(_pair())
+    other = f"{name}-new"
+    move = ("state", "mv", "-state", name, "-to-state", other)
+    assert "add -create" in at(*move, A, G).err
+    assert at("state", "mv", "-state", name, "-create", A, G).exit_code == 2
+    assert f"creates the state {other}" in at(*move, "-create", "-dry-run", A, G).out.decode()
+    assert at(*move, "-create", G, A).code == "address_not_found"
+    assert at("status", other).code == "state_not_found"
+
+    assert at(*move, "-create", A, G).exit_code == 0
+    old, new = (at("state", "pull", each).json for each in (name, other))
+    assert (new["serial"], new["terraform_version"]) == (1, old["terraform_version"])
+    assert new["lineage"] not in ("", old["lineage"])
+    assert "creates the state" not in at(*move, "-create", B, B).out.decode()
+    assert at("state", "pull", other).json["lineage"] == new["lineage"]
+    assert (_ids(at, name), set(_ids(at, other))) == ({}, {B, G})
+    assert at("verify", other).exit_code == 0
+
+
 def test_rollback_of_some_resources(at: Kl, name: str, put: Put) -> None:
     put(state(1, resource("a", instance({"id": "old"})), resource("b"), resource("c")))
     put(state(2, resource("a", instance({"id": "new"})), resource("c"), resource("g")))

@@ -95,14 +95,18 @@ end;
 $$;
 
 -- The state, with its row lock. A preview needs only the permission to read. Raises: KL002, KL003.
-create or replace function kl_internal.lock_for_operation(p_state text, p_apply boolean)
+create or replace function kl_internal.lock_for_operation(
+    p_state  text,
+    p_apply  boolean,
+    p_create boolean default false
+)
 returns kl_internal.states
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_state kl_internal.states%rowtype := kl_internal.lock_state_row(
-        p_state, p_permission => case when p_apply then 'state:write' else 'state:read' end
+        p_state, p_create, case when p_apply then 'state:write' else 'state:read' end
     );
 begin
     perform kl_internal.native_version(v_state.id);

@@ -2,18 +2,22 @@ create or replace function kl.move_resources(
     p_state    text,
     p_moves    json,
     p_to_state text default null,
-    p_apply    boolean default false
+    p_apply    boolean default false,
+    p_create   boolean default false
 )
 returns json
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_states     kl_internal.states[] := kl_internal.lock_two_states(p_state, p_to_state, p_apply);
+    v_states     kl_internal.states[] := kl_internal.lock_two_states(
+        p_state, p_to_state, p_apply, p_create
+    );
     v_from       kl_internal.states%rowtype := v_states[1];
     v_to         kl_internal.states%rowtype := v_states[2];
     v_moved      record := kl_internal.plan_moves(v_from.id, v_to.id, p_moves);
     v_dependents bigint[] := kl_internal.dependents_of(v_from.id, v_moved.ids);
+    v_head       kl_internal.document_head;
     v_target     jsonb;
     v_preview    jsonb;
 begin
@@ -51,7 +55,16 @@ begin
     end if;
 
     perform kl_internal.stage_moved(v_from.id, v_moved.ids, v_moved.addresses, '{}');
-    v_target := kl_internal.finish_operation(v_to, 'move', '{}', p_apply, '{}');
+    if v_to.version_no = 0 then
+        v_head := (
+            1, gen_random_uuid(), (kl_internal.current_version(v_from.id)).terraform_version, null
+        );
+        v_preview := jsonb_insert(
+            v_preview, '{warnings,0}', to_jsonb('the move creates the state ' || p_to_state)
+        );
+    end if;
+    v_target := kl_internal.finish_operation(v_to, 'move', '{}', p_apply, '{}', v_head);
+    perform kl_internal.forget_unwritten(v_to);  -- after a preview
     v_preview := v_preview || jsonb_build_object(
         'to_state', v_target #> '{preview,state}',
         'to_conflicts', v_target #> '{preview,conflicts}',
@@ -65,37 +78,49 @@ begin
 end;
 $$;
 
-comment on function kl.move_resources(text, json, text, boolean) is
+comment on function kl.move_resources(text, json, text, boolean, boolean) is
 'Move resources to other addresses, in their state or in another one. Nothing in the cloud is
 touched.
 
 p_moves: [{"address": "aws_vpc.main", "to": "aws_vpc.core"}], for instances, resources or modules.
 All are made at once, and never overwrite anything. Dependencies that name what moves get the new
 address; in another state they cannot follow. Without p_apply this only says what would happen, and
-the permission state:read is enough.
+the permission state:read is enough. p_create: create p_to_state if it does not exist.
 Locks: state rows. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL203, KL206, KL301, KL303.';
 
 -- Always in the same order, so that two moves never wait for each other.
 create or replace function kl_internal.lock_two_states(
     p_state    text,
     p_to_state text,
-    p_apply    boolean
+    p_apply    boolean,
+    p_create   boolean
 )
 returns kl_internal.states[]
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_from kl_internal.states%rowtype;
+    v_from  kl_internal.states%rowtype;
+    v_to_id uuid;
 begin
     if p_to_state is null then
         v_from := kl_internal.lock_for_operation(p_state, p_apply);
         return array[v_from, v_from];
-    elsif kl.state_id(p_state) > kl.state_id(p_to_state) then
+    end if;
+    begin
+        v_to_id := kl.state_id(p_to_state);
+    exception when sqlstate 'KL201' then
+        if p_create is not true then
+            raise exception using
+                errcode = 'KL201', detail = json_build_object('state', p_to_state),
+                message = format('state "%s" not found; to create it, add -create', p_to_state);
+        end if;
+    end;
+    if kl.state_id(p_state) > v_to_id then
         perform kl_internal.lock_for_operation(p_to_state, p_apply);
     end if;
     v_from := kl_internal.lock_for_operation(p_state, p_apply);
-    return array[v_from, kl_internal.lock_for_operation(p_to_state, p_apply)];
+    return array[v_from, kl_internal.lock_for_operation(p_to_state, p_apply, v_to_id is null)];
 end;
 $$;
 
