@@ -62,6 +62,8 @@ _DRIFT_COUNT: Final = """
     select case when count(*) > 99 then '99+' else nullif(count(*), 0)::text end as found
     from (select from kl.current_resource_drift limit 100) as d
 """
+# Views are empty for a caller without state:view, but the function raises. It runs only then.
+_REQUIRE_VIEW: Final = "select from kl.list_states() where not exists (select from kl.states)"
 load_json: Final = partial(json.loads, parse_float=Decimal)
 
 _templates = Environment(
@@ -183,6 +185,8 @@ async def _respond(
     readers: Readers, view: View, request: Request, arguments: Arguments
 ) -> HTTPResponse:
     async def read(reader: Reader) -> tuple[Page | DeferredPage, str | None]:
+        if state is None:  # otherwise the view checks the permission for that state
+            await reader.rows(_REQUIRE_VIEW)
         return await view(reader, arguments), (await reader.row(_DRIFT_COUNT)).found
 
     state = arguments.get("state") or arguments.get("name") or None

@@ -62,6 +62,17 @@ def test_signing_in(guarded: Server) -> None:
     assert "expired or revoked" in _get(guarded, "/ui", "wrong").text
 
 
+@pytest.mark.parametrize("permission", ["outputs:read", "metrics:read", "state:write"])
+def test_a_token_that_may_view_nothing_is_refused(guarded: Server, permission: str) -> None:
+    token = _token(guarded, permission)
+    for page in ("", "/held", "/drift", "/outputs", "/versions", "/find?q=a", "/drift?state=other"):
+        response = _get(guarded, f"/ui{page}", token)
+        assert response.status_code == 403, page
+        assert "does not have the permission state:view" in response.text
+        assert "Sign out" in response.text
+    assert "No state yet" in _get(guarded, "/ui", _token(guarded, "state:view", "unused/")).text
+
+
 def test_the_cookie_opens_only_the_page(guarded: Server) -> None:
     token = _token(guarded, "admin")
     assert _get(guarded, "/ui/ask", token).status_code == 200
