@@ -1,11 +1,15 @@
 import asyncio
 
 import httpx
+import psycopg
 import pytest
+from click.testing import CliRunner
 
 from pyengine import install
 from pyengine.errors import KilolockError
+from server.commands import kld
 from tests.support.clusters import Cluster, Database
+from tests.support.pages import PAGES, blocks
 from tests.support.service import serving
 
 pytestmark = pytest.mark.thorough
@@ -51,6 +55,28 @@ def test_who_may_create_roles_needs_no_help(bare_cluster: Cluster, options: str)
                 "select current_setting('search_path'), current_setting('statement_timeout')"
             )
             assert settings.fetchone() == ('"$user", public, kl', "10s")
+
+
+def test_the_deployment_page_needs_no_superuser(bare_cluster: Cluster) -> None:
+    """The administrator of a managed service, such as RDS, has only these two attributes."""
+    bare_cluster.execute("create role administrator login createrole createdb")
+    setup = next(b for b in blocks(PAGES["docs/deployment.md"]) if "create database" in b.text)
+    # The embedded cluster already has a database with the page's name.
+    statements = setup.text.replace("database kilolock", "database deployed").splitlines()
+    url = bare_cluster.conninfo("kilolock", "deployed")
+    try:
+        with psycopg.connect(
+            bare_cluster.conninfo("administrator", "postgres"), autocommit=True
+        ) as conn:
+            for statement in statements:
+                conn.execute(statement.encode())
+        assert asyncio.run(install.migrate(url)).advice == ()
+        words = ["token", "create", "ci", "--permission", "state:read"]
+        token = CliRunner().invoke(kld, words, env={"KL_DATABASE_URL": url}).stdout.strip()
+        with serving(KL_DATABASE_URL=url, KL_AUTH="database") as (_, server):
+            assert httpx.get(f"{server}/v1/states/a", auth=("ci", token)).status_code == 404
+    finally:
+        bare_cluster.execute("drop database if exists deployed with (force)")
 
 
 @pytest.mark.parametrize("options", ["", "createrole"])
