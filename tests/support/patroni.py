@@ -49,7 +49,9 @@ class Node:
         pids = [process.pid for process in self._processes]
         with suppress(FileNotFoundError):
             if pids:  # Patroni detaches its PostgreSQL
-                pids.append(int((self._directory / "data/postmaster.pid").read_text().split()[0]))
+                first_line = (self._directory / "data/postmaster.pid").read_text().split()[:1]
+                # The PID is negative while Patroni runs crash recovery in single-user mode.
+                pids += [abs(int(pid)) for pid in first_line]
         victims = []
         for pid in pids:
             with suppress(psutil.NoSuchProcess):
