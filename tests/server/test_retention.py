@@ -70,7 +70,13 @@ def test_only_what_no_kept_version_has_is_removed(backend: Backend) -> None:
     }
     for row in history:
         known = row["version_no"] in (5, 6)
-        counts = {} if known else dict.fromkeys(("added", "changed", "removed", "opened", "closed"))
+        counts = (
+            {}
+            if known
+            else dict.fromkeys(
+                ("added", "changed", "removed", "opened", "closed", "changed_outputs")
+            )
+        )
         assert seen[row["version_no"]] == row | counts
     assert _prune(backend, "15 days")["versions"] == 0
     assert _prune(backend, "900 days")["first_kept_no"] == 4

@@ -88,7 +88,7 @@ declare
     v_freed json;
 begin
     -- An expired token lost its access to the state with the first of these requests.
-    if (kl_internal.caller()).permissions = '{finish}'
+    if kl_internal.is_expired()
         and kl_internal.is_repeated_unlock(p_state, p_slice, p_lock_id)
         and not exists (select from kl_internal.reservations as r where r.holder = p_lock_id)
     then
