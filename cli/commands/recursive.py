@@ -1,6 +1,7 @@
 """The options of -recursive, and its run for kl plan and kl apply."""
 
 import os
+import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -95,6 +96,7 @@ def run_recursive(
     from cli.planning.hints import print_notice
     from cli.planning.request import Request
     from cli.roots import report
+    from cli.roots.jobs import Jobs
     from cli.roots.planning import Planning
     from cli.roots.root import Status
     from cli.roots.run import run_roots
@@ -121,11 +123,12 @@ def run_recursive(
                 print_notice(warning)
             return EXIT_FAILED if any(root.error for root in repository.roots) else 0
         outcomes = planning.outcomes
-        is_interrupted = run_roots(
+        jobs = Jobs(approve or bool, sys.stdout.buffer)
+        run_roots(
             repository,
             planning.decide,
             outcomes,
-            approve or bool,
+            jobs,
             most_jobs=given.get("jobs") or min(os.cpu_count() or 1, _MOST_JOBS),
             fail_fast="fail_fast" in given,
         )
@@ -139,7 +142,7 @@ def run_recursive(
         Path(summary).write_text(text, encoding="utf-8")
     found = {outcome.status for outcome in outcomes.values()}
     errors = {Status.FAILED, Status.NOT_RUN} | ({Status.WAITING} if request.will_apply else set())
-    if is_interrupted or found & errors:
+    if jobs.is_interrupted or found & errors:
         return EXIT_FAILED
     detailed_exitcode = detailed_exitcode or terraform_flags.is_on(flags, "-detailed-exitcode")
     return _CHANGES if detailed_exitcode and found & {Status.CHANGED, Status.WAITING} else 0

@@ -3,7 +3,7 @@
 import os
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
@@ -30,13 +30,11 @@ class Discovery:
     uncovered: dict[str, str] = field(default_factory=dict)
 
 
-def configuration_directories(top: Path) -> Iterator[tuple[Path, list[str]]]:
+def configuration_directories(
+    top: Path, on_error: Callable[[OSError], None]
+) -> Iterator[tuple[Path, list[str]]]:
     """Yield each directory with the names of its files. Hidden and linked ones are left out."""
-
-    def fail(error: OSError) -> None:
-        raise error  # it may have a root module
-
-    for directory, below, names in os.walk(top, onerror=fail):
+    for directory, below, names in os.walk(top, onerror=on_error):
         below[:] = sorted(name for name in below if name[0] != "." and name != "node_modules")
         yield Path(directory), names
 
@@ -46,9 +44,13 @@ def discover(top: Path, flags: Sequence[str] = ()) -> Discovery:
 
     top: an absolute path without links. flags: -var and -var-file for every root.
     """
-    directories = dict(configuration_directories(top))
-    declared = _declarations(top, directories)
     found, called = Discovery(), set[str]()
+
+    def name_unlisted(error: OSError) -> None:
+        found.uncovered[os.path.relpath(error.filename, top)] = "it cannot be listed"
+
+    directories = dict(configuration_directories(top, name_unlisted))
+    declared = _declarations(top, directories)
     shared: Directories = {}
     for directory in sorted(directories.keys() | declared.keys()):
         name, names = directory.relative_to(top).as_posix(), directories.get(directory, [])
@@ -67,9 +69,8 @@ def discover(top: Path, flags: Sequence[str] = ()) -> Discovery:
                     found.roots.append(root)
         elif text and (_PROVIDER.search(text) or "modules" not in name.split("/")):
             found.uncovered[name] = "no backend"
-    for name in called:
-        if found.uncovered.get(name) == "no backend":
-            del found.uncovered[name]
+    modules = {name for name in called if found.uncovered.get(name) == "no backend"}
+    found.uncovered = {name: why for name, why in found.uncovered.items() if name not in modules}
     return found
 
 

@@ -1,29 +1,24 @@
-"""Run `init` in a root module if it needs one, with one plugin cache for all roots."""
+"""Run `init` in a root module if it needs one."""
 
-import fcntl
 import hashlib
 import os
-import platform
 import subprocess
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-import platformdirs
-
 from cli.planning.hints import print_notice, print_output
 from cli.roots.checkout import Checkout
+from cli.roots.plugin_cache import plugin_cache
 from cli.roots.root import Root
 from cli.roots.skipping import provider_sources
 from cli.terraform.backend import RECORD
 from cli.terraform.binary import TerraformBinary
 from pyengine.backend_block import initialized_backend
 from pyengine.errors import KilolockError
-from pyengine.provider.lockfile import LOCK_FILE, package_hash, read_lock_file
+from pyengine.provider.lockfile import LOCK_FILE
 
 _STAMP: Final = "kl/initialized"  # in the data directory
-_ARCHITECTURES: Final = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
 def initialize(root: Root, binary: TerraformBinary, flags: Sequence[str], *, exists: bool) -> None:
@@ -43,7 +38,7 @@ def initialize(root: Root, binary: TerraformBinary, flags: Sequence[str], *, exi
     print_notice(f"running {binary.name} init")
     had_lock_file = (root.directory / LOCK_FILE).exists()
     anew = ["-reconfigure", *(f"-backend-config={k}={v}" for k, v in root.overrides.items())]
-    with _plugin_cache(root, binary) as variables:
+    with plugin_cache(_checkout(root), binary.data) as variables:
         # Without -reconfigure, credentials from an earlier -backend-config stay.
         code, output = _run(binary, [*flags, *([] if is_own else anew)], variables)
         if code and is_own and b"Backend configuration changed" in output:
@@ -103,41 +98,6 @@ def _describe(root: Root, binary: TerraformBinary) -> bytes:
     installed = sorted(path for path in data.glob("providers/*/*/*/*/*") if path.exists())
     facts = (binary.release, checkout.modules, settings, sorted(provider_sources(checkout)))
     return hashlib.sha256(repr((facts, [*map(_read, files)], installed)).encode()).digest()
-
-
-@contextmanager
-def _plugin_cache(root: Root, binary: TerraformBinary) -> Iterator[dict[str, str]]:
-    """Yield the variables for `init`. Terraform's cache allows one writer at a time."""
-    checkout = _checkout(root)
-    needed, locked = provider_sources(checkout), read_lock_file(root.directory) or {}
-    if not (needed or locked or checkout.remote):
-        yield {}
-        return
-    own = platformdirs.user_cache_path("kilolock", appauthor=False)
-    cache = Path(os.environ.get("TF_PLUGIN_CACHE_DIR") or own / "plugins")
-    for directory in (own, cache):
-        directory.mkdir(parents=True, exist_ok=True)
-    machine = platform.machine().lower()
-    target = f"{platform.system().lower()}_{_ARCHITECTURES.get(machine, machine)}"
-    with (own / "plugins.lock").open("wb") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
-        packages = {cache / source / pin.version / target: pin for source, pin in locked.items()}
-        cached = [path for path in packages if path.is_dir()]
-        if any(
-            packages[path].hashes and package_hash(path, own) not in packages[path].hashes
-            for path in cached
-        ):
-            # Terraform would download it over the copy that another root is running.
-            cache = binary.data / "kl" / "plugins"
-            cache.mkdir(parents=True, exist_ok=True)
-            fcntl.flock(file, fcntl.LOCK_UN)
-        elif len(cached) == len(packages) >= max(len(needed), 1):
-            fcntl.flock(file, fcntl.LOCK_SH)
-        # Without the second one, a root that has no lock file downloads its providers again.
-        yield {
-            "TF_PLUGIN_CACHE_DIR": str(cache),
-            "TF_PLUGIN_CACHE_MAY_BREAK_DEPENDENCY_LOCK_FILE": "1",
-        }
 
 
 def _checkout(root: Root) -> Checkout:

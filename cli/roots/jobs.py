@@ -17,7 +17,8 @@ from typing import IO, Final, NoReturn
 
 import click
 
-from cli.planning.hints import print_notice, print_output
+from cli.output import escaped
+from cli.planning.hints import print_notice
 from cli.roots.root import Outcome, Root, Status
 from pyengine.errors import KilolockError
 
@@ -31,20 +32,27 @@ _POLL_SECONDS: Final = 0.2
 @dataclass
 class _Job:
     root: Root
-    title: str
     pid: int
     pipe: Connection
     output: IO[bytes]
-    printed: int | None = None  # None: not even its title
+    unprinted: bytes
+    position: int = 0  # in `output`
     is_asking: bool = False
     is_done: bool = False
+
+    def read(self) -> None:
+        while not self.output.closed and (
+            text := os.pread(self.output.fileno(), 1 << 20, self.position)
+        ):
+            self.unprinted += text
+            self.position += len(text)
 
 
 class Jobs:
     """The running processes. After a signal, `is_interrupted` is set and nothing is approved."""
 
-    def __init__(self, ask: Ask) -> None:
-        self._ask = ask
+    def __init__(self, ask: Ask, stream: IO[bytes]) -> None:
+        self._ask, self._stream = ask, stream
         self._jobs: list[_Job] = []  # until all of their output is printed
         self._is_prompting = False
         self.is_interrupted = False
@@ -83,11 +91,11 @@ class Jobs:
     def start(self, root: Root, title: str, work: Work) -> None:
         """Start a process for a root."""
         ours, theirs = Pipe()
-        output = tempfile.TemporaryFile()  # noqa: SIM115 - closed when it is printed
+        output = tempfile.TemporaryFile()  # noqa: SIM115 - closed when the job ends
         sys.stdout.flush()
         if pid := os.fork():
             theirs.close()
-            self._jobs.append(_Job(root, title, pid, ours, output))
+            self._jobs.append(_Job(root, pid, ours, output, f"\n=== {escaped(title)}\n".encode()))
             return
         for pipe in (ours, *(job.pipe for job in self._jobs)):
             pipe.close()
@@ -109,6 +117,8 @@ class Jobs:
                 job.is_asking = outcome is None
                 if outcome is not None:
                     os.waitpid(job.pid, 0)
+                    job.read()
+                    job.output.close()
                     job.pipe.close()
                     job.is_done = True
                     ended.append((job.root, outcome))
@@ -118,19 +128,17 @@ class Jobs:
     def _print(self) -> None:
         while self._jobs:
             job = self._jobs[0]
-            if job.printed is None:
-                print_output(f"\n=== {job.title}\n".encode())
-                job.printed = 0
-            while text := os.pread(job.output.fileno(), 1 << 20, job.printed):
-                print_output(text)
-                job.printed += len(text)
+            job.read()
+            self._stream.write(job.unprinted)
+            self._stream.flush()
+            job.unprinted = b""
             if job.is_asking:
                 job.is_asking = False
                 with suppress(OSError):
                     job.pipe.send(self._prompt())
             if not job.is_done:
                 return
-            self._jobs.pop(0).output.close()
+            self._jobs.pop(0)
 
     def _prompt(self) -> bool:
         try:

@@ -49,6 +49,8 @@ def open_root(root: Root, repository: Repository, flags: Sequence[str]) -> RootM
     binary = find_binary(root.directory, root.directory, settings)  # as the survey has
     os.chdir(root.directory)
     os.environ["TF_DATA_DIR"] = root.data
+    if settings.token_withheld:
+        os.environ.pop("KL_TOKEN", None)
     for_init = [flag for flag in flags if flag.startswith(("-var", "-no-color"))]
     initialize(root, binary, for_init, exists=bool(repository.heads[root].version_no))
     return _Module(binary, settings, root, repository.started_in)

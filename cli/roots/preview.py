@@ -116,7 +116,7 @@ def preview(
         try:
             last = _plan(module, copy, whole, flags)
         except PlanFailedError as exc:
-            output = re.sub(rb"local\.kl_preview_of_", b"data.terraform_remote_state.", exc.output)
+            output = _as_written(exc.output)
             is_early = any(state.unknown for state in states.values()) and _needs_known_values(
                 module, nodes, output
             )
@@ -140,8 +140,13 @@ def _plan(module: RootModule, copy: Scratch, whole: Cut, flags: Sequence[str]) -
     if copy.redirected and copy.mirror.synchronize():
         raise FallbackError("an external program creates files during the plan")
     scratch_checks.after_plan(module.configuration, whole, copy, plan)
+    return Round(run, _as_written(output), has_changes, plan, set())
+
+
+def _as_written(output: bytes) -> bytes:
+    """Let Terraform's messages name only what the user has written."""
     output = re.sub(rb"(?m)^.*data\.terraform_remote_state\.kl_preview_\d+: Read.*\n", b"", output)
-    return Round(run, output, has_changes, plan, set())
+    return output.replace(b"local.kl_preview_of_", b"data.terraform_remote_state.")
 
 
 def _needs_known_values(module: RootModule, nodes: Sequence[Node], output: bytes) -> bool:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from cli.configuration.addresses import Node, parent
+from cli.configuration.graph import Configuration
 from cli.configuration.readers import Readers
 from cli.configuration.remote_states import outputs_read, remote_states
 from cli.roots.address import Address
@@ -37,10 +38,15 @@ class Read:
         return Address.parse(self.url)
 
 
+def reading_blocks(configuration: Configuration) -> list[Node]:
+    """Return the data sources that can affect a plan. One inside a `check` block only warns."""
+    return [node for node in remote_states(configuration) if node in configuration]
+
+
 def find_reads(checkout: Checkout) -> list[Read]:
     """Return the reads of the root module and of its local modules."""
     found, readers = [], None
-    for node in remote_states(checkout):
+    for node in reading_blocks(checkout):
         readers = readers or Readers(checkout)
         given, outputs = (
             arguments(checkout.module(node.module), node.key),
@@ -66,9 +72,9 @@ def _instances(checkout: Checkout, module: str) -> Iterator[Values]:
             yield Values(checkout, checkout.variables, module, caller)
 
 
-def planned_urls(nodes: list[Node], plan: Plan) -> set[str]:
-    """Return the addresses that Terraform has read for some data sources during a plan."""
-    urls = set()
+def planned_urls(configuration: Configuration, plan: Plan) -> set[str]:
+    """Return the addresses that Terraform has read during a plan."""
+    urls, nodes = set(), reading_blocks(configuration)
     for values in (values for node in nodes for values in plan.state.values(node)):
         config = values.get("config") or {}
         if config.keys() == {"value", "type"}:  # as a state stores a dynamic value

@@ -2,7 +2,7 @@
 
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path, PurePosixPath
@@ -59,7 +59,11 @@ class Repository:
                 self._by_state[self.canonical(root.address).state].append(root)
         self._selected = set(self.roots)
         self._refuse_shared_states()
-        self.follows = {root: self._predecessors(root, found.roots) for root in self.roots}
+        by_path = defaultdict(list)
+        for root in found.roots if any(root.after for root in self.roots) else ():
+            for path in root.paths():
+                by_path[path].append(root)
+        self.follows = {root: self._predecessors(root, by_path) for root in self.roots}
         self._sort()
         self.warnings = _uncovered(found.uncovered, only, exclude)
         self.id, recorded = servers.siblings(self.heads)
@@ -152,10 +156,10 @@ class Repository:
                         " state or a slice of its own"
                     )
 
-    def _predecessors(self, root: Root, discovered: Sequence[Root]) -> list[Root]:
+    def _predecessors(self, root: Root, by_path: Mapping[Path, list[Root]]) -> list[Root]:
         found = [other for read in root.reads for other in self.writers(read.address)]
         for path in root.after:
-            named = [other for other in discovered if other.is_named_by(path)]
+            named = by_path.get(path, [])
             if not named and (path.is_relative_to(self.top) or not _exists(path)):
                 name = os.path.relpath(path, self.top)
                 root.error = f"after in .kl.toml names {name}, which has no root module"

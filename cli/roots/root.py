@@ -63,12 +63,11 @@ class Root:
                 return None
         return record
 
-    def is_named_by(self, path: Path) -> bool:
-        """Tell whether an absolute path is the root's name, its directory, or one above."""
+    def paths(self) -> list[Path]:
+        """Return what `after` can call it: its name, its directory, or a directory above."""
         _, colon, name = self.name.rpartition(":")
-        return self.directory.is_relative_to(path) or (
-            bool(colon) and str(path) in (f"{self.directory}:{name}", f"{self.directory}/.:{name}")
-        )
+        own = [Path(f"{self.directory}:{name}"), self.directory / f".:{name}"] if colon else []
+        return [*own, self.directory, *self.directory.parents]
 
 
 class Status(Enum):
@@ -76,7 +75,6 @@ class Status(Enum):
 
     CHANGED = "changes"
     APPLIED = "applied"
-    REFRESHED = "refreshed"
     FAILED = "failed"
     WAITING = "waiting"
     NOT_RUN = "not run"
@@ -106,7 +104,7 @@ class Outcome:
 
     rows: the changes in Markdown. outputs: those that change; None stands for a value that we
     cannot read. urls: the stored states that Terraform has read.
-    could_skip: only data sources keep it from being skipped.
+    could_skip: only data sources keep it from being skipped. refreshed: the row of `kl refresh`.
     """
 
     status: Status
@@ -116,3 +114,4 @@ class Outcome:
     outputs: dict[str, Output | None] = field(default_factory=dict)
     urls: set[str] = field(default_factory=set, repr=False)
     could_skip: bool = False
+    refreshed: Any = None

@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Callable
 from graphlib import TopologicalSorter
 
-from cli.roots.jobs import Ask, Jobs, Work
+from cli.roots.jobs import Jobs, Work
 from cli.roots.repository import Repository
 from cli.roots.root import Outcome, Root, Status
 
@@ -16,19 +16,19 @@ def run_roots(
     repository: Repository,
     decide: Decide,
     outcomes: dict[Root, Outcome],
-    ask: Ask,
+    jobs: Jobs,
     *,
     most_jobs: int,
     fail_fast: bool,
-) -> bool:
-    """Fill `outcomes`, in the order in which roots end. Return whether a signal stopped the run."""
+) -> None:
+    """Fill `outcomes`, in the order in which roots end."""
     # None stands for all roots whose order is known. The others wait for them.
     graph: dict[Root | None, list[Root | None]] = {
         root: [*repository.follows[root], *[None] * (root in repository.late)]
         for root in repository.roots
     }
     graph[None] = [root for root in repository.roots if root not in repository.late]
-    sorter, jobs = TopologicalSorter(graph), Jobs(ask)
+    sorter = TopologicalSorter(graph)
     sorter.prepare()
     ready: deque[tuple[Root, Work]] = deque()
     has_failed = any(root.error for root in repository.roots)
@@ -61,7 +61,6 @@ def run_roots(
             elif not found:
                 for root, outcome in jobs.wait():
                     end(root, outcome)
-    return jobs.is_interrupted
 
 
 def _take_next(ready: deque[tuple[Root, Work]], running: list[Root]) -> tuple[Root, Work] | None:

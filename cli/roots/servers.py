@@ -49,7 +49,7 @@ class Servers:
 
     def __init__(self, options: Mapping[str, object], *, runs_terraform: bool) -> None:
         """options: from the command line. runs_terraform: it sends TF_HTTP_PASSWORD anyway."""
-        self._options, self._env, self._runs_terraform = options, dict(os.environ), runs_terraform
+        self.options, self._env, self._runs_terraform = options, dict(os.environ), runs_terraform
         self.named = str(options.get("state_url") or self._env.get("KL_STATE_URL") or "")
         if self.named and split_state_url(self.named)[1]:
             raise KilolockError(
@@ -81,7 +81,7 @@ class Servers:
     def _load(self, root: Root, backend: Mapping[str, Any]) -> Settings:
         """Withhold the user's token from a server that only the directory names."""
         env = self._env
-        found = load(self._options, env=env, cwd=root.directory, of_folder=True, recorded=backend)
+        found = load(self.options, env=env, cwd=root.directory, of_folder=True, recorded=backend)
         if found.token_is_trusted or same_server(root.url, self.named):
             return found
         inherited = self._runs_terraform or is_vouched_for(root.url, env)

@@ -21,7 +21,6 @@ from cli.configuration.addresses import Node, parent, show
 from cli.configuration.expressions import PATH_NAME
 from cli.configuration.fingerprints import PURE, Fingerprints
 from cli.configuration.graph import Configuration
-from cli.configuration.remote_states import remote_states
 from cli.configuration.statements import Statements
 from cli.configuration.variables import Variables
 from cli.output import shorten
@@ -29,6 +28,7 @@ from cli.planning.changed.receipts import find_full_plan_reason, surroundings_of
 from cli.planning.root_module import RootModule
 from cli.roots.address import Address
 from cli.roots.checkout import Checkout
+from cli.roots.reads import reading_blocks
 from cli.roots.root import Root
 from cli.roots.servers import Head
 from cli.roots.values import UNKNOWN, arguments, constant
@@ -95,7 +95,7 @@ def read_inputs(
     data = configuration.nodes("data")
     settled = {node for node in data if not _is_listed(node.type, settings.always_plan)}
     others = {node for node in data if not node.key.startswith(PURE)} - {
-        *remote_states(configuration)
+        *reading_blocks(configuration)
     }
     settled -= {node for node in others if _is_listed(node.type, _NEVER_ASSUMED)}
     surroundings = surroundings_of(binary, root.address.slice, settings.always_plan, {})

@@ -6,7 +6,6 @@ from dataclasses import dataclass, replace
 
 from cli.applying.scope import apply_request
 from cli.configuration.items import FallbackError
-from cli.configuration.remote_states import remote_states
 from cli.configuration.variables import Variables
 from cli.output import count, shorten
 from cli.planning import summary
@@ -25,7 +24,7 @@ from cli.roots.checkout import Checkout
 from cli.roots.jobs import Ask
 from cli.roots.opening import open_root
 from cli.roots.preview import PlannedState, UnknownValueError, changed_outputs, preview
-from cli.roots.reads import planned_urls
+from cli.roots.reads import planned_urls, reading_blocks
 from cli.roots.repository import Repository
 from cli.roots.root import Outcome, Root, Status
 from cli.roots.servers import recorded_path
@@ -125,7 +124,7 @@ class Job:
         """Terraform may have read a state whose address we did not know."""
         return [
             other.name
-            for url in sorted(planned_urls(remote_states(module.configuration), last.plan))
+            for url in sorted(planned_urls(module.configuration, last.plan))
             for other in self.repository.writers(Address.parse(url))
             if other in self.outcomes and self.outcomes[other].status.is_unfinished
         ]
@@ -137,7 +136,7 @@ class Job:
         others = {read.node for read in self.root.reads} - {
             read.node for read in self.root.reads if read.url is UNKNOWN or read.url in sources
         }
-        nodes = [node for node in remote_states(module.configuration) if node not in others]
+        nodes = [node for node in reading_blocks(module.configuration) if node not in others]
         flags = [*self.request.flags, *([] if self.request.full else ["-refresh=false"])]
         is_certain = any(source.is_certain for source in sources.values())
         try:
@@ -263,7 +262,7 @@ def _outcome(module: RootModule, last: Round) -> Outcome:
         ", ".join(parts) or "no resource changes",
         summary.change_rows(last),
         outputs=outputs,
-        urls=planned_urls(remote_states(module.configuration), last.plan),
+        urls=planned_urls(module.configuration, last.plan),
     )
 
 

@@ -82,7 +82,7 @@ def test_preview_equals_the_apply(repository, service):
     repository.apply(f"-summary {applied}")
     assert summarized(planned) == summarized(applied)
 
-    repository.edit("net/main.tf", "one", "two")
+    repository.edit("net/main.tf", 'one"', 'two"')
     repository.edit("net/main.tf", '["a"]', '["a", "b"]')
     repository.edit("net/main.tf", '"here"', "null")
     state = f"{repository.prefix}/app"
@@ -113,7 +113,8 @@ def test_preview_equals_the_apply(repository, service):
 def test_readers_that_fail_or_wait(repository):
     repository.root(
         "net",
-        'R "a" { triggers_replace = 1 }\noutput "id" { value = T.a.id }\noutput "old" { value = 1 }',
+        'R "a" { triggers_replace = 1 }\noutput "id" { value = T.a.id }\n'
+        'output "old" { value = 1 }',
     )
     repository.root("strict", 'READ(net)\nR "a" { input = O.net.old }')
     repository.root("lenient", 'READ(net)\nR "a" { input = try(O.net.old, O.net.new) }')

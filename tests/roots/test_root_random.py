@@ -86,7 +86,7 @@ def affected(models, edits):
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_repository(repository, seed):
-    rng = random.Random(seed)  # noqa: S311
+    rng = random.Random(seed)
     models = generate(rng)
     repository.write("modules/m/main.tf", MODULE % "one")
     for model in models.values():

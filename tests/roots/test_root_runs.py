@@ -9,7 +9,7 @@ import pytest
 
 from cli.roots import report
 from cli.roots.root import Outcome, Root, Status
-from tests.support.scoped_plans import install_providers
+from tests.support.network_mirror import network_mirror
 from tests.support.waiting import wait_for
 
 FAILS = 'provisioner "local-exec" { command = "test -e ../cured" }'
@@ -94,15 +94,21 @@ def test_each_state_of_a_directory_is_its_own_root(repository, service):
 
 
 @pytest.mark.slow
-def test_a_provider_is_installed_once(repository):
-    install_providers(repository.terraform, "random")
-    for name in "ab":
-        repository.root(name, 'resource "random_pet" "a" {}')
-    done = repository.plan("-jobs=2 -detailed-exitcode", 2)
-    assert done.out.count("providers lock") == 2
-    cache = repository.terraform.folder / ".cache/kilolock/plugins"
-    packages = [*repository.top.glob("*/.terraform/providers/*/hashicorp/random/*/*")]
-    assert [path.readlink().is_relative_to(cache) for path in packages] == [True, True]
+def test_a_provider_is_downloaded_once(repository):
+    with network_mirror(repository.terraform, "null") as (lock_file, downloads):
+        for name in "abcd":
+            repository.root(name, 'resource "null_resource" "a" {}')
+        for name in "ab":  # as a user on another platform commits it
+            repository.write(f"{name}/.terraform.lock.hcl", lock_file)
+        done = repository.plan("-jobs=3 -only a -only b")
+        assert (len(downloads), "providers lock" in done.out) == (1, False)
+        done = repository.apply("-jobs=3")
+        assert (len(downloads), done.out.count("providers lock")) == (1, 2)
+        repository.write("a/.terraform.lock.hcl", lock_file)
+        repository.plan("-only a")
+        repository.clean()
+        repository.write("a/.terraform.lock.hcl", lock_file)
+        assert repository.listed("-changed")["a"]["reason"] == "unchanged"
 
 
 @pytest.mark.slow

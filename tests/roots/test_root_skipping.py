@@ -17,7 +17,8 @@ def test_every_input_ends_the_skip(repository, service):
     repository.root(
         "app",
         'READ(net)\nvariable "v" { default = 1 }\nR "a" { input = [O.net.used, var.v] }\n'
-        'module "m" { source = "../modules/m" }',
+        'module "m" { source = "../modules/m" }\n'
+        'check "c" {\nassert {\ncondition = var.v < 5\nerror_message = "Large."\n}\n}',
     )
     repository.settle()
     repository.clean()
@@ -33,6 +34,7 @@ def test_every_input_ends_the_skip(repository, service):
         ("modules/m/data.txt", "one", "two"),
         ("modules/m/main.tf", '"a"', '"b"'),
         ("app/main.tf", "default = 1", "default = 2"),
+        ("app/main.tf", "< 5", "< 6"),
     ]:
         repository.edit(name, old, new)
         assert "input changed" in reason()
@@ -62,7 +64,8 @@ def test_roots_that_are_never_skipped(repository):
     repository.root("unlocked", 'resource "random_pet" "a" {}')
     repository.root(
         "foreign",
-        'R "a" {}\ndata "terraform_remote_state" "a" {\nbackend = "local"\nconfig = { path = "s" }\n}',
+        'R "a" {}\ndata "terraform_remote_state" "a" {\nbackend = "local"\n'
+        'config = { path = "s" }\n}',
     )
     repository.write("foreign/s", '{"version": 4, "serial": 1, "lineage": "a", "outputs": {}}')
     repository.write(".kl.toml", 'assume_unchanged = ["*"]')

@@ -48,7 +48,8 @@ class Monorepo:
         self._log = terraform.folder / "runs.log"
         self._binary = terraform.folder / Path(terraform.program[0]).name
         self._binary.write_text(
-            f'#!/bin/sh\necho "$(pwd -P) $*" >>{self._log}\nexec {shlex.join(terraform.program)} "$@"\n'
+            f'#!/bin/sh\necho "$(pwd -P) $*" >>{self._log}\n'
+            f'exec {shlex.join(terraform.program)} "$@"\n'
         )
         self._binary.chmod(0o755)
 
