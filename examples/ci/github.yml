@@ -42,20 +42,17 @@ jobs:
           token=$(kl token "$KL_STATE_URL" "github-$GITHUB_EVENT_NAME")
           echo "::add-mask::$token"
           echo "TF_HTTP_PASSWORD=$token" >>"$GITHUB_ENV"
-      - name: Initialize
-        run: terraform init
       - name: Plan
         if: github.event_name == 'pull_request'
-        run: kl plan -changed -summary "$GITHUB_STEP_SUMMARY"
+        run: kl plan -recursive -changed -summary "$GITHUB_STEP_SUMMARY"
       - name: Apply
         if: github.event_name == 'push'
         run: |
           git fetch origin main
           git diff --stat --exit-code HEAD FETCH_HEAD # an outdated run would undo later merges
-          kl apply -changed -allow-removed -auto-approve -lock-timeout=10m
+          kl apply -recursive -changed -allow-removed -auto-approve -lock-timeout=10m
       - name: Refresh and verify
         if: github.event_name == 'schedule'
         run: |
-          kl provider configure -from .
-          kl refresh -lock-timeout=10m
-          kl plan -changed -verify -lock-timeout=10m -summary "$GITHUB_STEP_SUMMARY"
+          kl refresh -recursive -lock-timeout=10m
+          kl plan -recursive -changed -verify -lock-timeout=10m -summary "$GITHUB_STEP_SUMMARY"

@@ -13,7 +13,6 @@ default:
   before_script:
     - TF_HTTP_PASSWORD=$(kl token "$KL_STATE_URL" "$RULE")
     - export TF_HTTP_PASSWORD
-    - terraform init
 
 plan:
   rules:
@@ -21,7 +20,7 @@ plan:
   variables:
     RULE: gitlab-plan
   script:
-    - kl plan -changed -summary plan.md
+    - kl plan -recursive -changed -summary plan.md
   artifacts:
     expose_as: plan
     paths: [plan.md]
@@ -35,7 +34,7 @@ apply:
   script:
     - git fetch origin main
     - git diff --stat --exit-code HEAD FETCH_HEAD # an outdated job would undo later merges
-    - kl apply -changed -allow-removed -auto-approve -lock-timeout=10m
+    - kl apply -recursive -changed -allow-removed -auto-approve -lock-timeout=10m
 
 nightly:
   rules:
@@ -44,6 +43,5 @@ nightly:
   variables:
     RULE: gitlab-main
   script:
-    - kl provider configure -from .
-    - kl refresh -lock-timeout=10m
-    - kl plan -changed -verify -lock-timeout=10m
+    - kl refresh -recursive -lock-timeout=10m
+    - kl plan -recursive -changed -verify -lock-timeout=10m

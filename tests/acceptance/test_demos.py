@@ -40,6 +40,13 @@ def test_drift_demo() -> None:
     assert 'random_pet.web  ["keepers.image"]' in _run("drift")
 
 
+def test_roots_demo() -> None:
+    printed = _run("roots")
+    assert "4 roots: 4 unchanged (4 skipped)" in printed
+    assert "1 to update (preview after database)" in printed
+    assert "the plan failed on the planned outputs of network" in printed
+
+
 def test_big_demo() -> None:
     printed = _run("big-state", "10", "10")
     assert "kl: terraform planned 1 of 103 blocks" in printed

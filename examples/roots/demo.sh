@@ -1,0 +1,64 @@
+#!/usr/bin/env bash
+# Plan a repository of root modules, and see what a change does downstream. See `make roots-demo`.
+set -euo pipefail
+
+# shellcheck source=examples/server.sh
+. "$(dirname "$0")/../server.sh"
+find_terraform || { echo "The demo needs terraform or tofu." >&2 && exit 1; }
+
+# root NAME [UPSTREAM]: write a root module, with standard input as its resources.
+root() {
+    mkdir "$1"
+    cat >"$1/main.tf"
+    cat >"$1/backend.tf" <<END
+terraform {
+  backend "http" {
+    address        = "$states/$1"
+    lock_address   = "$states/$1"
+    unlock_address = "$states/$1"
+  }
+}
+END
+    [ $# = 1 ] || cat >>"$1/backend.tf" <<END
+data "terraform_remote_state" "$2" {
+  backend = "http"
+  config  = { address = "$states/$2" }
+}
+END
+}
+table() { sed -n '/^ROOT \|^[0-9]* roots:/,$p'; }
+
+say "Start a server, and write four root modules: web reads database, which reads network."
+start_server
+mkdir "$folder/repository" && cd "$folder/repository"
+root network <<'END'
+resource "terraform_data" "vpc" { triggers_replace = "10.0.0.0/16" }
+output "vpc_id" { value = terraform_data.vpc.id }
+END
+root database network <<'END'
+resource "terraform_data" "cluster" {
+  triggers_replace = data.terraform_remote_state.network.outputs.vpc_id
+}
+output "host" { value = terraform_data.cluster.id }
+END
+root web database <<'END'
+resource "terraform_data" "service" { input = data.terraform_remote_state.database.outputs.host }
+END
+root dns <<<'resource "terraform_data" "zone" {}'
+show kl plan -recursive -list
+
+say "Apply them in order, and let them plan empty once."
+kl apply -recursive -auto-approve | table
+kl plan -recursive -changed | table
+
+say "Nothing changed, so Terraform plans nothing, even in a fresh checkout."
+rm -rf ./*/.terraform
+time show kl plan -recursive -changed
+
+say "A new address range replaces the VPC. The plan shows what follows in the other roots."
+sed -i.old 's|10.0.0.0/16|10.1.0.0/16|' network/main.tf
+kl plan -recursive -changed | table
+
+say "Renaming the output breaks its reader before the merge, not after it."
+sed 's|"vpc_id"|"id"|' network/main.tf.old >network/main.tf
+kl plan -recursive -changed | sed -n '/^Error/,$p' || true
