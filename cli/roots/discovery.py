@@ -61,7 +61,7 @@ def discover(top: Path, flags: Sequence[str] = ()) -> Discovery:
         if not tables and "terragrunt.hcl" in names:
             found.uncovered[name] = "a Terragrunt unit"
         elif tables or _BACKEND.search(text):
-            for table in tables or [None]:
+            for table in list[DeclaredRoot | None](tables) or [None]:
                 root = _new_root(name, directory, table, is_alone=len(tables) < 2)
                 if reason := _read_backend(root, table, flags, shared):
                     found.uncovered[name] = reason

@@ -95,10 +95,10 @@ class Planning:
                 found[other.url] = self._source(root, other.url, is_certain=False)
         for read in root.reads:
             for other in repository.writers(read.address):
-                outcome = self.outcomes.get(other)
-                if outcome and outcome.status is Status.CHANGED:
-                    names = outcome.outputs.keys() if read.outputs is None else read.outputs
-                    if outcome.outputs.keys() & names or not repository.heads[other].version_no:
+                if other is not root and self.outcomes[other].status is Status.CHANGED:
+                    changed = self.outcomes[other].outputs.keys()
+                    used = changed if read.outputs is None else changed & read.outputs
+                    if used or not repository.heads[other].version_no:
                         found[read.url] = self._source(root, read.url, is_certain=True)
         return found
 

@@ -107,7 +107,7 @@ class Servers:
     def siblings(self, roots: Iterable[Root]) -> tuple[str, dict[Address, str]]:
         """Return the repository's ID, and the recorded directory of each of its states."""
         wanted = [(root, root.address) for root in roots if root.address]
-        repositories, found = Counter[str](), {}
+        repositories, found = Counter[str](), dict[Address, str]()
         for numbers in self._groups(wanted):
             root, first = wanted[numbers[0]]
             states = [wanted[number][1].state for number in numbers]
