@@ -106,6 +106,9 @@ def _declared_root(path: Path, place: str, table: Mapping[str, Any]) -> Declared
     if unknown := table.keys() - _OF_ROOT:
         raise invalid(f"{place}: {min(unknown)!r} is not a key of it; use {', '.join(_OF_ROOT)}")
     _check_types(place, table, ["directory", "name", "address"])
+    for key in ("directory", "address"):
+        if table.get(key) == "":  # the default could be another state
+            raise invalid(f"{place}: {key} is empty")
     written, name = table.get("directory", "."), table.get("name", "")
     if "\\" in written or not written.isprintable():
         raise invalid(f"{place}: write directory with forward slashes, such as apps/web")

@@ -132,6 +132,7 @@ def test_a_doubtful_address_is_an_error(tmp_path, monkeypatch, text, error):
         ('[[root]]\ndirectory = ".."', "not below this file"),
         ("[[root]]\ndirectory = 'a\\b'", "forward slashes"),
         ('[[root]]\nname = ".."', "name can have only"),
+        ('[[root]]\naddress = ""', "address is empty"),
         ('[[root]]\nafter = "a"', "must be a list"),
         ('[[root]]\nname = "a"\n[[root]]\nname = "A"', "a name of its own"),
     ],

@@ -4,6 +4,7 @@ import subprocess
 
 import pytest
 
+from tests.support.documents import state
 from tests.support.scoped_plans import install_providers
 
 pytestmark = pytest.mark.slow
@@ -137,3 +138,14 @@ def test_verify_drops_a_contradicted_receipt(repository):
     done = client.attempt("plan", "-recursive", "-changed", "-verify")
     assert (done.exit_code, "differs from the full plan" in done.out) == (1, True), done
     assert repository.listed("-changed")["app"]["action"] == "plan"
+
+
+def test_slices_of_one_state_are_skipped_separately(repository, service):
+    whole = service.backend(f"{repository.prefix}/big")
+    assert whole.post(state(1)).is_success
+    for name in "ab":
+        address = whole.slice(name, f"terraform_data.{name}").address
+        repository.root(name, f'R "{name}" {{ input = 1 }}', address)
+    repository.settle()
+    repository.edit("a/main.tf", "1", "2")
+    assert repository.apply().planned == repository.plan().planned == {"a"}
