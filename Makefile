@@ -15,7 +15,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PROGRAMS := .venv/.kilolock-programs
 STAMP := .venv/.kilolock-setup
 
-.PHONY: help setup db serve test test-slow test-matrix test-lowest test-wheel chaos lint lint-python format proto verify demo big-demo drift-demo bench shots docs surface clean
+.PHONY: help setup db serve test test-slow test-matrix test-lowest test-wheel chaos lint lint-python format proto verify demo big-demo drift-demo roots-demo bench shots docs surface clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 13
@@ -84,6 +84,9 @@ big-demo: $(PROGRAMS) ## let several engineers change one state of 5,000 resourc
 
 drift-demo: $(PROGRAMS) ## find drift with curl and jq, and with one SELECT
 	@PATH="$(CURDIR)/$(BIN):$$PATH" examples/drift/demo.sh
+
+roots-demo: $(PROGRAMS) ## plan a repository of root modules, with the effects downstream
+	@PATH="$(CURDIR)/$(BIN):$$PATH" examples/roots/demo.sh
 
 chaos: setup ## inject faults under concurrent writes, and fuzz the parsers
 	$(BIN)/python -m pytest -m chaos tests/chaos -s $(PYTEST_ARGS)

@@ -30,6 +30,7 @@ nav:
       - Provider relay: provider-relay.md
       - Scoped plans: scoped-plans.md
       - Plan only what changed: changed-plans.md
+      - Plan a whole repository: root-modules.md
       - Slices: slices.md
       - Refresh and drift: refresh.md
       - Web UI: web-ui.md

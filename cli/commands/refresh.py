@@ -13,6 +13,7 @@ import click
 import msgspec
 
 from cli.client import Client, use
+from cli.commands.recursive import is_recursive, opened_repository, selection_options
 from cli.commands.terraform_options import TerraformCommand, flags_of, variable_flags
 from cli.options import Time, format_of, settings_of, shared_options
 from cli.output import cell, count, print_json, print_list, print_pairs
@@ -95,6 +96,7 @@ concurrency_option = click.option(
     show_default=True,
     help="How long to wait for the locks of others.",
 )
+@selection_options
 @click.option("-all", "every", is_flag=True, help="Refresh all states, for a scheduled job.")
 @click.option(
     "-older-than",
@@ -108,13 +110,14 @@ concurrency_option = click.option(
     type=click.IntRange(min=1),
     default=1,
     show_default=True,
-    help="With -all: how many states at the same time.",
+    help="With -all or -recursive: how many states at the same time.",
 )
 @click.option(
     "-webhook",
     metavar="URL",
     envvar="KL_WEBHOOK",
-    help="With -all: post a summary to this URL if something changed or failed [KL_WEBHOOK].",
+    help="With -all or -recursive: post a summary to this URL if something changed or failed"
+    " [KL_WEBHOOK].",
 )
 @shared_options
 @click.pass_context
@@ -137,6 +140,11 @@ def refresh(
     In a root module, providers get the arguments of their blocks unless a configuration is stored,
     and changes that ignore_changes covers are not listed as drift.
     """
+    if is_recursive(ctx):
+        is_named = name is not None or "state" in ctx.ensure_object(dict)
+        if every or is_named or older_than != times.parse_interval("0h"):
+            raise click.UsageError("-recursive takes no state, -all or -older-than", ctx)
+        return _refresh_roots(ctx, search_path, Options(**options), jobs, webhook)
     if every:
         from cli.commands.refresh_all import refresh_all
 
@@ -148,6 +156,33 @@ def refresh(
         search = SearchPath.from_environment(search_path)
         return refresh_all(ctx, chosen, search, older_than=older_than, jobs=jobs, webhook=webhook)
     return _refresh_one(ctx, name, search_path, Options(**options))
+
+
+def _refresh_roots(
+    ctx: click.Context,
+    search_path: tuple[Path, ...],
+    options: Options,
+    jobs: int,
+    webhook: str | None,
+) -> int:
+    from cli.commands.refresh_all import Outcome, report
+    from cli.planning.hints import print_notice
+    from cli.roots.jobs import Jobs
+    from cli.roots.refreshing import refresh_roots
+
+    with opened_repository(ctx, flags_of(ctx)) as repository:
+        processes = Jobs(bool, sys.stderr.buffer)  # standard output may be JSON
+        found = refresh_roots(repository, processes, flags_of(ctx), options, search_path, jobs)
+    for warning in repository.warnings:
+        print_notice(warning)
+    outcomes = []
+    for root, result in found.items():
+        name = str(root.address or root.name)
+        outcome = (
+            Outcome(name, error=str(result)) if isinstance(result, str) else Outcome.of(result)
+        )
+        outcomes.append(msgspec.structs.replace(outcome, state=name))
+    return report(ctx, outcomes, dry_run=options.dry_run, webhook=webhook)
 
 
 def _refresh_one(

@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from cli.client import Client, use
 from cli.commands.refresh import merged
+from cli.http_transport import system_trust
 from cli.options import format_of
 from cli.output import count, escaped, print_json, print_table, shorten
 from pyengine.errors import EXIT_FAILED, KilolockError
@@ -153,10 +154,11 @@ def _tell(webhook: str, text: str) -> None:
     The next run finds no drift that this one has found, so this one tries for a while.
     """
     problem: Exception | None = None
+    trust = system_trust()
     for pause in PAUSES:
         time.sleep(pause)
         try:
-            httpx.post(webhook, json={"text": text}, timeout=10).raise_for_status()
+            httpx.post(webhook, json={"text": text}, timeout=10, verify=trust).raise_for_status()
         except (httpx.HTTPError, httpx.InvalidURL) as exc:
             problem = exc
         else:

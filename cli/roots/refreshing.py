@@ -1,0 +1,48 @@
+"""What `kl refresh -recursive` does with each root."""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from cli.planning.hints import print_notice
+from cli.refreshing import refresh_root_module
+from cli.roots.jobs import Jobs, Work
+from cli.roots.opening import open_root
+from cli.roots.repository import Repository
+from cli.roots.root import Outcome, Root, Status
+from cli.roots.run import run_roots
+from pyengine.refresh.result import Options, Result
+
+
+def refresh_roots(
+    repository: Repository,
+    jobs: Jobs,
+    flags: Sequence[str],
+    options: Options,
+    search_path: Sequence[Path],
+    most_jobs: int,
+) -> dict[Root, Result | str]:
+    """Return the result or the error of each root that has a state. A failure stops no reader."""
+    outcomes: dict[Root, Outcome] = {}
+    places = [path.absolute() for path in search_path]
+
+    def refresh(root: Root) -> Outcome:
+        own = [*root.flags, *flags]
+        open_root(root, repository, own)
+        given = repository.servers.options
+        result = refresh_root_module(root.directory, own, options, given=given, search_path=places)
+        print_notice(f"the refresh {result.status}")
+        status = Status.UNCHANGED if result.status == "succeeded" else Status.FAILED
+        return Outcome(status, refreshed=result)
+
+    def decide(root: Root) -> Outcome | Work:
+        if not repository.heads[root].version_no:
+            print_notice(f"{root.name} has no state yet")
+            return Outcome(Status.SKIPPED)
+        return lambda _: refresh(root)
+
+    run_roots(repository, decide, outcomes, jobs, most_jobs=most_jobs, fail_fast=options.fail_fast)
+    return {
+        root: outcomes[root].refreshed or outcomes[root].detail
+        for root in repository.roots
+        if outcomes[root].status is not Status.SKIPPED
+    }
