@@ -10,7 +10,7 @@ from typing import Final
 
 from cli.client import Client, decode
 from cli.migration.store import Entry, Store, has_state_content, split_name
-from cli.migration.transfer import Result, Transfer, find_origins
+from cli.migration.transfer import Result, Transfer, read_statuses
 from cli.output import escaped
 from pyengine.errors import KilolockError
 
@@ -53,7 +53,8 @@ class Batch:
             for row in decode(await client.call("list_states", {}))
             if row["name"].startswith(tuple(self.prefixes))
         }
-        origins = [status.origin or "" for status in (await find_origins(client, locks)).values()]
+        statuses = await read_statuses(client, locks)
+        origins = [status.origin for status in statuses.values() if status.origin]
         files = await asyncio.to_thread(self._destinations, list(locks), origins)
         if not files:
             raise KilolockError("state_not_found", "no state matches; see kl list")

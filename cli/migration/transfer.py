@@ -164,18 +164,15 @@ async def read_status(client: Client, state: str, origin: str = "") -> Status:
     return next(iter(msgspec.json.decode(rows, type=list[Status])), Status())
 
 
-async def find_origins(client: Client, states: Iterable[str]) -> dict[str, Status]:
-    """Return the status of those states that were imported, and that the caller may read."""
+async def read_statuses(client: Client, states: Iterable[str]) -> dict[str, Status]:
+    """Return the status of those states that the caller may read."""
     found = {}
     for state in states:
         try:
-            status = await read_status(client, state)
+            found[state] = await read_status(client, state)
         except KilolockError as exc:
             if exc.code != "forbidden":
                 raise
-        else:
-            if status.origin:
-                found[state] = status
     return found
 
 

@@ -9,64 +9,11 @@ from uuid import uuid4
 import pytest
 
 from tests.support.documents import encoded, instance, resource, state
-
-
-def backend(key, more=""):
-    return (
-        f'terraform {{\n  backend "s3" {{\n    bucket = "sw"\n    key = "{key}"\n{more}  }}\n}}\n'
-    )
-
-
-def reader(key, more="", bucket='"sw"'):
-    config = f"  config = {{\n    bucket = {bucket}\n    key    = {key}\n  }}\n"
-    return f'data "terraform_remote_state" "up" {{\n  backend = "s3"\n{more}{config}}}\n'
-
-
-def write(files):
-    for name, text in files.items():
-        Path(name).parent.mkdir(parents=True, exist_ok=True)
-        Path(name).write_bytes(text if isinstance(text, bytes) else text.encode())
-
-
-def read(name):
-    return Path(name).read_bytes().decode()
-
-
-def tree():
-    return {path: path.read_bytes() for path in Path().rglob("*") if path.is_file()}
-
-
-class Repository:
-    """The current directory, and states imported from a bucket that only this file names."""
-
-    def __init__(self, kl, service):
-        self._kl, self._service = kl, service
-        self.prefix, self.bucket = uuid4().hex, "sw"
-        self.url = f"{service.url}/v1/states/{self.prefix}"
-
-    def imported(self, name, key=None, document=None, *, is_latest=True):
-        origin = {"location": f"s3://{self.bucket}/{key or f'{name}.tfstate'}", "revision": "1"}
-        origin |= {"written_at": "2020-01-01T00:00:00Z", "after": None, "is_latest": is_latest}
-        made = self._service.backend(f"{self.prefix}/{name}")
-        options = {"source": "import", "migrated_from": json.dumps(origin)}
-        made.post(document or state(), **options).raise_for_status()
-        return made
-
-    def run(self, *words):
-        return self._kl(
-            "migrate", *words, f"-prefix={self.prefix}", "-state-url", self._service.url
-        )
-
-    def switch(self, *words, exit_code=0):
-        """Return the reason for each place that is left."""
-        done = self.run("switch", *words or ["."], "-json")
-        assert done.exit_code == exit_code, (done.out, done.err)
-        return {left["place"].partition(":")[0]: left["reason"] for left in done.json["left"]}
+from tests.support.switching import Repository, backend, read, reader, tree, write
 
 
 @pytest.fixture
 def repository(kl, service):
-    Path(".git").mkdir()
     return Repository(kl, service)
 
 

@@ -52,7 +52,7 @@ def readers(bucket):
         return f'data "terraform_remote_state" "{name}" {{\n{body}\n}}\n'
 
     main = [
-        'variable "env" { default = "dev" }\nvariable "db" { default = "default" }\n',
+        'variable "env" { default = "dev" }\nvariable "db" { default = null }\n',
         f'variable "bucket" {{ default = "{bucket.name}" }}\nlocals {{ env = "prod" }}\n',
         block("local", "live/${local.env}/net.tfstate"),
         block("variable", "live/${var.env}/net.tfstate"),

@@ -4,17 +4,22 @@ import json
 import os
 import re
 import tomllib
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from cli.configuration.expressions import CONFIGURATION
 from cli.configuration.graph import Configuration
 from cli.configuration.items import UnreadableError
 from cli.migration.directory import Directory
 from cli.migration.store import STATE_FILE
-from cli.migration.switch.files import ConfigurationFile, Element, Files, backend_lines
+from cli.migration.switch.files import (
+    ConfigurationFile,
+    Element,
+    Files,
+    backend_lines,
+    configuration_files,
+)
 from cli.migration.switch.imports import ARGUMENTS, Imports, LeftError, Source
 from cli.roots.checkout import Checkout
 from pyengine import hcl, textfile
@@ -28,7 +33,8 @@ _ROOT_NAME: Final = re.compile(r"(?a)(?!\.+$)[\w.-]+")
 class OldRoot:
     """A directory that does not use the http backend, and may be a root module.
 
-    locations: of its imported workspaces. declared: its [[root]] tables.
+    locations: of its imported workspaces. declared: its [[root]] tables. is_partial: its key or
+    path comes from -backend-config.
     """
 
     checkout: Checkout
@@ -36,6 +42,7 @@ class OldRoot:
     imports: Imports
     declared: Sequence[DeclaredRoot]
     locations: dict[str, str] = field(default_factory=dict)
+    is_partial: bool = False
     _block: tuple[ConfigurationFile, Element] | None = None
 
     @property
@@ -50,11 +57,18 @@ class OldRoot:
 
     def examine(self, backend_config: Sequence[str]) -> None:
         """Fill in `locations`; none if it is no root module. Raises LeftError."""
-        blocks = [(file, *found) for file in self._own_files() for found in file.backends()]
+        files = map(self._parse, configuration_files(self.directory))
+        blocks = [(file, *found) for file in files for found in file.backends()]
         backend, given = blocks[-1][2:] if blocks else ("local", {})
         if backend not in ARGUMENTS:
             raise LeftError(f"its backend is {backend}; only s3 and local are rewritten")
-        given = _partial_arguments(self.directory, backend_config) | given
+        options = _partial_arguments(self.directory, backend_config if blocks else ())
+        # Terraform would prefer the option, but one option applies to many root modules here.
+        for name in ARGUMENTS[backend]:
+            if name in options and given.get(name) not in (None, options[name]):
+                raise LeftError(f"-backend-config names another {name} than its backend block")
+        self.is_partial = bool({"key", "path"} & (options.keys() - given.keys()))
+        given = given | options
         source = Source.of(backend, self.directory, given)
         if missing := source.unknown:
             hint = "" if given.keys() & missing else "; pass it with -backend-config"
@@ -97,12 +111,6 @@ class OldRoot:
         usual = [self.directory / STATE_FILE, *self.directory.glob(f"{STATE_FILE}.d/*/*")]
         return [path for path in paths if path in usual and path.exists()]
 
-    def _own_files(self) -> Iterator[ConfigurationFile]:
-        """Yield the files of both binaries, since a backend in any of them would stay."""
-        for path in sorted(self.directory.iterdir()):
-            if path.name.endswith(CONFIGURATION) and path.name[0] != "." and path.is_file():
-                yield self._parse(path)
-
     def _parse(self, path: Path) -> ConfigurationFile:
         try:
             return self.files.configuration(path)
@@ -137,7 +145,8 @@ class OldRoot:
                     "its remote modules may use terraform.workspace; run terraform init first"
                 )
             modules = [installed.module(module) for module in installed.modules]
-        for path in dict.fromkeys(each.path / name for each in modules for name in each.sources):
+        directories = dict.fromkeys(each.path for each in modules)
+        for path in (path for each in directories for path in configuration_files(each)):
             if line := self._parse(path).workspace_line():
                 raise LeftError(
                     f"{os.path.relpath(path, self.directory)}:{line} uses terraform.workspace,"
@@ -150,6 +159,8 @@ class OldRoot:
         path = self._block[0].path if self._block else (self.directory / "backend.tf").resolve()
         if path.parent != self.directory:
             raise LeftError(f"its backend belongs in a link to {path}, which others may share")
+        if not self._block and (self.directory / "backend.tofu").exists():
+            raise LeftError("backend.tofu would hide a new backend.tf from OpenTofu")
         if self.declared and self.has_workspaces:
             urls = {self.imports.url(location) for location in self.locations.values()}
             if urls != {table.address for table in self.declared}:

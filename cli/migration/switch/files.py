@@ -10,6 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
+from cli.configuration.expressions import CONFIGURATION
 from cli.configuration.json_syntax import JsonElement, JsonFile
 from cli.configuration.syntax import Edit, NativeElement, NativeFile, edited
 from cli.roots.values import Values
@@ -23,6 +24,7 @@ _WORKSPACE: Final = re.compile(rb"(?<![\w.-])(?:terraform|tofu)\s*\.\s*(?:worksp
 _SECRET: Final = re.compile(
     r"""(?i)((?:(?:secret|access|customer)_key|secret|token|password)"?\s*[=:]\s*)"(?:[^"\\]|\\.)*\""""
 )
+_OTHER_BACKEND: Final = re.compile(rb'[=:]\s*"(?!s3"|local")\w+"\s*\Z')
 _ENCODINGS: Final = ("UTF-8", "UTF-16LE", "UTF-16BE", "UTF-32LE", "UTF-32BE")
 
 
@@ -99,6 +101,15 @@ class ConfigurationFile(TextFile):
             for member in block.members()
         }
 
+    def old_readers(self) -> Iterator[str]:
+        """Yield the names of the readers that may use s3 or local, also inside `check` blocks."""
+        for outer in self._parsed.elements():
+            for block in outer.members(("data",)) if outer.name == "check" else [outer]:
+                if block.name == "data" and block.labels[:1] == ["terraform_remote_state"]:
+                    backends = (each for each in block.members() if each.name == "backend")
+                    if not all(_OTHER_BACKEND.search(each.strings()) for each in backends):
+                        yield block.labels[-1]
+
     def workspace_line(self) -> int | None:
         """Return the first line that uses terraform.workspace."""
         parsed = self._parsed
@@ -172,6 +183,12 @@ class Files(dict[Path, TextFile]):
     def text(self, path: Path) -> TextFile:
         """Return any other file."""
         return self.setdefault(path.resolve(), TextFile(path.resolve()))
+
+
+def configuration_files(directory: Path) -> list[Path]:
+    """Return the files that Terraform or OpenTofu reads. A repository may be used with both."""
+    paths = sorted(directory.iterdir())
+    return [p for p in paths if p.name.endswith(CONFIGURATION) and p.name[0] != "." and p.is_file()]
 
 
 def backend_lines(url: str | None) -> list[str]:

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from cli.client import Client, decode
 from cli.migration.store import STATE_FILE, state_url, workspace_key
-from cli.migration.transfer import Status, find_origins, read_status
+from cli.migration.transfer import Status, read_status, read_statuses
 
 # The arguments that select a state, with their defaults.
 ARGUMENTS: Final[Mapping[str, Mapping[str, str | None]]] = {
@@ -40,6 +40,7 @@ class Source:
             name: default if given.get(name) is None else given[name]
             for name, default in ARGUMENTS[backend].items()
         }
+        values["workspace"] = values["workspace"] or "default"
         known = {name: value if isinstance(value, str) else None for name, value in values.items()}
         return cls(backend, directory, known)
 
@@ -52,7 +53,7 @@ class Source:
     def location(self) -> str:
         """Return the location as an import records it. All arguments must be known."""
         values = {name: value or "" for name, value in self.values.items()}
-        workspace = values["workspace"] or "default"
+        workspace = values["workspace"]
         if self.backend == "s3":
             key = values["key"]
             if workspace != "default":
@@ -69,7 +70,7 @@ class Source:
 
 @dataclass(frozen=True)
 class Imports:
-    """The imported states of one server. names: the states that came from each location."""
+    """The readable states of one server. names: the states that came from each location."""
 
     server: str
     statuses: Mapping[str, Status]
@@ -80,10 +81,11 @@ class Imports:
         """Ask the server about the states with some prefixes."""
         states = [row["name"] for row in decode(await client.call("list_states", {}))]
         selected = [name for name in states if name.startswith(tuple(prefixes))]
-        statuses, names = {}, defaultdict(list)
-        for name, status in (await find_origins(client, selected)).items():
-            statuses[name] = await read_status(client, name, status.origin or "")
-            names[status.origin or ""].append(name)
+        statuses, names = await read_statuses(client, selected), defaultdict(list)
+        for name, status in statuses.items():
+            if status.origin:
+                statuses[name] = await read_status(client, name, status.origin)
+                names[status.origin].append(name)
         return cls(server, statuses, dict(names))
 
     def state_at(self, location: str) -> str:

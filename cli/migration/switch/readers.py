@@ -2,6 +2,7 @@
 
 A pipeline may set variables to other values than the files do. So an expression that depends on
 a root variable stays in the new address, and all states that it can select must have switched.
+The arguments of a module stay, too, because it may have callers in other repositories.
 """
 
 import re
@@ -11,7 +12,7 @@ from typing import Final
 
 from cli.configuration.addresses import Node, parent
 from cli.configuration.syntax import NativeElement
-from cli.migration.store import STATE_FILE
+from cli.migration.store import STATE_FILE, state_url
 from cli.migration.switch.files import ConfigurationFile, quoted
 from cli.migration.switch.imports import ARGUMENTS, Imports, LeftError, Source
 from cli.roots.checkout import Checkout
@@ -19,6 +20,7 @@ from cli.roots.values import UNKNOWN, Values, arguments
 
 # A quoted template: the text before its first interpolation, the rest, and the text after the last.
 _TEMPLATE: Final = re.compile(r'"([^"\\$%]*)((?:[^"\\$%]*\$\{[^{}~"]*\})+)([^"\\$%]*)"')
+_INPUT: Final = re.compile(r"\b(?:var|local)\.")
 
 
 @dataclass
@@ -33,12 +35,14 @@ class Reader:
     name: str
     is_overridden: bool = False
     is_unknown: bool = False
+    is_in_module: bool = False
     general: list[Source] = field(default_factory=list)
     actual: list[Source] = field(default_factory=list)
 
     def add_use(self, variants: Sequence[Checkout], node: Node) -> None:
         """Add its instances in one root module. variants: that root with each set of variables."""
         first = variants[0]
+        self.is_in_module |= bool(node.module)
         unknown = dict.fromkeys(first.module("").keys("var"), UNKNOWN)
         general = list(self._sources(first, Values(first, first.variables, known=unknown), node))
         actual = general
@@ -118,14 +122,17 @@ class Reader:
     def _address(self, targets: Sequence[Source], imports: Imports) -> list[str]:
         """Return the lines of an expression: a constant, a template, or a lookup in a map."""
         urls = [imports.url(target.location) for target in targets]
+        expressions = self._expressions()
         varying = [
             name
             for name, value in self.general[0].values.items()
-            if value is None or any(source.values[name] != value for source in self.general)
+            if value is None
+            or any(source.values[name] != value for source in self.general)
+            or (self.is_in_module and _INPUT.search(expressions.get(name, "")))
         ]
-        if len(set(urls)) == 1 and not any(source.unknown for source in self.general):
+        is_open = any(source.unknown for source in self.general) or (self.is_in_module and varying)
+        if len(set(urls)) == 1 and not is_open:
             return [quoted(urls[0])]
-        expressions = self._expressions()
         for name in varying:
             if "\n" in expressions.get(name, "\n"):
                 raise LeftError(f"its {name} varies, and is not on one line of a .tf file")
@@ -134,7 +141,12 @@ class Reader:
         if [table[selector] for selector in selectors] != urls:
             raise LeftError("the same arguments mean different states in different root modules")
         if varying == ["key"] and (template := _as_template(expressions["key"], table)):
-            return [template]
+            # Another value must not select a state that came from elsewhere.
+            others = {state_url(imports.server, name) for name in imports.statuses} - set(urls)
+            if not any(re.fullmatch(_pattern(template), url) for url in others):
+                return [template]
+        if "workspace" in varying:  # null means the default one
+            expressions["workspace"] = f'coalesce({expressions["workspace"]}, "default")'
         selector = ", ".join(expressions[name] for name in varying)
         selector = selector if len(varying) == 1 else f'join(" ", [{selector}])'
         width = max(len(quoted(key)) for key in table)

@@ -6,19 +6,21 @@ directory. Only files below the directory, and .kl.toml, are changed.
 
 import os
 import time
-from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import count
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from msgspec import Struct
 
 from cli.configuration.addresses import node_of
 from cli.configuration.data_files import repository_of
 from cli.configuration.expressions import CONFIGURATION
+from cli.configuration.items import UnreadableError
 from cli.migration.store import state_url
 from cli.migration.switch.backends import OldRoot
-from cli.migration.switch.files import Files, TextFile
+from cli.migration.switch.files import Files, TextFile, configuration_files
 from cli.migration.switch.imports import Imports, LeftError
 from cli.migration.switch.readers import Reader
 from cli.roots.address import Address
@@ -30,6 +32,8 @@ from pyengine.settings.project_file import (
     find_project_file,
     read_declared_roots,
 )
+
+_BLOCK: Final = ": data.terraform_remote_state."
 
 
 class Left(Struct):
@@ -55,8 +59,11 @@ class Switch:
         self.left: list[Left] = []
         self._shared: Directories = {}
         self._declared: defaultdict[Path, list[DeclaredRoot]] = defaultdict(list)
+        self._unlisted: set[Path] = set()
         self._checkouts = self._read_directories()
         self._owners: dict[str, Checkout] = {}  # by `_origin` of their state
+        # A root module here uses a state whose origin the token or -prefix hides.
+        self._has_hidden_state = False
         self._switched = self._switch_roots(backend_config)
         self._switch_readers()
 
@@ -90,12 +97,16 @@ class Switch:
         for file in self.changed:
             file.save()
         for path in self.state_files:
-            path.rename(f"{path}.{int(time.time())}.backup")
+            names = (f"{path}.{second}.backup" for second in count(int(time.time())))
+            path.rename(next(name for name in names if not os.path.lexists(name)))
 
     def _read_directories(self) -> dict[Path, Checkout]:
+        def note(error: OSError) -> None:
+            self._unlisted.add(Path(error.filename))
+
         # The first walk leaves out a hidden directory, which the user may have named.
-        places = dict(configuration_directories(self._top))
-        places |= dict(configuration_directories(self._directory))
+        places = dict(configuration_directories(self._top, note))
+        places |= dict(configuration_directories(self._directory, note))
         project_files = {place / PROJECT_FILE for place in (*self._top.parents, *places)}
         for path in sorted(filter(Path.is_file, project_files)):
             if path.is_relative_to(self._top) or path == find_project_file(self._top):
@@ -110,6 +121,7 @@ class Switch:
     def _switch_roots(self, backend_config: Sequence[str]) -> set[str]:
         """Rewrite the backends. Return the old locations of all states that have switched."""
         switched, staying = set[str](), dict[str, Path]()
+        shared_config = [each for each in backend_config if not each.startswith(("key=", "path="))]
         for directory, checkout in self._checkouts.items():
             backend, given = checkout.backend() or ("local", {})
             if backend == "http":
@@ -118,7 +130,7 @@ class Switch:
             root = OldRoot(checkout, self._files, self._imports, self._declared[directory])
             can_switch = self._is_inside(directory)
             try:
-                root.examine(backend_config)
+                root.examine(backend_config if can_switch else shared_config)
             except LeftError as exc:
                 can_switch = False
                 self._leave(directory, str(exc))
@@ -130,19 +142,31 @@ class Switch:
         for location in sorted(switched & staying.keys()):
             reason = f"it still writes {location}, though another directory has switched"
             self._leave(staying[location], reason, is_stale=True)
-        for root in list(self.roots):
-            if shared := [each for each in root.locations.values() if each in staying]:
-                other = os.path.relpath(staying[shared[0]])
-                self._leave(root.directory, f"it shares its state with {other}, which stays")
-                self.roots.remove(root)
-                staying = dict.fromkeys(root.locations.values(), root.directory) | staying
+        self._leave_sharing_roots(switched, staying)
         for root in self.roots:
             root.rewrite(find_project_file(root.directory) or self._top / PROJECT_FILE)
             switched.update(root.locations.values())
         # A root module in another repository has switched if its state was written here.
         statuses = self._imports.statuses.values()
         written = (each for each in statuses if each.refusal and not each.only_refreshed)
-        return switched | ({each.origin or "" for each in written} - staying.keys())
+        return switched | ({each.origin for each in written if each.origin} - staying.keys())
+
+    def _leave_sharing_roots(self, switched: set[str], staying: dict[str, Path]) -> None:
+        """Move the roots that cannot switch because of another directory into `staying`."""
+        uses = Counter([*switched, *(e for root in self.roots for e in root.locations.values())])
+        for root in sorted(self.roots, key=lambda root: not root.is_partial):
+            locations = root.locations.values()
+            if root.is_partial and (shared := [each for each in locations if uses[each] > 1]):
+                reason = f"-backend-config selects {shared[0]}, which another directory uses, too"
+            elif shared := [each for each in locations if each in staying]:
+                other = os.path.relpath(staying[shared[0]])
+                reason = f"it shares its state with {other}, which stays"
+            else:
+                continue
+            self._leave(root.directory, reason)
+            self.roots.remove(root)
+            for location in locations:
+                staying.setdefault(location, root.directory)
 
     def _origins_of(self, checkout: Checkout, written: object) -> Iterator[str]:
         """Note the states of a root module on this server, and yield their old locations."""
@@ -151,8 +175,10 @@ class Switch:
         for address in filter(None, map(Address.parse, urls or [written])):
             if here and address.server == here.server:
                 self._owners[self._origin(address.state)] = checkout
-                if address.state in self._imports.statuses:
-                    yield self._origin(address.state)
+                status = self._imports.statuses.get(address.state)
+                self._has_hidden_state |= status is None
+                if status and status.origin:
+                    yield status.origin
 
     def _origin(self, state: str) -> str:
         """Return the old location of a state, or its name if it was not imported."""
@@ -170,9 +196,15 @@ class Switch:
                 self.readers += 1
             except LeftError as exc:
                 read = {target.location for target in reader.targets(self._imports)}
-                is_stale = self._switched & read if reader.general else self._switched
-                block = f": data.terraform_remote_state.{reader.name}"
-                self._leave(reader.file.path, str(exc), block, is_stale=bool(is_stale))
+                is_stale = self._is_stale(read if reader.general else None)
+                self._leave(reader.file.path, str(exc), _BLOCK + reader.name, is_stale=is_stale)
+
+    def _is_stale(self, read: set[str] | None = None) -> bool:
+        """Tell whether a reader of some old locations may read a switched state. None: of any."""
+        if read is None:
+            return self._has_hidden_state or bool(self._switched)
+        is_known = read and read <= self._imports.names.keys()
+        return bool(self._switched & read) or (self._has_hidden_state and not is_known)
 
     def _find_readers(self) -> list[Reader]:
         checkouts = self._checkouts.values()
@@ -180,7 +212,6 @@ class Switch:
         owners = {owner.directory for owner in self._owners.values()}
         found: dict[tuple[Path, str], Reader] = {}
         for checkout in checkouts:
-            self._list_unreadable(checkout)
             if checkout.directory in called - owners and not checkout.backend():
                 continue
             nodes = [n for n in checkout.nodes("data") if n.type == "terraform_remote_state"]
@@ -192,16 +223,28 @@ class Switch:
                 reader = found.setdefault((file.path, node.name), Reader(file, node.name))
                 reader.is_overridden |= bool(overrides)
                 reader.add_use(variants, node)
+        self._list_unevaluated(sorted(called | self._checkouts.keys()), found)
         return list(found.values())
 
-    def _list_unreadable(self, checkout: Checkout) -> None:
-        module = checkout.module("")
-        for file in module.files:
-            text = module.sources[file.name].replace(b"\0", b"")
-            if file.bad_line and b"terraform_remote_state" in text:
-                reason = "it has a reader, but cannot be parsed"
-                line, is_stale = f":{file.bad_line}", bool(self._switched)
-                self._leave(module.path / file.name, reason, line, is_stale=is_stale)
+    def _list_unevaluated(
+        self, directories: Sequence[Path], found: Collection[tuple[Path, str]]
+    ) -> None:
+        """List what may be a reader, but is not among those that were found."""
+        is_stale = self._is_stale()
+        for path in sorted(self._unlisted):
+            self._leave(path, "it cannot be listed, and may have readers", is_stale=is_stale)
+        for path in (path for each in directories for path in configuration_files(each)):
+            if b"terraform_remote_state" not in path.read_bytes().replace(b"\0", b""):
+                continue
+            try:
+                file = self._files.configuration(path)
+            except UnreadableError:
+                self._leave(path, "it has a reader, but cannot be parsed", is_stale=is_stale)
+                continue
+            for name in file.old_readers():
+                if (file.path, name) not in found:
+                    reason = "it is in a check block, or only Terraform or only OpenTofu reads it"
+                    self._leave(path, reason, _BLOCK + name, is_stale=is_stale)
 
     def _variants(self, checkout: Checkout) -> list[Checkout]:
         """Return a root module with the variables of each of its states."""
