@@ -4,7 +4,7 @@ import asyncio
 import re
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from typing import Final
 
@@ -54,7 +54,7 @@ class Batch:
             if row["name"].startswith(tuple(self.prefixes))
         }
         statuses = await read_statuses(client, locks)
-        origins = [status.origin for status in statuses.values() if status.origin]
+        origins = {name: status.origin for name, status in statuses.items() if status.origin}
         files = await asyncio.to_thread(self._destinations, list(locks), origins)
         if not files:
             raise KilolockError("state_not_found", "no state matches; see kl list")
@@ -75,16 +75,22 @@ class Batch:
                 self.ignored["other"] += 1
         return {name: self._prefer_present(entries) for name, entries in files.items()}
 
-    def _destinations(self, names: list[str], origins: list[str]) -> dict[str, list[Entry]]:
+    def _destinations(self, names: list[str], origins: dict[str, str]) -> dict[str, list[Entry]]:
         """Return the file for each selected state. Several are a conflict."""
         families = defaultdict(list)  # the workspaces of each root module
-        for entry in self.store.find(origins):
+        found = {}
+        for entry in self.store.find(origins.values()):
             if not entry.rule and not entry.obstacle:
                 families[_family(entry.name)].append(entry)
+                found[self.store.location(entry.key)] = entry
+        # An origin maps to another name if the import had another source or -prefix.
+        for name, origin in origins.items():
+            prefix, short = self._split_prefix(name)
+            if origin in found and _full_name(prefix, found[origin].name) != name:
+                families[_family(short)].append(replace(found[origin], name=short))
         files = {}
         for name in filter(self._is_selected, names):
-            prefix = max(filter(name.startswith, self.prefixes), key=len)
-            short = name.removeprefix(prefix)
+            prefix, short = self._split_prefix(name)
             family = list(filter(self._is_state, families[_family(short)]))
             entries = self._prefer_present(
                 [entry for entry in family if _full_name(prefix, entry.name) == name]
@@ -96,6 +102,10 @@ class Batch:
             if entries:
                 files[name] = entries
         return files
+
+    def _split_prefix(self, name: str) -> tuple[str, str]:
+        prefix = max(filter(name.startswith, self.prefixes), key=len)
+        return prefix, name.removeprefix(prefix)
 
     def _is_state(self, entry: Entry) -> bool:
         try:

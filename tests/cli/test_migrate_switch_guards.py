@@ -122,3 +122,11 @@ def test_a_directory_that_cannot_be_listed(repository, monkeypatch):
 
     monkeypatch.setattr(os, "scandir", refuse)
     assert "cannot be listed" in repository.switch(exit_code=1)["app"]
+
+
+@pytest.mark.parametrize(
+    "text", ['{"data": {"terraform_remote_state": 1}}', '{"terraform": {"backend": 1}}']
+)
+def test_json_that_is_no_configuration(repository, text):
+    write({"app/m.tf.json": text})
+    assert "syntax error" in repository.switch()["app"]

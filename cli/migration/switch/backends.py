@@ -58,7 +58,7 @@ class OldRoot:
     def examine(self, backend_config: Sequence[str]) -> None:
         """Fill in `locations`; none if it is no root module. Raises LeftError."""
         files = map(self._parse, configuration_files(self.directory))
-        blocks = [(file, *found) for file in files for found in file.backends()]
+        blocks = [(file, *found) for file in files for found in file.backends]
         backend, given = blocks[-1][2:] if blocks else ("local", {})
         if backend not in ARGUMENTS:
             raise LeftError(f"its backend is {backend}; only s3 and local are rewritten")

@@ -78,8 +78,10 @@ class ConfigurationFile(TextFile):
         # Spaces in place of a byte order mark keep the offsets.
         plain = self.source.removeprefix(codecs.BOM_UTF8).rjust(len(self.source))
         self._parsed = JsonFile(plain) if path.suffix == ".json" else NativeFile(plain)
+        # JSON of the wrong shape is noticed only here.
+        self.backends, self.old_readers = list(self._backends()), list(self._old_readers())
 
-    def backends(self) -> Iterator[tuple[Element, str, dict[str, Any]]]:
+    def _backends(self) -> Iterator[tuple[Element, str, dict[str, Any]]]:
         """Yield each backend or cloud block with its type and its constant arguments."""
         for block in self._parsed.elements():
             for member in block.members(("backend",)) if block.name == "terraform" else ():
@@ -101,7 +103,7 @@ class ConfigurationFile(TextFile):
             for member in block.members()
         }
 
-    def old_readers(self) -> Iterator[str]:
+    def _old_readers(self) -> Iterator[str]:
         """Yield the names of the readers that may use s3 or local, also inside `check` blocks."""
         for outer in self._parsed.elements():
             for block in outer.members(("data",)) if outer.name == "check" else [outer]:

@@ -241,7 +241,7 @@ class Switch:
             except UnreadableError:
                 self._leave(path, "it has a reader, but cannot be parsed", is_stale=is_stale)
                 continue
-            for name in file.old_readers():
+            for name in file.old_readers:
                 if (file.path, name) not in found:
                     reason = "it is in a check block, or only Terraform or only OpenTofu reads it"
                     self._leave(path, reason, _BLOCK + name, is_stale=is_stale)
