@@ -8,7 +8,7 @@ configuration. Failing to do so never fails a plan or an apply.
 import os
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -64,20 +64,33 @@ def conclude(root: RootModule, request: Request, last: Round) -> FinalRound:
     """Record the reads of an empty plan, or keep them for the apply."""
     reads = None
     if request.will_apply or not last.has_changes:
-        nodes = remote_states(root.configuration)
-        if last.cut:
-            evaluated = last.cut.keep
-        elif request.changed or not nodes:
-            evaluated = set(nodes)
-        else:  # the plan also has stored data sources that -target has left alone
-            targets = [n for n in last.plan.evaluated if n in root.configuration and n.is_object]
-            evaluated = root.configuration.closure(targets, guesses=False)
-        known = evaluated - {change.node for change in last.plan.changes}  # not read during apply
-        blocks = [node for node in nodes if request.changed or node in evaluated]
-        reads = _describe(root, blocks, last.plan.state, known, complete=request.changed)
+        with _never_failing():
+            reads = _reads_of(root, request, last)
     if not last.has_changes:
         record(root, reads)
     return FinalRound(**vars(last), reads=reads)
+
+
+def _reads_of(root: RootModule, request: Request, last: Round) -> Reads:
+    nodes = remote_states(root.configuration)
+    if last.cut:
+        evaluated = last.cut.keep
+    elif request.changed or not nodes:
+        evaluated = set(nodes)
+    else:  # the plan also has stored data sources that -target has left alone
+        targets = [n for n in last.plan.evaluated if n in root.configuration and n.is_object]
+        evaluated = root.configuration.closure(targets, guesses=False)
+    known = evaluated - {change.node for change in last.plan.changes}  # not read during apply
+    blocks = [node for node in nodes if request.changed or node in evaluated]
+    return _describe(root, blocks, last.plan.state, known, complete=request.changed)
+
+
+@contextmanager
+def _never_failing() -> Iterator[None]:
+    try:
+        yield
+    except Exception as exc:  # noqa: BLE001 - the exit status belongs to the plan or the apply
+        print_notice(f"cannot tell which outputs this root module reads or changes: {exc}")
 
 
 def record(root: RootModule, reads: Reads | None, *, is_applied: bool = True) -> None:
@@ -141,7 +154,7 @@ def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[
         given = [*flags.from_environment(args[0]), *args[1:]]
         nodes = remote_states(root.configuration)
         outline = root.state.call("state_outline", slice=root.state.slice_name)
-    except (KilolockError, OSError, ValueError):  # Terraform names the problem
+    except Exception:  # noqa: BLE001 - Terraform names the problem, if it has one
         return run(args)
     is_recorded = outline["may_write"] and bool(nodes or outline.get("has_reads"))
     # A plan file of Terraform may be older than the configuration, or have targets.
@@ -149,16 +162,29 @@ def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[
     if args[0] == "apply":
         code = run(args)
         if code == 0 and is_recorded:
-            _record_stored(root, nodes, complete=complete)
+            with _never_failing():
+                _record_stored(root, nodes, complete=complete)
         return code
     if not (is_recorded or (outline["outputs"] and _has_readers(root))):
         return run(args)
-    code, plan = _run_with_plan_file(root, args, given, run)
-    if plan and not plan.changes and is_recorded and not flags.is_on(given, "-destroy"):
-        known = set() if flags.values(given, *_PARTIAL) else set(nodes)
-        record(root, _describe(root, nodes, plan.state, known, complete=complete))
-    for notice in reader_notices(root, plan) if plan else ():
-        print_notice(notice)
+    with ExitStack() as stack:
+        path = None
+        if saved := flags.values(given, "-out"):
+            path = root.directory / saved[-1]
+        elif not flags.values(given, "-generate-config-out"):  # one of the hints names that file
+            with _never_failing():
+                path = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kl-")), "plan")
+                args = [*args, f"-out={path}"]
+                root.binary.variables["TF_IN_AUTOMATION"] = "1"  # without hints about the file
+        code = run(args)
+        with _never_failing():
+            if code in (0, CHANGES) and path and path.is_file():
+                plan = _read_plan_file(root, path, given)
+                if is_recorded and not (plan.changes or flags.is_on(given, "-destroy")):
+                    known = set() if flags.values(given, *_PARTIAL) else set(nodes)
+                    record(root, _describe(root, nodes, plan.state, known, complete=complete))
+                for notice in reader_notices(root, plan):
+                    print_notice(notice)
     return code
 
 
@@ -168,27 +194,13 @@ def _has_readers(root: RootModule) -> bool:
     return False
 
 
-def _run_with_plan_file(
-    root: RootModule, args: Sequence[str], given: Sequence[str], run: Callable[[Sequence[str]], int]
-) -> tuple[int, Plan | None]:
+def _read_plan_file(root: RootModule, path: Path, given: Sequence[str]) -> Plan:
     binary = root.binary
-    with tempfile.TemporaryDirectory(prefix="kl-") as private:
-        if saved := flags.values(given, "-out"):
-            path = root.directory / saved[-1]
-        else:
-            path = Path(private, "plan")
-            args = [*args, f"-out={path}"]
-            binary.variables["TF_IN_AUTOMATION"] = "1"  # without hints about the plan file
-        code = run(args)
-        if code not in (0, CHANGES) or not path.is_file():
-            return code, None
-        variables = [flag for flag in given if flag.startswith("-var=") or "-var-file=" in flag]
-        shown = ["show", "-json", *(variables if binary.is_tofu else ()), str(path)]
-        try:
-            return code, read_plan(path, lambda: binary.output(shown), tofu=binary.is_tofu)
-        except KilolockError as exc:
-            print_notice(f"cannot tell which outputs the plan reads or changes: {exc.message}")
-            return code, None
+    variables = [flag for flag in given if flag.startswith(("-var=", "-var-file="))]
+    shown = ["show", "-json", *(variables if binary.is_tofu else ()), str(path)]
+    return read_plan(
+        path, lambda: binary.output(shown, variables={"TF_CLI_ARGS": None}), tofu=binary.is_tofu
+    )
 
 
 def _record_stored(root: RootModule, nodes: Sequence[Node], *, complete: bool) -> None:

@@ -1,10 +1,14 @@
 """kl records what a configuration reads, and a plan names the readers of the outputs it changes."""
 
+import re
+from dataclasses import replace
+
 import pytest
 
 from tests.support.documents import resource, state
 from tests.support.guarded import Guarded
-from tests.support.scoped_plans import run, write_version
+from tests.support.relay import relaying, was_relayed
+from tests.support.scoped_plans import install_providers, kl, run, write_version
 from tests.support.service import running_server
 
 pytestmark = pytest.mark.slow
@@ -168,3 +172,58 @@ def test_a_plan_names_the_readers_that_its_token_sees(newest_cluster, folder):
         assert "No changes" in done.out
         assert "record" not in done.err
         assert reads(web) == {f"{REMOTE}.net": ("global/net", ["a"])}
+
+
+def _by_hand(program):
+    """Return a program that runs as in a terminal, where Terraform prints its hints."""
+    return replace(program, program=("env", "-u", "TF_IN_AUTOMATION", *program.program))
+
+
+@pytest.mark.opentofu
+def test_a_relayed_plan_records_and_prints_what_terraform_does(terraform, backend, hubs):
+    def write(output, length):
+        uses = f"length = {length} * length({REMOTE}.net.outputs.{output})"
+        terraform.write(
+            source("net", f'"{hubs[0].address}"') + f'resource "random_pet" "a" {{\n{uses}\n}}'
+        )
+
+    def both(*args):
+        own, done = (_by_hand(p).attempt("plan", *args) for p in (terraform, relaying(terraform)))
+        assert was_relayed(done, "random"), done.err
+        assert done.exit_code == own.exit_code
+        return [re.sub(r'after \d+s|"@timestamp":"[^"]*"', "", each.out) for each in (own, done)]
+
+    install_providers(terraform, "random")
+    write("a", 2)
+    terraform("init")
+    relaying(terraform)("apply", "-auto-approve")
+    assert reads(backend) == {f"{REMOTE}.net": (hubs[0].name, ["a"])}
+    write("b", 2)
+    own, ours = both("-detailed-exitcode")
+    assert ours == own
+    assert reads(backend) == {f"{REMOTE}.net": (hubs[0].name, ["b"])}
+    write("c", 3)
+    own, ours = both("-json", "-detailed-exitcode")
+    assert ours == own
+    own, ours = both("-no-color")
+    assert ours.strip() == own.rpartition("\n─")[0].strip(), "only the hint about -out is missing"
+
+
+def test_a_plan_says_where_it_generated_configuration(terraform, hubs):
+    imports = 'import {\nto = terraform_data.a\nid = "a"\n}\n'
+    terraform.write(source("net", f'"{hubs[0].address}"') + imports)
+    terraform.variables["TF_CLI_ARGS_plan"] = "-generate-config-out=made.tf"
+    done = _by_hand(kl(terraform)).attempt("plan")
+    assert done.exit_code == 0
+    assert "made.tf" in done.out
+
+
+def test_a_failure_to_record_keeps_the_exit_status(terraform, hubs):
+    """A long chain of local values exceeds the recursion limit."""
+    chain = "".join(f"l{number + 1} = local.l{number}\n" for number in range(250))
+    terraform.apply(
+        source("net", f'"{hubs[0].address}"') + f"locals {{\nl0 = {REMOTE}.net\n{chain}}}"
+    )
+    for line in ("apply -auto-approve", "plan", "plan -changed"):
+        done = run(terraform, line, fault="import sys; sys.setrecursionlimit(240)")
+        assert "cannot tell which outputs" in done.err
