@@ -81,6 +81,17 @@ def test_each_slice_has_its_own_reads(service, backend):
     assert reads(backend) == []
 
 
+@pytest.mark.parametrize(("owner", "other"), [("rest", "team"), ("team", "rest")])
+def test_a_slice_does_not_hide_the_data_source_of_another(backend, owner, other):
+    """The owner uses plain Terraform, so it may read any output."""
+    backend.post(state(1, resource("a"), resource("b"), remote_state("hub")))
+    backend.slice("team", "terraform_data.a", *[NET] * (owner == "team"))
+    record(backend.slice(other), (NET, "hub", ["a"]))
+    assert sorted(reads(backend), key=str) == [(NET, "hub", None), (NET, "hub", ["a"])]
+    record(backend.slice(other))
+    assert reads(backend) == [(NET, "hub", None)]
+
+
 def test_reads_follow_their_state(service, backend):
     record(backend, (NET, "hub", None))
     backend.post(state(1, resource()))
@@ -121,6 +132,25 @@ def test_what_is_built_on_reads(service):
     assert (row["state"], row["outputs"]) == (app.name, ["a"])
     for name, other in ((hub.name, app.name), (edge.name, app.name)):
         assert f'name={other}"' in service.client.get(f"/ui/state?name={quote(name)}").text
+
+
+def test_the_head_of_a_slice_follows_its_clashing_output(service, backend):
+    """Otherwise -recursive -changed would skip the slice and its readers."""
+    backend.post(state(1, resource("a"), resource("b"), outputs=outputs(taken=0)))
+    team = backend.slice("team", "terraform_data.a")
+
+    def save(value):
+        document = team.get().json()
+        document |= {"serial": document["serial"] + 1, "outputs": outputs(taken=value)}
+        team.post(document).raise_for_status()
+        wanted = {"states": [backend.name], "slices": ["team"]}
+        own, read = (service.call("state_heads", **wanted, outputs=o)[0] for o in (False, True))
+        return own["digest"], read["outputs"].get("taken")
+
+    first, second, third = save(1), save(2), save(1)
+    backend.delete()  # other tests run kld doctor on this database
+    assert first == third
+    assert [a != b for a, b in zip(first, second, strict=True)] == [True, True]
 
 
 def test_history_shows_a_change_of_outputs(service, backend):

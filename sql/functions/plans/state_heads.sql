@@ -35,12 +35,11 @@ begin
         digest := null;
         outputs := null;
         if v_state.encrypted is false and p_outputs then
-            select coalesce(json_object_agg(substr(o.address, length('output.') + 1), o.digest), '{}')
+            select coalesce(json_object_agg(o.name, kl_internal.text_digest(o.body::text)), '{}')
             into outputs
-            from kl_internal.open_objects(
-                v_state.id,
-                (v_paths.writes + v_paths.reads + v_paths.seen)
-                    * kl_internal.paths_below('{output}')
+            from kl_internal.visible_outputs(
+                v_state.id, v_state.version_no, v_wanted.slice,
+                v_paths.writes + v_paths.reads + v_paths.seen
             ) as o;
         elsif v_state.encrypted is false then
             digest := kl_internal.head_digest(v_state.id, version_no, v_wanted.slice, v_paths);
@@ -86,7 +85,11 @@ begin
     end if;
     return (
         select p_state_id || '/' || encode(sha256(convert_to(
-            concat(p_paths, string_agg(concat(o.path, o.block, o.digest), '' order by o.path)),
+            concat(p_paths, string_agg(concat(o.path, o.block, o.digest), '' order by o.path), (
+                select concat(s.clashing, s.clashing_bodies)
+                from kl_internal.slices as s
+                where s.state_id = p_state_id and s.name = p_slice
+            )),
             'UTF8'
         )), 'hex')
         from kl_internal.open_objects(

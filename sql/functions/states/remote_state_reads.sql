@@ -34,6 +34,9 @@ left join lateral (
     select r.outputs, r.slice, r.ended, r.stored, r.version_no
     from kl_internal.root_reads as r
     where r.state_id = c.state_id and r.address = c.address and r.reads_state = c.reads_state
+        and (r.stored or not exists (  -- the stored one may belong to another slice
+            select from kl_internal.slices as p where p.state_id = c.state_id and p.permanent
+        ))
     order by r.ended, r.stored desc
     limit 1
 ) as r on true
