@@ -156,6 +156,25 @@ def test_grants_do_not_add_up_to_an_administrator(guarded):
         assert sent.status_code == status
 
 
+@pytest.mark.parametrize("limit", [{}, {"slice": "a"}])
+def test_a_move_never_makes_a_resource_readable(guarded, limit):
+    source, target = (guarded.server.backend(f"{each}/{uuid.uuid4()}") for each in ("from", "to"))
+    source.post(state(1, resource("secret"), resource("other")))
+    target.post(state(1, resource("b")))
+    target.slice("a", "terraform_data.a")
+
+    def move(address, to, *grants):
+        token = create(guarded, {"permissions": ["state:view", "state:write"]}, *grants)
+        moves = [{"address": f"terraform_data.{address}", "to": f"terraform_data.{to}"}]
+        arguments = {"state": source.name, "to_state": target.name, "moves": moves, "apply": True}
+        return call(guarded, token, "move_resources", **arguments).status_code
+
+    reads = {"permissions": ["state:read"], "state_prefix": "to/"} | limit
+    assert move("secret", "a", reads) == 403
+    assert move("secret", "a", reads, {"permissions": WRITE, "state_prefix": "from/"}) == 200
+    assert move("other", "c") == 200, "the token can read neither state"
+
+
 def test_grants_for_slices(guarded, kld):
     backend = guarded.server.backend(f"sliced/{uuid.uuid4()}")
     resources = [resource(name, instance(index_key=0)) for name in "abc"]
@@ -225,6 +244,40 @@ def test_a_mistake_never_widens_a_grant(guarded, kld):
     ):
         assert message in kld("token", "create", "x", *options)
     assert len(guarded.server.call("list_tokens")) == before
+
+
+@pytest.mark.slow
+def test_grants_and_reads_outlast_a_restore_and_a_move(newest_cluster, tmp_path):
+    def kld(database, *words):
+        env = {"KL_DATABASE_URL": database.conninfo("postgres")}
+        done = CliRunner().invoke(commands.kld, words, env=env)
+        assert done.exit_code == 0, done.output
+        return done.output.splitlines()[0]
+
+    def check(database):
+        with running_server(database, KL_AUTH="database") as server:
+            guarded = Guarded(server)
+            assert [access(guarded, token, each) for each in NAMES] == expected
+            rows = call(guarded, token, "output_consumers", state="docs/site").json()
+            assert [(row["state"], row["outputs"]) for row in rows] == [("apps/web", ["vpc"])]
+
+    block, expected = "data.terraform_remote_state.a", ["write", "outputs", None, None]
+    reads = [{"block": block, "instances": {block: "docs/site"}, "outputs": ["vpc"]}]
+    with ExitStack() as stack:
+        first = stack.enter_context(newest_cluster.clone())
+        restored, away = (stack.enter_context(newest_cluster.empty_database()) for _ in range(2))
+        with running_server(first) as server:
+            for name in NAMES:
+                server.backend(name).post(state(1, resource("a"), outputs=OUTPUTS))
+                server.call("record_state_reads", state=name, reads=reads * (name != "docs/site"))
+        limited = (f"{grant} environment=default/default" for grant in GRANTS)
+        token = kld(first, "token", "create", "ci", *limited)
+        kld(first, "backup", str(tmp_path / "all.dump"))
+        kld(restored, "restore", str(tmp_path / "all.dump"))
+        check(restored)
+        for target in (["--database-url", away.conninfo("postgres")], []):
+            kld(restored, "environment", "place", "default/default", *target)
+            check(restored)
 
 
 def test_repeated_scopes_all_count(guarded, kld):
