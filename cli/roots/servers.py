@@ -49,7 +49,7 @@ class Servers:
 
     def __init__(self, options: Mapping[str, object], *, runs_terraform: bool) -> None:
         """options: from the command line. runs_terraform: it sends TF_HTTP_PASSWORD anyway."""
-        self._options, self._env, self._runs_terraform = options, dict(os.environ), runs_terraform
+        self.options, self._env, self._runs_terraform = options, dict(os.environ), runs_terraform
         self.named = str(options.get("state_url") or self._env.get("KL_STATE_URL") or "")
         if self.named and split_state_url(self.named)[1]:
             raise KilolockError(
@@ -81,7 +81,7 @@ class Servers:
     def _load(self, root: Root, backend: Mapping[str, Any]) -> Settings:
         """Withhold the user's token from a server that only the directory names."""
         env = self._env
-        found = load(self._options, env=env, cwd=root.directory, of_folder=True, recorded=backend)
+        found = load(self.options, env=env, cwd=root.directory, of_folder=True, recorded=backend)
         if found.token_is_trusted or same_server(root.url, self.named):
             return found
         inherited = self._runs_terraform or is_vouched_for(root.url, env)
@@ -107,7 +107,7 @@ class Servers:
     def siblings(self, roots: Iterable[Root]) -> tuple[str, dict[Address, str]]:
         """Return the repository's ID, and the recorded directory of each of its states."""
         wanted = [(root, root.address) for root in roots if root.address]
-        repositories, found = Counter[str](), {}
+        repositories, found = Counter[str](), dict[Address, str]()
         for numbers in self._groups(wanted):
             root, first = wanted[numbers[0]]
             states = [wanted[number][1].state for number in numbers]

@@ -4,6 +4,7 @@ import subprocess
 
 import pytest
 
+from tests.support.documents import state
 from tests.support.scoped_plans import install_providers
 
 pytestmark = pytest.mark.slow
@@ -17,7 +18,8 @@ def test_every_input_ends_the_skip(repository, service):
     repository.root(
         "app",
         'READ(net)\nvariable "v" { default = 1 }\nR "a" { input = [O.net.used, var.v] }\n'
-        'module "m" { source = "../modules/m" }',
+        'module "m" { source = "../modules/m" }\n'
+        'check "c" {\nassert {\ncondition = var.v < 5\nerror_message = "Large."\n}\n}',
     )
     repository.settle()
     repository.clean()
@@ -33,6 +35,7 @@ def test_every_input_ends_the_skip(repository, service):
         ("modules/m/data.txt", "one", "two"),
         ("modules/m/main.tf", '"a"', '"b"'),
         ("app/main.tf", "default = 1", "default = 2"),
+        ("app/main.tf", "< 5", "< 6"),
     ]:
         repository.edit(name, old, new)
         assert "input changed" in reason()
@@ -62,7 +65,8 @@ def test_roots_that_are_never_skipped(repository):
     repository.root("unlocked", 'resource "random_pet" "a" {}')
     repository.root(
         "foreign",
-        'R "a" {}\ndata "terraform_remote_state" "a" {\nbackend = "local"\nconfig = { path = "s" }\n}',
+        'R "a" {}\ndata "terraform_remote_state" "a" {\nbackend = "local"\n'
+        'config = { path = "s" }\n}',
     )
     repository.write("foreign/s", '{"version": 4, "serial": 1, "lineage": "a", "outputs": {}}')
     repository.write(".kl.toml", 'assume_unchanged = ["*"]')
@@ -134,3 +138,14 @@ def test_verify_drops_a_contradicted_receipt(repository):
     done = client.attempt("plan", "-recursive", "-changed", "-verify")
     assert (done.exit_code, "differs from the full plan" in done.out) == (1, True), done
     assert repository.listed("-changed")["app"]["action"] == "plan"
+
+
+def test_slices_of_one_state_are_skipped_separately(repository, service):
+    whole = service.backend(f"{repository.prefix}/big")
+    assert whole.post(state(1)).is_success
+    for name in "ab":
+        address = whole.slice(name, f"terraform_data.{name}").address
+        repository.root(name, f'R "{name}" {{ input = 1 }}', address)
+    repository.settle()
+    repository.edit("a/main.tf", "1", "2")
+    assert repository.apply().planned == repository.plan().planned == {"a"}
