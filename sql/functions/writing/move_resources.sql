@@ -21,6 +21,20 @@ declare
     v_target     jsonb;
     v_preview    jsonb;
 begin
+    if v_from.id <> v_to.id
+        and not kl_internal.may('state:read', v_from.environment_id, v_from.name)
+        and exists (
+            select
+            from unnest(kl_internal.caller_grants()) as g
+            where kl_internal.includes(g.permissions, 'state:read')
+                and kl_internal.covers_state(g, v_to.environment_id, v_to.name)
+        )
+    then
+        raise exception using
+            errcode = 'KL102', detail = '{"permission": "state:read"}',
+            message = 'a move into a state that the caller can read needs the permission '
+                'state:read for the source, too';
+    end if;
     v_preview := jsonb_build_object(
         'objects', (
             select jsonb_agg(
