@@ -33,7 +33,8 @@ def backend(server):
 def document(serial, value, *, output=False, **fields):
     """Return a state with a value that is given as JSON."""
     one = instance({"id": "id-1", "big": "VALUE", "copy": "a-secret"}, **fields)
-    kind = "string" if value[0] == '"' else ["list", ["map", "number"]]  # unchecked if too deep
+    element = "string" if value.startswith('["') else ["map", "number"]
+    kind = "string" if value[0] == '"' else ["list", element]  # unchecked if too deep
     outputs = {"o": {"value": "VALUE", "type": kind}} if output else {}
     whole = state(serial, resource("a", one), outputs=outputs)
     return json.dumps(whole).replace('"VALUE"', value).encode()

@@ -73,7 +73,7 @@ exception
             case
                 when p.no % 2 = 0 then p.part
                 else regexp_replace(
-                    p.part, '-?[\d.]+[eE][-+]?\d{4,}|-?\d{250}[-+\d.eE]*', '"\&"', 'g'
+                    p.part, '-?[\d.]+[eE][-+]?\d{4,}|-?[\d.]{250}[-+\d.eE]*', '"\&"', 'g'
                 )
             end,
             '"' order by p.no
