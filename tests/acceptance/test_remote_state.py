@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.support.documents import state
+from tests.support.documents import output, state
+from tests.support.scoped_plans import run
 
 pytestmark = pytest.mark.opentofu
 
@@ -58,3 +59,43 @@ def test_sensitive_outputs_are_masked_in_the_reader(service, backend, terraform,
         )
     )
     assert ("made-up" in shown, "arn:aws:ecs:eu-central-1:1:app" in shown) == (False, True)
+
+
+_SOURCE = """
+data "terraform_remote_state" "db" {
+  backend = "http"
+  config  = { address = %s }
+}
+"""
+_SCOPED = """
+resource "terraform_data" "url" { input = "%s" }
+resource "terraform_data" "app" { input = data.terraform_remote_state.db.outputs.password }
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("scope", "address"),
+    [
+        ("-changed", '"URL"'),
+        ("-f app.tf", 'sensitive("URL")'),
+        ("-f app.tf", "terraform_data.url.output"),
+    ],
+    ids=["changed", "sensitive", "read during apply"],
+)
+def test_a_scoped_apply_masks_what_it_reads(service, backend, terraform, scope, address):
+    """kl cannot record the last two addresses, and the apply does not store the data source."""
+    source = service.backend()
+    source.post(state(outputs={"password": output("made-up-password", sensitive=True)}))
+    terraform.write('resource "terraform_data" "idle" {}', "idle.tf")
+    terraform.apply()
+    if scope == "-changed":
+        run(terraform, "plan -changed")
+    terraform.write(_SOURCE % address.replace("URL", source.address))
+    terraform.write(_SCOPED % source.address, "app.tf")
+    assert "native-slice: applying" in run(terraform, f"apply -auto-approve {scope}").err
+    stored = backend.get().text
+    assert "made-up" in stored
+    assert ('"type":"terraform_remote_state"' in stored) == (scope == "-changed")
+    query = "select attributes from kl.resources where state_name = %(name)s"
+    assert "made-up" not in str(backend.rows(query))

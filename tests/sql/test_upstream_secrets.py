@@ -202,14 +202,22 @@ def test_states_that_read_each_other(database):
     assert shown(database) == [MASKED]
 
 
-def test_a_name_means_one_environment(database):
+def new_place(database):
     rows(database, "select kl.create_workspace('w')")
     rows(database, "select kl.create_environment('w', 'e')")
-    [(place,)] = rows(
+    return place_of(database, "e.name = 'e'")
+
+
+def place_of(database, condition):
+    return rows(
         database,
         "select w.public_id || '/' || e.public_id from kl_internal.environments as e"
-        " join kl_internal.workspaces as w on w.id = e.workspace_id where e.name = 'e'",
-    )
+        f" join kl_internal.workspaces as w on w.id = e.workspace_id where {condition}",
+    )[0][0]
+
+
+def test_a_name_means_one_environment(database):
+    place = new_place(database)
     put(database, f"{place}/db", upstream())
     put(database, "app", reader())
     assert shown(database) == [CLEAR]
@@ -240,22 +248,53 @@ def test_a_resource_that_moved_to_another_state(database):
     assert shown(database, "other") == [MASKED, {"renamed": MASK}]
 
 
-@pytest.mark.parametrize("order", [("db", "app"), ("app", "db")], ids="-".join)
-def test_concurrent_writes_see_each_other(database, order):
-    documents = {"db": upstream(2), "app": reader(2)}
-    for name in order:
-        put(database, name, state(1))
+def write_together(database, documents, lock="resource_cache in share"):
+    """Start writes in order, and stop each at a table's lock. Return what they all waited for."""
     waiting = (
-        "select from pg_stat_activity"
+        "select wait_event from pg_stat_activity"
         " where datname = current_database() and wait_event_type = 'Lock'"
     )
     with ThreadPoolExecutor() as pool, database.connect("postgres") as gate, gate.transaction():
-        # Each write stops shortly before its commit.
-        gate.execute("lock kl_internal.resource_cache in share mode")
+        gate.execute(f"lock kl_internal.{lock} mode")
         writes = []
-        for name in order:
-            writes.append(pool.submit(put, database, name, documents[name]))
+        for name, document in documents:
+            writes.append(pool.submit(put, database, name, document))
             wait_for(lambda: len(rows(database, waiting)) == len(writes))
+        events = sorted(event for (event,) in rows(database, waiting))
     for write in writes:
         write.result()
+    return events
+
+
+@pytest.mark.parametrize("has_prefix", [False, True])
+@pytest.mark.parametrize("order", [("db", "app"), ("app", "db")], ids="-".join)
+def test_concurrent_writes_see_each_other(database, order, has_prefix):
+    prefix = place_of(database, "e.is_default") + "/" if has_prefix else ""
+    documents = {"db": upstream(2), "app": reader(2, name=f"{prefix}db")}
+    for name in order:
+        put(database, name, state(1))
+    write_together(database, [(name, documents[name]) for name in order])
     assert shown(database) == [MASKED]
+
+
+def test_a_write_does_not_wait_for_its_namesake_in_another_environment(database):
+    new_place(database)
+    # Two random IDs could share a lock.
+    rows(database, "update kl_internal.environments set public_id = 'env_' || name returning id")
+    names = "db", place_of(database, "e.name = 'e'") + "/db"
+    documents = [(name, upstream()) for name in names]
+    assert write_together(database, documents) == ["relation", "relation"]
+
+
+def test_a_deadlock_between_states_that_read_each_other_fails_no_write(database):
+    for name, other in ("db", "app"), ("app", "db"):
+        put(database, name, upstream(1, f"old value of {name}", remote_state(other)))
+    documents = [
+        ("db", upstream(2, SECRET, remote_state("app"), app(NEXT))),
+        ("app", upstream(2, NEXT, remote_state("db"), app(SECRET))),
+    ]
+    # Both stop after they have locked their upstream, and before they lock their own secrets.
+    write_together(database, documents, "output_secrets in access exclusive")
+    assert (shown(database), shown(database, "db")) == ([MASKED], [MASKED])
+    deadlocks = "select deadlocks from pg_stat_database where datname = current_database()"
+    wait_for(lambda: rows(database, deadlocks) != [(0,)])

@@ -50,6 +50,7 @@ begin
         perform kl_internal.refuse_takeover(p_state_id, p_slice, v_outside.made);
         v_changes.skipped := v_outside.skipped;
         v_changes := kl_internal.keep_clashing(v_row, v_changes);
+        perform kl_internal.find_upstreams(p_state_id, '{}');  -- also of data sources that go now
         delete from kl_internal.staged_objects as s
         where s.xact = pg_current_xact_id()
             and not p_slice.writes @> kl_internal.object_path(s.address, s.deposed)

@@ -3,7 +3,8 @@
 -- A write searches its new objects for all secrets, and a new secret is searched for in all stored
 -- objects. A lock on the upstream's name makes sure that one of the two sees the other.
 
--- Record the states that these objects read, if they are terraform_remote_state data sources.
+-- Record the states that these objects and the staged ones read, if they are terraform_remote_state
+-- data sources.
 create or replace function kl_internal.find_upstreams(p_state_id uuid, p_ids bigint[])
 returns void
 language plpgsql volatile
@@ -14,8 +15,15 @@ begin
         d.document #>> '{attributes,config,value,address}',
         d.document #>> '{attributes,config,address}'
     ))))
-    from unnest(p_ids) as i (id)
-    cross join lateral kl_internal.object_of(p_state_id, i.id) as o
+    from (
+        select o.address, o.body
+        from unnest(p_ids) as i (id)
+        cross join lateral kl_internal.object_of(p_state_id, i.id) as o
+        union all
+        select s.address, s.body
+        from kl_internal.staged_objects as s
+        where s.xact = pg_current_xact_id() and kl_internal.is_shared(s.address)
+    ) as o
     cross join lateral kl_internal.projected(o.body) as d (document)
     where not starts_with(o.address, 'output.')
     having count(*) > 0;
@@ -74,7 +82,10 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    perform pg_advisory_xact_lock_shared(kl_internal.secrets_key(u.name))
+    perform pg_advisory_xact_lock_shared(kl_internal.secrets_key(coalesce(
+        nullif(split_part(u.place, '/', 2), ''),
+        (select e.public_id from kl_internal.environments as e where e.is_default)
+    ), u.name))
     from kl_internal.upstreams as u
     where u.state_id = p_state_id;
 end;
@@ -88,17 +99,19 @@ language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
     select kl_internal.lock_upstreams(p_state_id);
-    select pg_advisory_xact_lock(kl_internal.secrets_key(s.name))
+    select pg_advisory_xact_lock(kl_internal.secrets_key(e.public_id, s.name))
     from kl_internal.states as s
+    join kl_internal.environments as e on e.id = s.environment_id
     where s.id = p_state_id;
 $$;
 
--- Names share 1,024 locks, so that a transaction over all states cannot fill the lock table.
-create or replace function kl_internal.secrets_key(p_name text)
+-- States share 1,024 locks, so that a transaction over all states cannot fill the lock table.
+-- With the name alone, all readers that are named like their upstream would deadlock.
+create or replace function kl_internal.secrets_key(p_environment text, p_name text)
 returns bigint
 language sql immutable
 as $$
-    select hashtextextended('kl_internal.output_secrets', hashtext(p_name) & 1023);
+    select hashtextextended('kl_internal.output_secrets', hashtext(p_environment || p_name) & 1023);
 $$;
 
 -- Mark new secrets of a state in all states that read it. The caller has called lock_secrets.
