@@ -35,7 +35,9 @@ begin
         digest := null;
         outputs := null;
         if v_state.encrypted is false and p_outputs then
-            select coalesce(json_object_agg(substr(o.address, length('output.') + 1), o.digest), '{}')
+            select coalesce(
+                json_object_agg(substr(o.address, length('output.') + 1), o.digest), '{}'
+            )
             into outputs
             from kl_internal.open_objects(
                 v_state.id,
