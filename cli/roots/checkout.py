@@ -84,4 +84,4 @@ def _reads_tofu_files(directory: Path) -> bool:
     """Guess without running the binary. A plan checks the guess before it stores a receipt."""
     if name := os.environ.get("KL_IAC_BIN"):
         return "terraform" not in Path(name).name
-    return any(entry.name.endswith((".tofu", ".tofu.json")) for entry in os.scandir(directory))
+    return any(path.name.endswith((".tofu", ".tofu.json")) for path in directory.iterdir())
