@@ -43,6 +43,10 @@ _WORKSPACES: Final = (
     'with the http backend, terraform.workspace is always "default". Replace it with a variable'
     " before you switch, or Terraform may REPLACE RESOURCES. See docs/migrate.md."
 )
+_UNLINKED: Final = (
+    "secrets from terraform_remote_state stay unmasked where it reads no imported, unencrypted"
+    " state. Before you grant state:view, import that state or see docs/migrate.md. Readers:"
+)
 _AFTER_SWITCH: Final = """
 Before you merge, stop applies and repeat `kl migrate from` for each bucket. Then, in each root
 module, run `terraform init -reconfigure` without -backend-config. The plan must show no changes."""
@@ -134,6 +138,9 @@ def move_in(ctx: click.Context, /, source: str, *, no_history: bool, **options: 
         if reads:
             click.echo("\nThese still read another backend. Its values go stale once you switch:\n")
             print_table(list(reads[0]), [list(row.values()) for row in reads])
+    unlinked = {row["state"] for row in reads if not row.get("linked")}
+    if exposed := [one.state for one in results if one.state in unlinked]:
+        click.echo(f"kl: warning: {_UNLINKED} {escaped(shorten(exposed))}", err=True)
     # Always, because workspaces under an unknown key prefix look like ordinary states.
     workspaces = [name for name in names if split_name(name)[1]]
     affected = f" Workspaces: {escaped(shorten(workspaces))}" if workspaces else ""

@@ -1,5 +1,16 @@
 -- kl migrate looks up the last import of each state.
 create index events_migrate_idx on kl_internal.events (state_id, id) where kind = 'migrate';
 
--- It gets two more columns.
+-- The location that kl migrate imported a state from. Its readers may still name that location.
+alter table kl_internal.states add column origin text;
+
+create index states_origin_idx on kl_internal.states using hash (origin);
+
+update kl_internal.states as s
+set origin = e.detail ->> 'origin'
+from kl_internal.events as e
+where e.state_id = s.id and e.kind = 'migrate';
+
+-- They get more columns.
 drop function if exists kl.migration_status(text, text);
+drop function if exists kl.external_state_reads();

@@ -43,6 +43,10 @@ begin
             message = format('locked in Kilolock by %s', v_holder ->> 'Who');
     end if;
 
+    -- Before the write, which masks this state's secrets in the states that read its origin.
+    update kl_internal.states as s
+    set origin = p_origin
+    where s.id = v_state.id and s.origin is distinct from p_origin;
     -- Forced, because the origin's history may contain a forced push.
     select w.* into v_written
     from kl.write_state(
@@ -144,7 +148,14 @@ since. origin: the location that the state was imported from, whatever p_origin 
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.external_state_reads()
-returns table (state text, address text, backend text, location text, workspace text)
+returns table (
+    state     text,
+    address   text,
+    backend   text,
+    location  text,
+    workspace text,
+    linked    boolean
+)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
@@ -154,7 +165,16 @@ begin
     select
         s.name, r.address, r.attributes ->> 'backend',
         coalesce((c.config ->> 'bucket') || '/' || (c.config ->> 'key'), c.config ->> 'path'),
-        r.attributes ->> 'workspace'
+        r.attributes ->> 'workspace',
+        exists (
+            select
+            from kl_internal.objects as o
+            join kl_internal.states as t on t.id = o.state_id
+            join kl_internal.states as u
+                on u.origin = kl_internal.read_location(kl_internal.projected(o.body), t.origin)
+            where o.state_id = r.state_id and o.path = kl_internal.address_path(r.address)
+                and o.closed_no is null and not (kl_internal.current_version(u.id)).encrypted
+        )
     from kl.resources as r
     join kl.list_states() as s on s.state_id = r.state_id
     cross join coalesce(r.attributes #> '{config,value}', r.attributes -> 'config') as c (config)
@@ -167,5 +187,66 @@ $$;
 comment on function kl.external_state_reads() is
 'List the terraform_remote_state data sources that are not known to read from Kilolock.
 
-After a migration they return stale values. location: BUCKET/KEY, or a path.
+After a migration they return stale values. location: BUCKET/KEY, or a path. linked: an
+unencrypted state was imported from there, so its sensitive outputs are masked in this reader.
 Raises: KL101, KL102.';
+
+-- The location that a terraform_remote_state of the s3 or local backend reads, as an import records
+-- it. A relative path begins in the root module, which is assumed to contain the reader's own file,
+-- p_origin. Null if the location is unknown.
+create or replace function kl_internal.read_location(p_document jsonb, p_origin text)
+returns text
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select case p_document #>> '{attributes,backend}'
+        when 's3' then 's3://' || (c.config ->> 'bucket') || case c.workspace
+            when 'default' then '/' || (c.config ->> 'key')
+            else kl_internal.clean_path(
+                coalesce(c.config ->> 'workspace_key_prefix', 'env:') || '/' || c.workspace || '/'
+                    || (c.config ->> 'key')
+            )
+        end
+        when 'local' then kl_internal.clean_path(case
+            when starts_with(l.path, '/') then l.path
+            when starts_with(p_origin, '/')
+                then regexp_replace(p_origin, '(/terraform\.tfstate\.d/[^/]+)?/[^/]+$', '/')
+                    || l.path
+        end)
+    end
+    from (
+        select
+            coalesce(
+                p_document #> '{attributes,config,value}', p_document #> '{attributes,config}'
+            ),
+            coalesce(nullif(p_document #>> '{attributes,workspace}', ''), 'default')
+    ) as c (config, workspace)
+    cross join lateral (
+        select case c.workspace
+            when 'default' then coalesce(c.config ->> 'path', 'terraform.tfstate')
+            else coalesce(c.config ->> 'workspace_dir', 'terraform.tfstate.d') || '/'
+                || c.workspace || '/terraform.tfstate'
+        end
+    ) as l (path);
+$$;
+
+-- A path with a leading slash, and without empty, "." and ".." parts.
+create or replace function kl_internal.clean_path(p_path text)
+returns text
+language plpgsql immutable strict
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_parts text[] := '{}';
+    v_part  text;
+begin
+    foreach v_part in array string_to_array(p_path, '/') loop
+        if v_part = '..' then
+            v_parts := v_parts[:cardinality(v_parts) - 1];
+        elsif v_part not in ('', '.') then
+            v_parts := v_parts || v_part;
+        end if;
+    end loop;
+    return '/' || array_to_string(v_parts, '/');
+end;
+$$;

@@ -2,6 +2,8 @@
 -- mark, as if Terraform had kept it. So it outlasts the upstream's history, and follows moves.
 -- A write searches its new objects for all secrets, and a new secret is searched for in all stored
 -- objects. A lock on the upstream's name makes sure that one of the two sees the other.
+-- A reader names its upstream by its name, or by the location that it was imported from. No name
+-- looks like a location, which has an empty part.
 
 -- Record the states that these objects and the staged ones read, if they are terraform_remote_state
 -- data sources.
@@ -11,10 +13,15 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    perform kl_internal.record_upstreams(p_state_id, array_agg(kl_internal.read_state_url(coalesce(
-        d.document #>> '{attributes,config,value,address}',
-        d.document #>> '{attributes,config,address}'
-    ))))
+    perform kl_internal.record_upstreams(p_state_id, array_agg(coalesce(
+        kl_internal.read_state_url(coalesce(
+            d.document #>> '{attributes,config,value,address}',
+            d.document #>> '{attributes,config,address}'
+        )),
+        kl_internal.read_location(
+            d.document, (select s.origin from kl_internal.states as s where s.id = p_state_id)
+        )
+    )))
     from (
         select o.address, o.body
         from unnest(p_ids) as i (id)
@@ -56,7 +63,11 @@ from kl_internal.upstreams as u
 join kl_internal.states as s on s.name = u.name
 join kl_internal.environments as e on e.id = s.environment_id
 join kl_internal.workspaces as w on w.id = e.workspace_id
-where u.place = w.public_id || '/' || e.public_id || '/' or (u.place = '' and e.is_default);
+where u.place = w.public_id || '/' || e.public_id || '/' or (u.place = '' and e.is_default)
+union all
+select u.state_id, s.id, s.environment_id
+from kl_internal.upstreams as u
+join kl_internal.states as s on s.origin = u.name;
 
 -- The secrets of all states that a state reads. None is added until the transaction ends.
 create or replace function kl_internal.upstream_secrets(p_state_id uuid)
@@ -83,11 +94,13 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     perform pg_advisory_xact_lock_shared(kl_internal.secrets_key(coalesce(
+        case when u.name ~ '(^|/)/' then '' end,  -- a location has no environment
         nullif(split_part(u.place, '/', 2), ''),
         (select e.public_id from kl_internal.environments as e where e.is_default)
     ), u.name))
     from kl_internal.upstreams as u
-    where u.state_id = p_state_id;
+    where u.state_id = p_state_id
+    order by u.name ~ '(^|/)/';  -- names before locations, as in lock_secrets
 end;
 $$;
 
@@ -103,6 +116,9 @@ as $$
     from kl_internal.states as s
     join kl_internal.environments as e on e.id = s.environment_id
     where s.id = p_state_id;
+    select pg_advisory_xact_lock(kl_internal.secrets_key('', s.origin))
+    from kl_internal.states as s
+    where s.id = p_state_id and s.origin is not null;
 $$;
 
 -- States share 1,024 locks, so that a transaction over all states cannot fill the lock table.
