@@ -24,9 +24,12 @@ from pyengine.refresh.result import Block, Root
 T = TypeVar("T")
 
 _SURROGATES: Final = re.compile(rb"\\\\|\\u[dD][89abAB]..\\u[dD][c-fC-F]..|\\u[dD][89a-fA-F]..")
-_CONFIGURE: Final = "run in the root module: kl provider configure -from ."
+_CONFIGURE: Final = (
+    "run in a root module whose backend is this state: kl provider configure -from ."
+)
 _NEXT_STEP: Final = (
-    "run kl refresh in the root module, or store its arguments there: kl provider configure -from ."
+    "run kl refresh in a root module whose backend is this state, or store its arguments there:"
+    " kl provider configure -from ."
 )
 _UNEVALUATED: Final = Block(problem="the state changed while the blocks were evaluated")
 # Cached with the provider's schema. GetMetadata reports it too, but after that call the AWS

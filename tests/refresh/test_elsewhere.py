@@ -28,9 +28,22 @@ def test_an_empty_configuration_confirms_no_deletion(at: Refreshing) -> None:
     assert (_kept(result), at.instances().keys()) == ({"widget_thing.b": True}, {"a", "b"})
     [warning] = result.warnings
     assert (warning.provider, warning.code) == (PROVIDER, "provider_unconfigured")
-    assert "run kl refresh in the root module" in warning.message
+    assert "in a root module whose backend is this state" in warning.message
     at.configure(PROVIDER, {})
     assert (at.refresh().warnings, at.instances().keys()) == ([], {"a"})
+
+
+def test_an_empty_configuration_replaces_no_open_drift(at: Refreshing) -> None:
+    changed = {"new_state_json": {"id": "a", "size": "2"}}
+    at.provider(provider_schema=REGION, schema=_schema("size"), reads_by_id={"a": changed})
+    at.put(*(widget(name, instance({"id": name, "size": "1"})) for name in "ab"))
+    at.refresh()
+    at.provider(provider_schema=REGION, schema=_schema("size"), reads_by_id={"a": GONE, "b": GONE})
+    at.refresh()
+    assert at.drift() == {"widget_thing.a": ["size"], "widget_thing.b": "deleted"}
+    at.configure(PROVIDER, {})
+    at.refresh()
+    assert at.drift() == {"widget_thing.a": "deleted", "widget_thing.b": "deleted"}
 
 
 def test_an_empty_configuration_changes_no_identity(at: Refreshing) -> None:

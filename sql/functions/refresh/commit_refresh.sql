@@ -55,7 +55,8 @@ begin
         where d.state_id = v_state.id and d.found_no = v_version.version_no
             and (d.before_id in (select unnest(p_upgraded))) is true;  -- keeps the lookup hashed
         perform kl_internal.record_unconfirmed(
-            v_state.id, v_version.version_no, v_run.from_no, v_paths, v_unconfirmed, p_skipped
+            v_state.id, v_version.version_no, v_run.from_no, v_paths, v_unconfirmed, p_doubtful,
+            p_skipped
         );
         perform kl_internal.explain_drift(v_state.id);
         if p_ignore_changes is not null then
@@ -103,8 +104,8 @@ root module, as {"aws_instance.web": ["tags"]}; null keeps the recorded ones.
 With the wrong region or account, a provider reports everything as gone. So an object leaves the
 state only if the same refresh found another one of its type under the same provider address and
 in the same slice, or with p_accept_deletions. All others stay, and are listed as deleted.
-p_doubtful: gone objects that no other object can confirm. p_skipped: objects about which the
-refresh learned nothing.
+p_doubtful: gone objects that no other object can confirm; open drift of kind "changed" stays as it
+is. p_skipped: objects about which the refresh learned nothing.
 
 changes: address, deposed and kind of what changed; kind "settled" is drift that ended; is_kept: it
 is gone, but stays in the state. superseded: how many objects another client has written since; they

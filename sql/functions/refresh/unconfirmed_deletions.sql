@@ -36,13 +36,15 @@ as $$
 $$;
 
 -- List objects as deleted although they stay in the state: their drift has kind "deleted" and an
--- after_id. If a refresh finds such an object again, its drift is what it was before.
+-- after_id. If a refresh finds such an object again, its drift is what it was before. A doubtful
+-- deletion does not replace drift of kind "changed": the provider may have read another account.
 create or replace function kl_internal.record_unconfirmed(
     p_state_id   uuid,
     p_version_no bigint,
     p_from_no    bigint,
     p_paths      kl_internal.paths,
     p_unconfirmed bigint[],
+    p_doubtful   bigint[],
     p_skipped    bigint[]
 )
 returns void
@@ -106,6 +108,7 @@ begin
         from unconfirmed as m
         where d.open_state = p_state_id and d.path = m.path and d.after_id = m.id
             and d.kind <> 'deleted'
+            and (d.kind <> 'changed' or m.id not in (select unnest(p_doubtful)))
     )
     insert into kl_internal.drift (
         state_id, path, address, deposed, kind, before_id, after_id, found_no
