@@ -162,3 +162,19 @@ def test_one_grant_must_allow_the_whole_request(newest_cluster):
         assert allowed("mine") == [200] * 5
         assert allowed("read") == [200] + [403] * 4
         assert allowed("outputs") == [403] * 5
+
+
+def test_a_move_to_another_state_names_what_stays_behind(backend):
+    def warnings(**target):
+        moves = [{"address": ADDRESS, "to": "x_group.web"}]
+        moved = backend.server.call("move_resources", state=backend.name, moves=moves, **target)
+        return "\n".join(moved["preview"]["warnings"])
+
+    elsewhere = {"to_state": f"{backend.name}-target", "create": True}
+    push(backend, 1, {}, "import")
+    assert "drift" not in warnings(**elsewhere)
+    ignore(backend, "*", "tags")
+    push(backend, 2, {"size": 2})
+    assert warnings() == ""
+    assert "drift of 1 of the objects" in warnings(**elsewhere)
+    assert "drift rules and stored provider configurations stay" in warnings(**elsewhere)

@@ -83,6 +83,7 @@ begin
         'to_state', v_target #> '{preview,state}',
         'to_conflicts', v_target #> '{preview,conflicts}',
         'warnings', (v_preview -> 'warnings') || (v_target #> '{preview,warnings}')
+            || kl_internal.left_behind(v_from.id, v_moved.ids)
     );
     return kl_internal.finish_operation(v_from, 'move', v_moved.ids, p_apply, v_preview)
         || jsonb_build_object(
@@ -101,6 +102,29 @@ All are made at once, and never overwrite anything. Dependencies that name what 
 address; in another state they cannot follow. Without p_apply this only says what would happen, and
 the permission state:read is enough. p_create: create p_to_state if it does not exist.
 Locks: state rows. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL203, KL206, KL301, KL303.';
+
+-- Warnings about what does not follow objects into another state.
+create or replace function kl_internal.left_behind(p_state_id uuid, p_ids bigint[])
+returns jsonb
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select to_jsonb(array(
+        select format(
+            'the open drift of %s of the objects does not move, and leaves kl drift; '
+                'terraform plan still shows what differs from the configuration',
+            count(*)
+        )
+        from kl_internal.drift as d
+        where d.open_state = p_state_id and d.kind in ('changed', 'deleted')
+            and (d.after_id in (select unnest(p_ids))) is true  -- keeps the lookup hashed
+        having count(*) > 0
+        union all
+        select 'drift rules and stored provider configurations stay in the source state'
+        where exists (select from kl_internal.drift_rules as r where r.state_id = p_state_id)
+            or exists (select from kl_internal.provider_configs as c where c.state_id = p_state_id)
+    ));
+$$;
 
 -- Always in the same order, so that two moves never wait for each other.
 create or replace function kl_internal.lock_two_states(
