@@ -140,10 +140,10 @@ def _combinations(
     ]
 
 
-def describe_grants(grants: Sequence[Mapping[str, Any]], everywhere: str) -> str:
-    """Return the grants of a token or rule for a listing. everywhere: for no environment."""
+def describe_grants(grants: Sequence[Mapping[str, Any]]) -> str:
+    """Return the grants of a token or rule for a listing."""
     return "  +  ".join(
-        f"{grant['environment'] or everywhere}  {','.join(grant['permissions'])}"
+        f"{grant['environment'] or 'all environments'}  {','.join(grant['permissions'])}"
         f"  {grant['state_prefix'] or '*'}{'?slice=' + grant['slice'] if grant['slice'] else ''}"
         for grant in grants
     )
@@ -200,7 +200,7 @@ def list_tokens(context: click.Context, *, as_json: bool) -> None:
                 status += f" (unproven: {identity['username']})"
         print_line(
             f"{item['token_id']}  {item['hint']}...  {item['name']}"
-            f"  {describe_grants(item['grants'], 'everywhere')}  {status}"
+            f"  {describe_grants(item['grants'])}  {status}"
         )
 
 

@@ -115,7 +115,7 @@ def list_rules(context: click.Context, *, as_json: bool) -> None:
         claims = ",".join(f"{name}={value}" for name, value in item["claims"].items())
         print_line(
             f"{item['name']}  {'people' if item['scopes'] else 'jobs'}  {item['issuer']}  {claims}"
-            f"  {describe_grants(item['grants'], 'all environments')}"
+            f"  {describe_grants(item['grants'])}"
         )
 
 

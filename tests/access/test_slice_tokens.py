@@ -36,7 +36,9 @@ def test_it_locks_reads_and_writes_its_slice(backend, send, kld):
     assert send("UNLOCK", lock_info("a")).is_success
     assert len(backend.get().json()["resources"]) == 3
     assert send("GET", version="v1").status_code == 403
-    assert "*?slice=mine" in kld("token", "list")
+    listed = kld("token", "list")
+    assert "*?slice=mine" in listed
+    assert "  all environments  " in listed
 
 
 @pytest.mark.parametrize("key", [0, 1])
