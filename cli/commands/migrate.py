@@ -137,7 +137,8 @@ def move_in(ctx: click.Context, /, source: str, *, no_history: bool, **options: 
             click.echo(_BACKEND.format(name=escaped(names[0]), address=addresses[names[0]]))
         if reads:
             click.echo("\nThese still read another backend. Its values go stale once you switch:\n")
-            print_table(list(reads[0]), [list(row.values()) for row in reads])
+            rows = [row | {"linked": "yes" if row.get("linked") else "no"} for row in reads]
+            print_table(list(rows[0]), [list(row.values()) for row in rows])
     unlinked = {row["state"] for row in reads if not row.get("linked")}
     if exposed := [one.state for one in results if one.state in unlinked]:
         click.echo(f"kl: warning: {_UNLINKED} {escaped(shorten(exposed))}", err=True)

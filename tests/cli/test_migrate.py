@@ -242,7 +242,7 @@ def test_the_report_says_what_to_do_next(kl, service, name):
     done = kl("migrate", "from", "old", f"-prefix={name}", f"-state-url={service.url}")
     assert f'      unlock_address = "{service.url}/v1/states/{name}/app@prod"' in done.lines
     assert [line.split()[1:] for line in done.lines if line.startswith(name)] == [
-        ["data.terraform_remote_state.stale", "s3", "b/net.tfstate", "-"]
+        ["data.terraform_remote_state.stale", "s3", "b/net.tfstate", "-", "no"]
     ]
     assert f"[1/1] {name}/app@prod: imported, 1 version\n" in done.err
     assert "terraform.workspace" in done.err

@@ -13,6 +13,7 @@ from tests.support.service import running_server
 
 pytestmark = pytest.mark.slow
 
+WITH_IMPORTS = "30bbc72"
 MARKED = [[{"type": "get_attr", "value": "password"}]]
 CASES = ("renamed", "moved", "rolled-back", "scrubbed", "restamped", "taken-along", "read")
 LARGE = state(1, resource("a", instance({"id": "large", "content": "x" * (5 << 20)})))
@@ -93,3 +94,19 @@ def test_large_objects_are_abbreviated_and_stay_whole(upgrade):
         assert server.backend("large").get().json()["resources"] == LARGE["resources"]
         found = "select s.state_name, v.address from kl.states as s, kl.verify_state(s.state) as v"
         assert server.rows(found) == [("mistyped", "output.o")]
+
+
+def test_readers_that_an_earlier_release_imported_are_masked(cluster, old_database, tmp_path):
+    source = instance({"backend": "local", "config": {"path": "db.tfstate"}})
+    reads = resource("db", source, mode="data", type="terraform_remote_state")
+    (tmp_path / "old").mkdir()
+    (tmp_path / "old/app.tfstate").write_text(json.dumps(state(1, reads, login("a", "read"))))
+    upstream = state(1, outputs={"o": output("hunter2-read", sensitive=True)})
+    (tmp_path / "old/db.tfstate").write_text(json.dumps(upstream))
+    release = Checkout(WITH_IMPORTS, tmp_path)
+    with cluster.clone(old_database(cluster, WITH_IMPORTS)) as database:
+        with release.serving(database) as url:
+            release.run("kl migrate from old -prefix old", tmp_path, KL_STATE_URL=url)
+        assert "hunter2-read" in history(database)
+        asyncio.run(install.migrate(database.conninfo("postgres")))
+        assert "hunter2-read" not in history(database)
