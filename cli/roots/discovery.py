@@ -69,9 +69,19 @@ def discover(top: Path, flags: Sequence[str] = ()) -> Discovery:
                     found.roots.append(root)
         elif text and (_PROVIDER.search(text) or "modules" not in name.split("/")):
             found.uncovered[name] = "no backend"
+    _refuse_shared_data(found.roots)
     modules = {name for name in called if found.uncovered.get(name) == "no backend"}
     found.uncovered = {name: why for name, why in found.uncovered.items() if name not in modules}
     return found
+
+
+def _refuse_shared_data(roots: Sequence[Root]) -> None:
+    """Through a link, one root's `init` would give another its backend address."""
+    first: dict[str, Root] = {}
+    for root in roots:
+        other = first.setdefault(os.path.realpath(root.directory / root.data), root)
+        for one, two in ((root, other), (other, root)) if other is not root else ():
+            one.error = f"it shares its data directory {one.data} with {two.name}; remove the link"
 
 
 def _declarations(
@@ -157,14 +167,23 @@ def _set_addresses(root: Root, written: Mapping[str, Any], declared: str | None)
     root.address = Address.parse(url)
     if root.address is None:
         return "its address is invalid; use http(s)://HOST/v1/states/NAME"
-    if declared:
-        root.overrides = dict.fromkeys(ADDRESS_ARGUMENTS, url)
-        if "/v1/state-unlock/" in str(written.get("unlock_address")):
-            root.overrides["unlock_address"] = url.replace("/v1/states/", "/v1/state-unlock/", 1)
-    elif os.environ.get("TF_HTTP_LOCK_ADDRESS"):  # it is not passed on, but the user wants locks
-        root.overrides = {name: url for name in ADDRESS_ARGUMENTS if not written.get(name)}
+    # TF_HTTP_LOCK_ADDRESS is not passed on, but the user wants locks.
+    if declared or os.environ.get("TF_HTTP_LOCK_ADDRESS"):
+        root.overrides = {"address": url} if declared else {}
+        for name in ADDRESS_ARGUMENTS[1:]:
+            if declared or not written.get(name):
+                model = written.get(name) or os.environ.get(f"TF_HTTP_{name.upper()}")
+                root.overrides[name] = _lock_address(url, str(model))
     root.backend = {k: v for k, v in written.items() if v is not UNKNOWN and v} | root.overrides
     for name in ADDRESS_ARGUMENTS[1:]:
         if name in root.backend and Address.of_lock(root.backend[name]) != root.address:
             return f"its {name} names another server, state or slice than its address"
     return None
+
+
+def _lock_address(url: str, model: str) -> str:
+    """Return a state's lock address in the form of another, which suits the backend's methods."""
+    if "/v1/state-unlock/" in model:
+        return url.replace("/v1/states/", "/v1/state-unlock/", 1)
+    path, mark, query = url.partition("?")
+    return f"{path}/lock{mark}{query}" if model.partition("?")[0].endswith("/lock") else url

@@ -142,6 +142,38 @@ def test_mistakes_in_the_project_file(tmp_path, text, error):
         found_in(tmp_path, {"main.tf": BACKEND, ".kl.toml": text})
 
 
+@pytest.mark.parametrize(
+    ("form", "expected"),
+    [
+        ("states/old/lock", "states/new/lock?slice=a"),
+        ("state-unlock/old", "state-unlock/new?slice=a"),
+        ("states/old", "states/new?slice=a"),
+    ],
+)
+@pytest.mark.parametrize("is_inherited", [False, True])
+def test_an_unlock_address_keeps_its_form(tmp_path, monkeypatch, form, expected, is_inherited):
+    """The form belongs to unlock_method: a DELETE at the state's own address can delete it."""
+    base = STATES.removesuffix("states/")
+    files = {"main.tf": BACKEND.replace('app"', 'new?slice=a"')}
+    if is_inherited:
+        monkeypatch.setenv("TF_HTTP_LOCK_ADDRESS", f"{STATES}old")
+        monkeypatch.setenv("TF_HTTP_UNLOCK_ADDRESS", base + form)
+    else:
+        files["main.tf"] = BACKEND.replace('app"', f'old"\nunlock_address = "{base}{form}"')
+        files[".kl.toml"] = '[[root]]\naddress = "S/new?slice=a"'
+    (root,) = found_in(tmp_path, files).roots
+    assert (root.error, root.backend["unlock_address"]) == (None, base + expected)
+
+
+def test_roots_cannot_share_a_data_directory(tmp_path):
+    files = {f"{name}/main.tf": BACKEND.replace('app"', f'{name}"') for name in "abc"}
+    found_in(tmp_path, files)
+    (tmp_path / "b/.terraform").symlink_to("../a/.terraform")
+    errors = {root.name: root.error for root in discover(tmp_path).roots}
+    assert ["shares its data directory" in str(errors[name]) for name in "ab"] == [True, True]
+    assert errors["c"] is None
+
+
 def test_declarations_above_the_directory_count(tmp_path):
     declared = (
         '[[root]]\ndirectory = "a/b"\naddress = "S/x"\nvariables = { n = 0.10, l = ["${a}"] }'
