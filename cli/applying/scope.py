@@ -53,6 +53,9 @@ def apply_request(
         raise KilolockError("invalid_request", planned.objection)
     if not last.needs_apply:
         return end_unapplied("committed", None), planned
+    if root.binary.interrupts:  # Terraform has finished the plan regardless
+        end_unapplied("aborted", "the plan was interrupted")
+        raise KeyboardInterrupt
     if planned.objection:
         print_notice(f"warning: {planned.objection}, or answer yes")
     if not approve(planned):

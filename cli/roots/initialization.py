@@ -82,6 +82,8 @@ def _run(
         code = binary.run(
             args, None, {"TF_CLI_ARGS": None} | variables, stdout=file, stderr=subprocess.STDOUT
         )
+        if binary.interrupts:  # init heeds them only while it downloads
+            raise KeyboardInterrupt
         file.seek(0)
         return code, file.read()
 

@@ -75,7 +75,6 @@ class Jobs:
             if self._is_prompting:
                 raise KeyboardInterrupt
 
-        self._interrupt = interrupt
         before = {n: signal.signal(n, interrupt) for n in (signal.SIGINT, signal.SIGTERM)}
         try:
             yield
@@ -103,8 +102,6 @@ class Jobs:
 
     def wait(self) -> list[tuple[Root, Outcome]]:
         """Print and ask until at least one job has ended. Return those that have."""
-        # A request to the server resets this handler.
-        signal.signal(signal.SIGTERM, self._interrupt)
         ended: list[tuple[Root, Outcome]] = []
         while not ended:
             active = [job for job in self._jobs if not job.is_done]

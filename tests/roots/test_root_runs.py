@@ -145,6 +145,22 @@ def test_sigterm_lets_terraform_end_in_order(repository, service):
     assert "tainted" in json.dumps(service.backend(f"{repository.prefix}/a").get().json())
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["init", "plan"])
+def test_nothing_is_applied_after_an_interrupt_that_terraform_misses(repository, service, command):
+    repository.root("a", 'output "v" { value = 1 }')
+    wrapper, log = (repository.terraform.folder / name for name in ("late", "late.log"))
+    wrapper.write_text(
+        f'#!/bin/sh\necho $1 >>{log}\n{" ".join(repository.terraform.program)} "$@"\ncode=$?\n'
+        f"test $1 = {command} && kill -INT $PPID\nexit $code\n"
+    )
+    wrapper.chmod(0o755)
+    client = repository.client(KL_IAC_BIN=str(wrapper))
+    done = client.attempt("apply", "-recursive", "-auto-approve")
+    assert (done.exit_code, "it was interrupted" in done.out) == (1, True), done.out
+    assert (log.read_text().split()[-1], stored(service, repository, "a")) == (command, None)
+
+
 def test_the_summary_fits_into_a_comment(tmp_path):
     rows = [f"| create | `terraform_data.größe[{number}]` |  |" for number in range(500)]
     outcomes = {
