@@ -69,7 +69,7 @@ class Planning:
                     )
 
     def _missed(self, root: Root, position: dict[Root, int]) -> Iterator[Root]:
-        for url in self.outcomes[root].urls:
+        for _, url in self.outcomes[root].urls:
             for other in self.repository.writers(Address.parse(url)):
                 has_new = bool(self.outcomes[other].outputs) and other is not root
                 if has_new and position[other] >= self._ended_before[root]:
@@ -77,7 +77,7 @@ class Planning:
 
     def _unaccounted(self, root: Root) -> Iterator[Root]:
         yield from (o for o in self._upstream(root) if self.outcomes[o].status.is_unfinished)
-        for url in self.outcomes[root].urls - {read.url for read in root.reads}:
+        for url in root.unexpected(self.outcomes[root].urls):
             for other in self.repository.writers(Address.parse(url)):
                 found = self.outcomes[other]
                 if other is not root and (found.outputs or found.status.is_unfinished):

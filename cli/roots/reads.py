@@ -72,13 +72,13 @@ def _instances(checkout: Checkout, module: str) -> Iterator[Values]:
             yield Values(checkout, checkout.variables, module, caller)
 
 
-def planned_urls(configuration: Configuration, plan: Plan) -> set[str]:
-    """Return the addresses that Terraform has read during a plan."""
+def planned_urls(configuration: Configuration, plan: Plan) -> set[tuple[Node, str]]:
+    """Return the addresses that Terraform has read during a plan, each with its data source."""
     urls, nodes = set(), reading_blocks(configuration)
-    for values in (values for node in nodes for values in plan.state.values(node)):
+    for node, values in ((each, found) for each in nodes for found in plan.state.values(each)):
         config = values.get("config") or {}
         if config.keys() == {"value", "type"}:  # as a state stores a dynamic value
             config = config["value"] or {}
         if values.get("backend") == "http":
-            urls.add(str(config.get("address")))
+            urls.add((node, str(config.get("address"))))
     return urls

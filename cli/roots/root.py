@@ -6,6 +6,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
 
+from cli.configuration.addresses import Node
 from cli.roots.address import Address
 from cli.roots.checkout import Checkout
 from cli.roots.reads import Read, find_reads
@@ -51,6 +52,10 @@ class Root:
         """Tell whether it may read states that we cannot name."""
         is_unreadable = bool(self.checkout and (self.checkout.problem or self.checkout.unreadable))
         return is_unreadable or any(read.url is UNKNOWN for read in self.reads)
+
+    def unexpected(self, urls: set[tuple[Node, str]]) -> set[str]:
+        """Return what Terraform read without our knowledge, so that any output may be used."""
+        return {url for _, url in urls - {(r.node, r.url) for r in self.reads}}
 
     def recorded_backend(self) -> dict[str, Any] | None:
         """Return what `init` recorded in its data directory, if that is for its own state."""
@@ -103,7 +108,7 @@ class Outcome:
     """The result of one root. Only `outputs` has values.
 
     rows: the changes in Markdown. outputs: those that change; None stands for a value that we
-    cannot read. urls: the stored states that Terraform has read.
+    cannot read. urls: the stored states that Terraform has read, each with its data source.
     could_skip: only data sources keep it from being skipped. refreshed: the row of `kl refresh`.
     """
 
@@ -112,6 +117,6 @@ class Outcome:
     rows: list[str] = field(default_factory=list)
     notices: list[str] = field(default_factory=list)
     outputs: dict[str, Output | None] = field(default_factory=dict)
-    urls: set[str] = field(default_factory=set, repr=False)
+    urls: set[tuple[Node, str]] = field(default_factory=set, repr=False)
     could_skip: bool = False
     refreshed: Any = None

@@ -26,6 +26,7 @@ from cli.configuration.variables import Variables
 from cli.output import shorten
 from cli.planning.changed.receipts import find_full_plan_reason, surroundings_of
 from cli.planning.root_module import RootModule
+from cli.planning.runs import ERRORED
 from cli.roots.address import Address
 from cli.roots.checkout import Checkout
 from cli.roots.reads import reading_blocks
@@ -92,6 +93,8 @@ def read_inputs(
         configuration, variables, binary
     ):
         return Inputs(b"", pins, set(), reason, [], [])
+    if (root.directory / ERRORED).exists():
+        return Inputs(b"", pins, set(), f"an apply could not save, and left {ERRORED}", [], [])
     data = configuration.nodes("data")
     settled = {node for node in data if not _is_listed(node.type, settings.always_plan)}
     others = {node for node in data if not node.key.startswith(PURE)} - {

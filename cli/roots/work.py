@@ -22,6 +22,7 @@ from cli.roots import initialization, skipping
 from cli.roots.address import Address
 from cli.roots.checkout import Checkout
 from cli.roots.jobs import Ask
+from cli.roots.masking import without_secrets
 from cli.roots.opening import open_root
 from cli.roots.preview import PlannedState, UnknownValueError, changed_outputs, preview
 from cli.roots.reads import planned_urls, reading_blocks
@@ -60,7 +61,7 @@ class Job:
                 if sources and (previewed := self._preview(module, sources)):
                     return previewed
             except PlanFailedError as exc:
-                print_output(exc.output)
+                self._print_preview(exc.output)
                 if isinstance(exc, UnknownValueError):
                     return Outcome(
                         Status.WAITING,
@@ -74,6 +75,7 @@ class Job:
                     return self._failed("the plan differs from the full plan")
             except PlanFailedError as exc:
                 print_output(exc.output if planned else b"")
+                self._end_skipping(module)
                 return self._failed("the plan failed")
             outcome = self._conclude(module, planned)
             if planned.objection:
@@ -97,6 +99,8 @@ class Job:
             code, planned = apply_request(
                 module, self.request, _no_input, approve, is_attended=ask is not None
             )
+            if refusal or code:
+                self._end_skipping(module)
             if refusal:
                 return Outcome(Status.NOT_RUN, refusal)
             if planned is None or code:
@@ -120,11 +124,17 @@ class Job:
         initialization.forget(self.root)
         return Outcome(Status.FAILED, detail)
 
+    def _end_skipping(self, module: RootModule) -> None:
+        """Drop a receipt that still matches, or the next run would call the root unchanged."""
+        if self.survey.reasons[self.root] is None:
+            with _unless("forbidden"):
+                module.state.call("drop_receipts", addresses=[])
+
     def _unfinished_upstream(self, module: RootModule, last: Round) -> list[str]:
         """Terraform may have read a state whose address we did not know."""
         return [
             other.name
-            for url in sorted(planned_urls(module.configuration, last.plan))
+            for _, url in sorted(planned_urls(module.configuration, last.plan))
             for other in self.repository.writers(Address.parse(url))
             if other in self.outcomes and self.outcomes[other].status.is_unfinished
         ]
@@ -148,12 +158,16 @@ class Job:
             return Outcome(Status.WAITING, detail) if is_certain else None
         if not (used or is_certain):
             return None
-        print_output(last.output)
+        self._print_preview(last.output)
         names = _names({url: sources[url] for url in used} or sources)
         print_notice(f"this is a preview on the planned outputs of {names}; it cannot be applied")
         outcome = _outcome(module, last)
         outcome.detail += f" (preview after {names})"
         return outcome
+
+    def _print_preview(self, output: bytes) -> None:
+        planned = (each for outcome in self.outcomes.values() for each in outcome.outputs.values())
+        print_output(without_secrets(output, planned))
 
     def _planned_state(self, source: Source) -> PlannedState:
         address, writers = source.address, source.writers
@@ -182,7 +196,7 @@ class Job:
         may_write = planned.strategy.outline.may_write and not module.state.has_slice_token
         if may_write:
             place = recorded_path(root.directory, self.repository.top)
-            with _unless_missing():
+            with _unless("state_not_found"):
                 module.state.call(
                     "record_root",
                     repository=self.repository.id,
@@ -190,8 +204,7 @@ class Job:
                     slice=module.state.slice_name,
                 )
         if self.reason is None and planned.last.needs_apply:
-            if may_write:
-                module.state.call("drop_receipts", addresses=[])
+            self._end_skipping(module)
             print_notice("verify: it has changes, although -changed would have skipped it")
             if root not in self.survey.relying:
                 outcome.status, outcome.detail = (
@@ -224,7 +237,7 @@ class Job:
             or skipping.find_hidden_input(checkout, after, module, whole, last.plan)
         ):
             return obstacle
-        if not outcome.urls <= {read.url for read in root.reads}:
+        if root.unexpected(outcome.urls):
             return f"{module.binary.name} read another state than kl expected"
         if whole.reason:
             outcome.could_skip = True
@@ -275,9 +288,9 @@ def _no_input(_name: str, _description: str, _is_secret: bool) -> None:
 
 
 @contextmanager
-def _unless_missing() -> Iterator[None]:
+def _unless(code: str) -> Iterator[None]:
     try:
         yield
     except KilolockError as exc:
-        if exc.code != "state_not_found":
+        if exc.code != code:
             raise

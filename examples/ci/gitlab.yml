@@ -24,6 +24,7 @@ plan:
   artifacts:
     expose_as: plan
     paths: [plan.md]
+    when: always # the summary names the roots that failed
 
 apply:
   rules:

@@ -96,6 +96,7 @@ def test_preview_equals_the_apply(repository, service):
     assert done.table["edge"] == ("changes", "1 to update (preview after app)")
     assert "kl_preview" not in done.out
     assert "secret-" not in planned.read_text()
+    assert "secret-two" not in done.out + done.err
     assert not list(repository.top.glob("*/.terraform/kl/run-*"))
     repository.apply(f"-summary {applied}")
     assert summarized(planned) == summarized(applied)
@@ -135,3 +136,16 @@ def test_readers_that_fail_or_wait(repository):
         "it needs a value that is known only after the apply of net",
     )
     assert (done.table["last"], "last" in done.planned) == (("waiting", "keys is waiting"), False)
+
+
+def test_a_downloaded_module_reads_another_output_of_a_known_state(repository):
+    repository.root("net", 'output "a" { value = "a" }\noutput "b" { value = "one" }')
+    repository.write(".source/main.tf", 'READ(net)\nR "b" { input = O.net.b }')
+    repository.root(
+        "app",
+        f'READ(net)\nR "a" {{ input = O.net.a }}\n'
+        f'module "m" {{ source = "{repository.top}/.source" }}',
+    )
+    repository.apply()
+    repository.edit("net/main.tf", "one", "two")
+    assert repository.plan().results == {"net": "changes", "app": "waiting"}

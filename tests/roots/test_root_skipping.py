@@ -46,6 +46,10 @@ def test_every_input_ends_the_skip(repository, service):
     assert "input changed" in reason(AWS_REGION="eu-west-3")
     assert reason(TF_VAR_other="2") == "unchanged"
 
+    (repository.top / "app/errored.tfstate").touch()
+    assert "errored.tfstate" in reason()
+    (repository.top / "app/errored.tfstate").unlink()
+
     repository.edit("net/main.tf", '"a"', '"b"')
     assert repository.listed("-changed")["app"]["action"] == "maybe"
     assert repository.plan().planned == repository.apply().planned == {"net"}
@@ -119,6 +123,30 @@ def test_assumed_data_sources_and_verify(repository):
     done = repository.plan()
     assert (done.planned, "1 root skipped by relying on" in done.err) == (set(), True)
     assert repository.plan("-verify").runs == {"app": ["plan", "plan"]}
+
+
+@pytest.mark.parametrize("command", ["plan -verify", "apply -auto-approve"])
+def test_a_root_that_failed_despite_its_receipt_is_not_skipped(repository, command):
+    install_providers(repository.terraform, "null")
+    repository.root("net", 'R "a" { input = 1 }')
+    repository.root("app", 'data "null_data_source" "a" {}\nR "a" {}')
+    repository.write(
+        ".kl.toml", 'assume_unchanged = ["null_*"]\n[[root]]\ndirectory = "app"\nafter = ["net"]'
+    )
+    repository.settle()
+    assert repository.listed("-changed -only app")["app"]["action"] == "skip"
+    repository.edit("net/main.tf", "1", "2")
+    wrapper = repository.terraform.folder / "failing" / "terraform"  # as if a data source failed
+    wrapper.parent.mkdir()
+    wrapper.write_text(
+        '#!/bin/sh\ncase "$(pwd) $*" in */app*" plan "*) exit 1;; esac\n'
+        f'exec {" ".join(repository.terraform.program)} "$@"\n'
+    )
+    wrapper.chmod(0o755)
+    client = repository.client(KL_IAC_BIN=str(wrapper))
+    done = client.attempt(*command.split(), "-recursive", "-changed")
+    assert (done.exit_code, "1 failed" in done.out) == (1, True), done
+    assert repository.listed("-changed -only app")["app"]["action"] == "plan"
 
 
 def test_verify_drops_a_contradicted_receipt(repository):
