@@ -143,11 +143,13 @@ class Values:
             value = self._value(first)
         elif _text(first) in ("var", "local") and steps and isinstance(steps[0], str):
             value = self._named(f"{_text(first)}.{steps.pop(0)}")
+        elif _text(first) == "path" and self.configuration:
+            value = {"module": self.configuration.module_path(self.module), "root": "."}
         else:
             value = self.bound.get(_text(first), UNKNOWN)
         for step in steps:
-            if isinstance(value, dict) and isinstance(step, str):
-                value = value.get(step, UNKNOWN)
+            if isinstance(value, dict) and type(step) in (str, int):
+                value = value.get(str(step), UNKNOWN)
             elif isinstance(value, list) and type(step) is int and step < len(value):
                 value = value[step]
             else:
@@ -213,6 +215,10 @@ def _call(function: str, values: list[Value]) -> Value:
         return first
     if function == "merge" and all(isinstance(value, dict) for value in values):
         return {key: inner for value in values for key, inner in value.items()}
+    if function == "coalesce":
+        return next((value for value in values if value not in (None, "")), UNKNOWN)
+    if function == "join" and len(rest) == 1 and isinstance(rest[0], list):
+        return _joined([piece for item in rest[0] for piece in (first, item)][1:])
     if function == "format" and isinstance(first, str):
         texts = re.split(r"%[sdv]", first)
         if len(texts) == len(values) and "%" not in "".join(texts):

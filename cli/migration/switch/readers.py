@@ -7,7 +7,7 @@ The arguments of a module stay, too, because it may have callers in other reposi
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final
 
 from cli.configuration.addresses import Node, parent
@@ -82,10 +82,8 @@ class Reader:
     def _sources(self, checkout: Checkout, root: Values, node: Node) -> Iterator[Source]:
         given = arguments(checkout.module(node.module), node.key)
         is_literal = re.fullmatch(r'"\w+"', given.get("backend", ""))
-        paths = {"path": {"module": checkout.module_path(node.module), "root": "."}}
         for module in _module_instances(checkout, root, node.module):
-            for instance in list(module.instances(given)) or [module]:  # it may be enabled later
-                values = replace(instance, bound={**instance.bound, **paths})
+            for values in list(module.instances(given)) or [module]:  # it may be enabled later
                 backend, config, workspace = (
                     values.of(given.get(name, "null"))
                     for name in ("backend", "config", "workspace")
@@ -145,6 +143,7 @@ class Reader:
             others = {state_url(imports.server, name) for name in imports.statuses} - set(urls)
             if not any(re.fullmatch(_pattern(template), url) for url in others):
                 return [template]
+        # cli.roots.values must be able to evaluate the selector.
         if "workspace" in varying:  # null means the default one
             expressions["workspace"] = f'coalesce({expressions["workspace"]}, "default")'
         selector = ", ".join(expressions[name] for name in varying)
