@@ -1,6 +1,6 @@
 """The table at the end of a run, its Markdown summary, and the output of `-list`."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
@@ -14,6 +14,7 @@ from cli.roots.survey import Survey
 
 _MOST_BYTES: Final = 31_500  # a comment on Bitbucket takes 32,000 characters
 _QUIET: Final = (Status.UNCHANGED, Status.SKIPPED)
+_ROUTINE: Final = (" ", "this token cannot write")  # the lines of -explain are indented
 
 
 def print_outcomes(
@@ -49,7 +50,13 @@ def totals(outcomes: Mapping[Root, Outcome]) -> str:
 
 def notes(repository: Repository, survey: Survey, outcomes: Mapping[Root, Outcome]) -> list[str]:
     """Return what a reader of the table should also know."""
-    found = [*repository.warnings]
+    warned = defaultdict(list)  # a root without changes has no section for its notices
+    for root in (root for root in repository.roots if not outcomes[root].rows):
+        for notice in outcomes[root].notices:
+            if not notice.startswith(_ROUTINE):
+                warned[notice].append(root.name)
+    found = [f"{shorten(names)}: {notice}" for notice, names in warned.items()]
+    found += repository.warnings
     if unknown := [r.name for r in repository.roots if r.has_unknown_reads and not r.error]:
         found.append(f"the order is unknown for {shorten(unknown)}: kl cannot tell what they read")
     if relying := [r for r in survey.relying if outcomes[r].status is Status.SKIPPED]:

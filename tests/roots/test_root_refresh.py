@@ -30,3 +30,16 @@ def test_each_root_is_refreshed_in_its_own_directory(repository):
     assert "address is unknown" in rows["broken"]["error"]
     assert "new has no state yet" in done.err
     assert repository.plan("-only a -only b").table == {"b": ("changes", "1 to create")}
+
+
+@pytest.mark.slow
+def test_the_summary_has_the_warnings_of_unchanged_roots(repository):
+    install_providers(repository.terraform, "local")
+    repository.root("a", 'resource "local_file" "f" {\nfilename = "f"\ncontent = ""\n}')
+    repository.apply()
+    (repository.top / "a/f").unlink()
+    repository.client().attempt("refresh", "-recursive")
+    repository.plan("-explain -summary s.md")
+    _, totals, note = filter(None, (repository.top / "s.md").read_text().splitlines())
+    assert totals == "**1 root: 1 unchanged**"
+    assert "a: a refresh did not find local_file.f" in note
