@@ -8,6 +8,8 @@ from uuid import uuid4
 
 import pytest
 
+from cli.roots.checkout import Checkout
+from cli.roots.reads import find_reads
 from tests.support.documents import encoded, instance, resource, state
 from tests.support.switching import Repository, backend, read, reader, tree, write
 
@@ -129,6 +131,7 @@ def test_root_modules_that_are_left(repository, files, reason):
 def test_partial_backends(repository):
     repository.imported("net")
     write({"net/b.tf": 'terraform {\n  backend "s3" {}\n}', "net/s3.hcl": 'key = "net.tfstate"'})
+    assert "has no file other.hcl" in repository.switch(".", "-backend-config=other.hcl")["net"]
     assert repository.switch(".", "-backend-config=bucket=sw", "-backend-config=s3.hcl") == {}
     assert f'"{repository.url}/net"' in read("net/b.tf")
 
@@ -173,6 +176,55 @@ def test_a_variable_is_not_replaced_by_its_default(repository):
     assert "prod/net, which has not" in repository.switch("dev", exit_code=1)["dev/app/r.tf"]
     assert repository.switch() == {}
     assert f'address = "{repository.url}/${{var.env}}/net"' in read("dev/app/r.tf")
+
+
+LOCAL = """data "terraform_remote_state" "up" {
+  backend = "local"
+  config = { path = "${path.module}/../${var.env}/terraform.tfstate" }
+}"""
+WORKSPACE = "  workspace = var.space\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "space", "form", "expected"),
+    [
+        (reader('"net.tfstate"'), "null", '/net"', "net"),
+        (reader('"a/${var.key}.tfstate"'), "null", '/a/${var.key}"', "a/net"),
+        (reader("var.file"), "null", "}[var.file]", "net"),
+        (reader("var.file", bucket="var.bucket"), "null", "[join(", "net"),
+        (reader('"net.tfstate"', WORKSPACE), "null", "[coalesce(", "net"),
+        (reader('"net.tfstate"', WORKSPACE), '""', "[coalesce(", "net"),
+        (reader('"net.tfstate"', WORKSPACE), '"1"', "[coalesce(", "net@1"),
+        (reader('"net.tfstate"', WORKSPACE), "1", "[coalesce(", "net@1"),
+        (reader("var.file", WORKSPACE, "var.bucket"), '"1"', ", coalesce(", "net@1"),
+        (LOCAL, "null", '["${path.module}', "dev"),
+    ],
+    ids=range(10),
+)
+def test_recursive_evaluates_each_new_address(repository, text, space, form, expected):
+    """Otherwise the reader has no place in the order, and is never skipped."""
+    repository.imported("net")
+    repository.imported("net@1", "env:/1/net.tfstate")
+    repository.imported("a/net")
+    write({"dev/m.tf": "", "dev/terraform.tfstate": encoded(state(1))})
+    repository.run("from", ".")
+    given = {"bucket": "sw", "key": "net", "file": "net.tfstate", "env": "dev"}
+    text += "".join(f'\nvariable "{k}" {{ default = "{v}" }}' for k, v in given.items())
+    write({f"{name}/b.tf": backend(f"{name}.tfstate") for name in ("net", "a/net")})
+    write({"app/r.tf": f'{text}\nvariable "space" {{ default = {space} }}'})
+    assert repository.switch() == {}
+    assert form in read("app/r.tf")
+    (found,) = find_reads(Checkout(Path("app").resolve()))
+    assert found.url == f"{repository.url}/{expected}"
+
+
+def test_a_reader_is_not_said_to_read_what_it_only_may_read(repository):
+    repository.imported("net")
+    write({"net/b.tf": backend("net.tfstate"), "app/r.tf": reader('"net.tfstate"')})
+    write({"far/r.tf": 'variable "b" {}\n' + reader('"net.tfstate"', bucket="var.b")})
+    left = repository.switch("net", exit_code=1)
+    assert left["app/r.tf"] == "it is outside the directory"
+    assert "cannot tell whether it reads a switched state" in left["far/r.tf"]
 
 
 def test_keys_of_workspaces_and_disabled_readers(repository):

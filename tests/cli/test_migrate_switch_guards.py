@@ -91,15 +91,16 @@ def test_a_new_backend_file_is_not_hidden(repository):
     assert Path("terraform.tfstate").exists()
 
 
-def test_a_backup_is_never_replaced(repository, monkeypatch):
+def test_a_backup_is_ignored_and_never_replaced(repository, monkeypatch):
     now = int(time.time())
     write({"m.tf": "", "terraform.tfstate": encoded(state(1))})
-    write({f"terraform.tfstate.{now}.backup": "older"})
+    write({f"terraform.tfstate.{now}.tfstate.backup": "older"})
     repository.run("from", ".")
     monkeypatch.setattr(time, "time", lambda: now)
     repository.switch()
-    backups = {path.read_bytes() for path in Path().glob("terraform.tfstate.*.backup")}
-    assert backups == {b"older", encoded(state(1))}
+    for rule in ("*.tfstate.backup", "*.tfstate.*", "terraform.tfstate*"):  # usual in .gitignore
+        assert {path.read_bytes() for path in Path().glob(rule)} == {b"older", encoded(state(1))}
+    assert "no state files match" in repository.run("from", ".").err
 
 
 def test_a_switched_state_outside_the_selection(repository):

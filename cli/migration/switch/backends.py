@@ -72,6 +72,9 @@ class OldRoot:
         source = Source.of(backend, self.directory, given)
         if missing := source.unknown:
             hint = "" if given.keys() & missing else "; pass it with -backend-config"
+            named = (each for each in backend_config if "=" not in each)
+            if hint and (absent := [f for f in named if not (self.directory / f).is_file()]):
+                hint = f", and its directory has no file {absent[0]} for -backend-config"
             raise LeftError(f"its backend block has no constant {missing[0]}{hint}")
         self.locations = self.imports.workspaces(source)
         if len(blocks) > 1:

@@ -97,7 +97,8 @@ class Switch:
         for file in self.changed:
             file.save()
         for path in self.state_files:
-            names = (f"{path}.{second}.backup" for second in count(int(time.time())))
+            # The usual .gitignore rules match either the start or the end of this name.
+            names = (f"{path}.{second}.tfstate.backup" for second in count(int(time.time())))
             path.rename(next(name for name in names if not os.path.lexists(name)))
 
     def _read_directories(self) -> dict[Path, Checkout]:
@@ -197,7 +198,10 @@ class Switch:
             except LeftError as exc:
                 read = {target.location for target in reader.targets(self._imports)}
                 is_stale = self._is_stale(read if reader.general else None)
-                self._leave(reader.file.path, str(exc), _BLOCK + reader.name, is_stale=is_stale)
+                reason, known = str(exc), {s.location for s in reader.actual if not s.unknown}
+                if is_stale and not known & self._switched:
+                    reason += "; kl cannot tell whether it reads a switched state"
+                self._leave(reader.file.path, reason, _BLOCK + reader.name, is_stale=is_stale)
 
     def _is_stale(self, read: set[str] | None = None) -> bool:
         """Tell whether a reader of some old locations may read a switched state. None: of any."""
