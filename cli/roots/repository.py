@@ -39,7 +39,8 @@ class Repository:
         self.top, self.started_in, self.servers = top, started_in, servers
         found = discover(top, flags)
         if not found.roots:
-            others = "".join(f"; {line}" for line in _uncovered(found.uncovered, (), ()))
+            others = "".join(f"; {line}" for line in _uncovered(found.uncovered, (), (), most=3))
+            others += "; to move them, run kl migrate from and kl migrate switch" * bool(others)
             raise KilolockError(
                 "invalid_request", f"no root module below {top} has a Kilolock backend{others}"
             )
@@ -225,9 +226,14 @@ def _require_matches(flag: str, patterns: Sequence[str], names: Sequence[str]) -
             )
 
 
-def _uncovered(found: dict[str, str], only: Sequence[str], exclude: Sequence[str]) -> list[str]:
+def _uncovered(
+    found: dict[str, str], only: Sequence[str], exclude: Sequence[str], most: int = 0
+) -> list[str]:
     by_reason = defaultdict(list)
     for name, reason in found.items():
         if not _matches(name, exclude) and (not only or _matches(name, only)):
             by_reason[reason].append(name)
-    return [f"not covered ({reason}): {', '.join(names)}" for reason, names in by_reason.items()]
+    return [
+        f"not covered ({reason}): {shorten(names, most or len(names))}"
+        for reason, names in by_reason.items()
+    ]

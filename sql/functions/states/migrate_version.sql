@@ -180,6 +180,18 @@ begin
     cross join coalesce(r.attributes #> '{config,value}', r.attributes -> 'config') as c (config)
     where r.mode = 'data' and r.type = 'terraform_remote_state'
         and kl_internal.read_state_url(c.config ->> 'address') is null
+        -- kl apply -changed stores no data sources, so the old one outlives a switch.
+        and not exists (
+            select
+            from kl_internal.root_reads as n
+            left join kl_internal.slices as p
+                on p.state_id = n.state_id and p.name = coalesce(nullif(n.slice, ''), 'rest')
+            where n.state_id = r.state_id and n.address = r.address and not n.ended
+                and n.version_no >= r.create_version_no
+                and case when p.state_id = r.state_id
+                    then (kl_internal.find_slice(p.state_id, p.name)).writes @> r.path else true
+                end
+        )
     order by s.name, r.address;
 end;
 $$;
