@@ -7,7 +7,6 @@ has its `h1:` checksum, and otherwise downloads it over the copy that another ro
 import fcntl
 import hashlib
 import os
-import platform
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -18,6 +17,7 @@ import platformdirs
 
 from cli.roots.checkout import Checkout
 from cli.roots.skipping import provider_sources
+from pyengine.provider.discovery import os_arch
 from pyengine.provider.lockfile import (
     LOCK_FILE,
     LockedProvider,
@@ -26,7 +26,6 @@ from pyengine.provider.lockfile import (
     write_cache_file,
 )
 
-_ARCHITECTURES: Final = {"x86_64": "amd64", "aarch64": "arm64"}
 _MOST_ADDITIONS: Final = 1000
 
 
@@ -45,7 +44,7 @@ def plugin_cache(checkout: Checkout, data: Path) -> Iterator[dict[str, str]]:
     with (own / "plugins.lock").open("wb") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         locked = _complete_lock_file(directory, own)
-        packages = {cache / source / pin.version / _target(): pin for source, pin in locked.items()}
+        packages = {cache / source / pin.version / os_arch(): pin for source, pin in locked.items()}
         cached = {path: pin.hashes for path, pin in packages.items() if path.is_dir()}
         if any(hashes and package_hash(path, own) not in hashes for path, hashes in cached.items()):
             cache = data / "kl" / "plugins"
@@ -82,10 +81,5 @@ def _complete_lock_file(directory: Path, own: Path) -> dict[str, LockedProvider]
 
 
 def _additions(own: Path, source: str, pin: LockedProvider) -> Path:
-    key = repr((source, pin.version, sorted(pin.hashes), _target()))
+    key = repr((source, pin.version, sorted(pin.hashes), os_arch()))
     return own / "checksums" / hashlib.sha256(key.encode()).hexdigest()
-
-
-def _target() -> str:
-    machine = platform.machine().lower()
-    return f"{platform.system().lower()}_{_ARCHITECTURES.get(machine, machine)}"

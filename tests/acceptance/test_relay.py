@@ -178,6 +178,17 @@ def test_errors_are_terraforms_own(pet):
     assert messages[0] == messages[1]
 
 
+@pytest.mark.opentofu
+def test_the_plugin_decides_about_a_move_to_another_type(pet):
+    """Terraform asks an unconfigured provider. None of ours accepts such a move."""
+    pet.write(
+        'resource "random_uuid" "a" {}\nmoved {\nfrom = random_pet.a\nto = random_uuid.a\n}\n'
+    )
+    own, done = pet.attempt("plan"), relaying(pet).attempt("plan")
+    assert "Unable to Move Resource State" in own.err
+    assert (done.exit_code, was_relayed(done, "random"), done.err.endswith(own.err)) == (1, 1, 1)
+
+
 @pytest.mark.skipif("tofu" not in programs(), reason="tofu is not installed")
 def test_an_encrypted_state_gets_the_whole_schema(backend, tmp_path):
     tofu = Terraform(tmp_path / "root", programs()["tofu"])

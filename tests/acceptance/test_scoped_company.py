@@ -68,26 +68,3 @@ def test_an_edit(prod, request, name, old, new, is_complete):
     left_out = {block_of(address) for address in full.keys() - scoped.keys()}
     assert named(done.err, left_out) == left_out, done.err
     assert (not left_out) == is_complete, left_out
-
-
-def test_a_move_to_another_type_through_the_relay(prod, request):
-    path = prod.folder / "rule.tf"
-    request.addfinalizer(lambda: prod("state", "rm", "aws_security_group_rule.ssh"))
-    request.addfinalizer(path.unlink)
-    common = "security_group_id = aws_security_group.web.id\nfrom_port = 22\nto_port = 22\n"
-    path.write_text(
-        f'resource "aws_security_group_rule" "ssh" {{\n{common}'
-        'type = "ingress"\nprotocol = "tcp"\ncidr_blocks = ["10.0.0.0/8"]\n}\n'
-    )
-    prod.apply(None, "-refresh=false")
-    path.write_text(
-        f'resource "aws_vpc_security_group_ingress_rule" "ssh" {{\n{common}'
-        'ip_protocol = "tcp"\ncidr_ipv4 = "10.0.0.0/8"\n}\n'
-        "moved {\nfrom = aws_security_group_rule.ssh\n"
-        "to = aws_vpc_security_group_ingress_rule.ssh\n}\n"
-    )
-    done = run(prod, "plan -refresh=false -out=whole.plan")
-    prod("plan", "-refresh=false", "-out=full.plan")
-    assert was_relayed(done, "aws")
-    assert "moved from aws_security_group_rule.ssh" in done.out
-    assert shown(kl(prod), "whole.plan") == shown(prod, "full.plan")

@@ -44,6 +44,7 @@ _NEEDS: Final = {
     _Need.SCHEMA: re.compile(r"Get(Provider)?Schema|GetResourceIdentitySchemas"),
     _Need.PROCESS: re.compile(
         r"Validate\w+|PrepareProviderConfig|GetMetadata|GetFunctions|CallFunction|Stop(Provider)?"
+        r"|MoveResourceState"
     ),
     _Need.OWN_PROCESS: re.compile(r"Configure(Provider)?"),
 }
