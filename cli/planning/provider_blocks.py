@@ -36,6 +36,7 @@ from pyengine.codec import ProviderConfig
 from pyengine.errors import KilolockError
 from pyengine.provider.address import REGISTRIES, parse_config_address
 from pyengine.provider.discovery import SearchPath
+from pyengine.provider.lockfile import read_lock_file
 from pyengine.refresh.providers import Providers, RequiredProvider, Session
 from pyengine.refresh.result import Block
 
@@ -98,6 +99,7 @@ def store_blocks(
         session = Session(client)
         required = await session.call(list[RequiredProvider], "required_providers", state=state)
         sources = [source for item in required for source in item.provider.split('"')[1:2]]
+        sources += read_lock_file(root.directory) or ()
         providers = Providers(session, search, os.environ)
         schemas: dict[str, ProviderConfig] = {}
         stored: dict[str, str | None] = {}
@@ -184,7 +186,7 @@ def _readable(root: RootModule) -> Configuration:
 
 
 def _address(root: RootModule, block: _Evaluated, sources: Sequence[str]) -> str:
-    """Return the provider address of a block. sources: how the state names its providers."""
+    """Return the provider address of a block. sources: as state and lock file name them."""
     source = root.configuration.providers.source_of(block.node)
     full = source if source.count("/") > 1 else f"{REGISTRIES[root.binary.is_tofu]}/{source}"
     full = next((each for each in sources if without_default_host(each) == source), full)
