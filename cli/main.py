@@ -27,7 +27,7 @@ _COMMANDS: Final[Mapping[str, tuple[str, str]]] = MappingProxyType(
             "cli.commands.plan",
             "Show what Terraform would change, for some files or everything.",
         ),
-        "apply": ("cli.commands.apply", "Change some files or resources, and nothing else."),
+        "apply": ("cli.commands.apply", "Apply changes, for some files or everything."),
         "show": ("cli.commands.plan", "Show a saved plan."),
         "abort": ("cli.commands.apply", "Stop a running kl apply gracefully."),
         "recover": (

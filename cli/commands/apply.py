@@ -49,11 +49,12 @@ def apply(
     auto_approve: bool,
     **scope: Any,  # noqa: ANN401 - those of scope_options
 ) -> int:
-    """Apply what changed, or some files or resources and nothing else.
+    """Apply a whole configuration, what changed in it, or only what you name.
 
-    kl shows the plan and applies exactly that plan after confirmation. A saved plan needs none.
-    Outputs that also read other resources may be computed afterward, from this checkout.
-    Colleagues can apply other scopes at the same time.
+    Without -changed, -f, -target and -recursive, this is terraform apply. With them, kl shows the
+    plan and applies exactly that plan after confirmation. A saved plan needs none. Outputs that
+    also read other resources may be computed afterward, from this checkout. Colleagues can apply
+    other scopes at the same time.
     """
     if is_recursive(ctx):
         if names or plan_spec is not None:

@@ -17,21 +17,21 @@ if TYPE_CHECKING:
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-# Flags that Terraform gets as they are, with the names of their values.
-_FLAGS: Final[Mapping[str, str | None]] = {
-    "var": "NAME=VALUE",
-    "var-file": "FILE",
-    "replace": "ADDRESS",
-    "refresh": "false",
-    "input": "false",
-    "lock": "false",
-    "lock-timeout": "DURATION",
-    "parallelism": "N",
-    "compact-warnings": None,
-    "no-color": None,
-    "json": None,
-    "destroy": None,
-    "refresh-only": None,
+# Flags that Terraform gets as they are, with the name of their value and their help.
+_FLAGS: Final[Mapping[str, tuple[str | None, str]]] = {
+    "var": ("NAME=VALUE", "Set an input variable. Can be repeated."),
+    "var-file": ("FILE", "Read input variables from a file. Can be repeated."),
+    "replace": ("ADDRESS", "Replace this resource instance. Can be repeated."),
+    "refresh": ("false", "Do not read resources from their providers; faster, but misses drift."),
+    "input": ("false", "Fail instead of prompting for a missing variable."),
+    "lock": ("false", "Do not lock the state; unsafe if others can write to it."),
+    "lock-timeout": ("DURATION", "Wait this long for a lock, such as 5m."),
+    "parallelism": ("N", "Limit Terraform to N concurrent operations; the default is 10."),
+    "compact-warnings": (None, "Show only the summary of each warning."),
+    "no-color": (None, "Print without colours."),
+    "json": (None, "Print machine-readable output."),
+    "destroy": (None, "Destroy all resources. Cannot be combined with a scope."),
+    "refresh-only": (None, "Only update the state. Cannot be combined with a scope."),
 }
 _FLAGS_KEY: Final = "kilolock.flags"
 
@@ -46,7 +46,7 @@ class TerraformCommand(Command):
         values, _, order = self.make_parser(ctx).parse_args(given)
         left = {name: list(given) for name, given in values.items() if isinstance(given, list)}
         ctx.meta[_FLAGS_KEY] = [
-            f"-{name}={left[option.name].pop(0)}" if _FLAGS[name] else f"-{name}"
+            f"-{name}={left[option.name].pop(0)}" if _FLAGS[name][0] else f"-{name}"
             for option in order
             if not option.expose_value  # kl refresh has its own -parallelism and -lock-timeout
             and option.name
@@ -67,13 +67,13 @@ def variable_flags(function: F) -> F:
 
 def _add_flags(function: F, *names: str) -> F:
     for name in reversed(names):
-        value = _FLAGS[name]
+        value, text = _FLAGS[name]
         function = click.option(
             f"-{name}",
             multiple=value is not None,
             is_flag=value is None,
             metavar=value,
-            help="As in Terraform.",
+            help=text,
             expose_value=False,
         )(function)
     return function
