@@ -179,7 +179,7 @@ class _Evaluated(Struct, frozen=True):
 def _readable(root: RootModule) -> Configuration:
     """Return the configuration. A file that cannot be read may hide a provider block."""
     if unreadable := root.configuration.unreadable:
-        raise KilolockError("invalid_configuration", f"{unreadable[0]} cannot be read")
+        raise _refusal(f"{unreadable[0]} cannot be read")
     if not root.configuration.module("").files:
         raise KilolockError("invalid_configuration", "the directory has no configuration files")
     return root.configuration
