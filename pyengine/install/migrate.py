@@ -112,8 +112,11 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
         await format_1.copy_versions(conn)
     elif "0009_masking" in applied and "0001_schemas" not in applied:
         await conn.execute("select kl_internal.abbreviate_stored()")
-    has_flagged = any(name.endswith("_output_secrets") for name in applied) and (
-        await db.fetch_value(conn, "select kl_internal.review_stored_secrets()")
+    has_states = is_format_1 or "0001_schemas" not in applied
+    has_flagged = (
+        has_states
+        and "0022_output_secrets" in applied
+        and (await db.fetch_value(conn, "select kl_internal.review_stored_secrets()"))
     )
     if is_format_1 or has_flagged:  # it first ran without these versions or flags
         repair = "migrations/0010_repair_masks.sql"

@@ -8,9 +8,10 @@ create index states_origin_idx on kl_internal.states using hash (origin);
 
 update kl_internal.states as s
 set origin = e.detail ->> 'origin'
-from kl_internal.events as e
-where e.state_id = s.id and e.kind = 'migrate';
-
--- They get more columns.
-drop function if exists kl.migration_status(text, text);
-drop function if exists kl.external_state_reads();
+from (
+    select distinct on (e.state_id) e.state_id, e.detail
+    from kl_internal.events as e
+    where e.kind = 'migrate'
+    order by e.state_id, e.id desc
+) as e
+where e.state_id = s.id;
