@@ -35,7 +35,7 @@ create type kl_internal.caller as (principal text, identity jsonb);
 -- kept since version_no or earlier.
 create table kl_internal.state_reads (
     state_id        uuid not null,
-    address         text collate "C" not null,
+    address         text not null,
     reads_state     text not null,
     slice           text not null,
     config_address  text not null,
