@@ -61,11 +61,17 @@ def migrate(here, name):
 def leaks(service, name):
     def find():
         """Return the states in which any version shows the secret."""
-        rows = service.rows(
-            "select state_name, attributes::text from kl.resource_history"
-            " union all select state_name, value::text from kl.outputs"
-        )
-        ours = [(key, text) for key, text in rows if key.startswith(f"{name}/")]
+        keys = service.rows("select state_name from kl.states")
+        ours = [
+            row
+            for (key,) in keys
+            if key.startswith(f"{name}/")  # other tests' states may be large
+            for row in service.backend(key).rows(
+                "select state_name, attributes::text from kl.resource_history"
+                " where state_name = %(name)s union all"
+                " select state_name, value::text from kl.outputs where state_name = %(name)s"
+            )
+        ]
         assert ours
         return {key.removeprefix(f"{name}/") for key, text in ours if SECRET in text}
 

@@ -73,6 +73,7 @@ def test_a_database_that_cannot_store_all_characters_is_refused(newest_cluster: 
         newest_cluster.execute("drop database ascii")
 
 
+@pytest.mark.slow
 def test_many_installers_at_once_end_in_one_installation(bare_cluster: Cluster) -> None:
     async def install_everywhere(*databases: Database) -> list[install.Outcome]:
         targets = [database.conninfo("postgres") for database in databases * 2]

@@ -91,6 +91,7 @@ def test_no_route_reads_a_body_without_a_valid_token(guarded: Guarded) -> None:
         connection.close()
 
 
+@pytest.mark.slow
 def test_guessing_tokens_becomes_slow(newest_cluster: Cluster) -> None:
     settings = {"KL_AUTH": "static", "KL_STATIC_TOKEN": STATIC}
     with newest_cluster.clone() as database, running_server(database, **settings) as server:

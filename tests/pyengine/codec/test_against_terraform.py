@@ -75,6 +75,7 @@ def refresh(folder: Path, mirror: Path, state: dict[str, Any]) -> bytes:
 
 
 @pytest.mark.skipif(not TERRAFORM, reason="terraform is not installed")
+@pytest.mark.slow
 def test_attributes_and_sensitive_paths_are_those_of_terraform(tmp_path: Path) -> None:
     cases = draw_cases(150)
     codecs = {name: Codec(json.dumps(schema)) for name, (schema, _) in cases.items()}
