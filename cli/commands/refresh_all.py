@@ -37,7 +37,7 @@ class _Stale(Struct):
 class Outcome(Struct):
     """What a refresh of one state found. Without an error, `drift` has what a person must see.
 
-    warnings: only those of kl itself, since a provider's may hold secrets.
+    warnings: only kl's own, since a provider's may hold secrets.
     """
 
     state: str

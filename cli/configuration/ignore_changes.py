@@ -30,7 +30,7 @@ def find_ignore_changes(configuration: Configuration) -> dict[str, list[str]]:
 
 
 def _read_directory(directory: ModuleDirectory) -> Iterator[tuple[str, list[str]]]:
-    """Yield the lists that are not empty. That of an override file comes last, and wins."""
+    """Yield the lists that are not empty. An override file's list comes last, and wins."""
     for file in directory.files:
         source = directory.sources[file.name]
         if b"ignore_changes" not in source:

@@ -228,7 +228,7 @@ def _plan(root: RootModule, nodes: Sequence[Node], flags: Sequence[str]) -> list
         if flag.startswith("-var-file=")
         or (flag.startswith("-var=") and Node("", f"var.{flag.split('=')[1]}") not in unused)
     ]
-    # A block that reads a resource gets the values in the state, not those of a pending change.
+    # A block that reads a resource gets the values in the state, not the planned ones.
     held = {node for node in chosen.keep if node.kind == "resource"}
     named = {f"kl_provider_{number}": node for number, node in enumerate(nodes)}
     with scratch_workplace(root, chosen, held, [*flags, *_PLAN_FLAGS]) as (workplace, scratch):

@@ -49,7 +49,7 @@ def initialize(root: Root, binary: TerraformBinary, flags: Sequence[str], *, exi
     if root.recorded_backend() is None:
         raise KilolockError(
             "invalid_configuration",
-            f"{binary.name} init chose another address than that of the state {root.address};"
+            f"{binary.name} init chose another address instead of the state {root.address};"
             " check TF_CLI_ARGS_init",
         )
     if not had_lock_file and (root.directory / LOCK_FILE).exists():

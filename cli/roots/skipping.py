@@ -1,7 +1,8 @@
 """Skip a root module whose inputs, state and upstream outputs are as when it last planned empty.
 
-The inputs are those of the blocks' receipts, read from the checkout alone. What a downloaded module
-adds is checked when the receipt is stored, and its pinned version then stands for its content.
+The inputs are the same as for a block's receipt, read from the checkout alone. What a downloaded
+module adds is checked when the receipt is stored, and its pinned version then stands for its
+content.
 """
 
 import os
