@@ -15,6 +15,7 @@ import click
 import msgspec
 
 from cli.options import settings_of
+from cli.output import print_notice
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings
 
@@ -192,6 +193,6 @@ async def embedded_conninfo(
                 f"there is no database in {settings.data_dir}. Start `kld serve`, or set"
                 " KL_STATE_URL, KL_DATABASE_URL or KL_DATA_DIR",
             )
-        click.echo(f"kl: creating a database in {settings.data_dir}", err=True)
+        print_notice(f"creating a database in {settings.data_dir}")
     server = await stack.enter_async_context(install.installed(settings.data_dir))
     return server.conninfo(user)

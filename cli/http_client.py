@@ -10,12 +10,12 @@ from contextlib import aclosing, asynccontextmanager, contextmanager
 from typing import Any, Final
 from urllib.parse import quote
 
-import click
 import httpx
 import msgspec
 
 from cli import retries
 from cli.http_transport import Transport
+from cli.output import print_notice
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, split_state_url
 from pyengine.settings.trust import saved_token
@@ -114,7 +114,7 @@ class HttpClient:
                     response.status_code, error, seconds, repeatable=repeatable
                 ):
                     raise error
-            click.echo(f"kl: the server is unavailable; retrying in {seconds} s", err=True)
+            print_notice(f"the server is unavailable; retrying in {seconds} s")
             await sleep(seconds)
         return response
 

@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
-import click
 import httpx
 
 from cli.http_transport import proxy_for, system_trust
+from cli.output import print_notice
 from pyengine.errors import KilolockError
 from pyengine.pkce import challenge_of
 from pyengine.settings.values import invalid, parse_token
@@ -77,7 +77,7 @@ def authorize(server: str, rule: str) -> dict[str, str]:
     with ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as listener:
         query = {"rule": rule, "port": listener.server_port, "state": state}
         url = f"{server}/ui/sign-in/start?{urlencode(query)}&challenge={challenge_of(verifier)}"
-        click.echo(f"kl: sign in with a browser on this machine: {url}", err=True)
+        print_notice(f"sign in with a browser on this machine: {url}")
         threading.Thread(target=listener.serve_forever, daemon=True).start()
         threading.Thread(target=webbrowser.open, args=(url,), daemon=True).start()
         try:

@@ -14,7 +14,7 @@ import click
 
 from cli.compatibility import translate
 from cli.options import Group, format_of, with_formats
-from cli.output import cell
+from cli.output import cell, print_notice
 from pyengine.errors import EXIT_FAILED, EXIT_USAGE, KilolockError
 
 _INTERRUPTED: Final = 130
@@ -174,7 +174,7 @@ def kl(ctx: click.Context) -> None:
 def _fail(code: str, message: str, exit_code: int) -> None:
     if any(arg.lstrip("-") == "detailed-exitcode" for arg in sys.argv):
         exit_code = EXIT_FAILED  # 2 would mean that there are changes
-    click.echo(f"kl: {code}: {cell(' '.join(message.split()))}", err=True)
+    print_notice(f"{code}: {' '.join(message.split())}")
     sys.exit(exit_code)
 
 

@@ -36,6 +36,17 @@ def name_part(addresses: Sequence[str], slice_name: str | None) -> str:
     return listed(addresses, 2) or "the dependencies of a plan"
 
 
+def print_notice(message: str) -> None:
+    """Write a line to standard error. Standard output is reserved for Terraform."""
+    print(f"kl: {escaped(message)}", file=sys.stderr, flush=True)
+
+
+def print_output(output: bytes) -> None:
+    """Write Terraform's output to standard output."""
+    sys.stdout.buffer.write(output)
+    sys.stdout.buffer.flush()
+
+
 def print_json(value: object) -> None:
     """Print a result as indented JSON. Numbers keep every digit."""
     click.echo(msgspec.json.format(encode_json(value), indent=2))

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from cli.client import Client, run
 from cli.configuration.ignore_changes import find_ignore_changes
 from cli.http_client import open_http
-from cli.planning.hints import print_notice
+from cli.output import print_notice
 from cli.planning.provider_blocks import evaluate_blocks
 from cli.planning.root_module import RootModule
 from cli.terraform.backend import slice_in

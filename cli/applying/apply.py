@@ -13,9 +13,8 @@ from typing import Any
 from cli.applying import apply_run
 from cli.applying.saved_plan import Manifest
 from cli.applying.withheld_outputs import WithheldOutputs
-from cli.output import shorten
+from cli.output import print_notice, shorten
 from cli.planning import state_reads
-from cli.planning.hints import print_notice
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import NATIVE, Round
 from cli.planning.runs import ERRORED, Run

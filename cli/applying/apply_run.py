@@ -16,7 +16,7 @@ from typing import Final
 from cli import client
 from cli.applying.saved_plan import Manifest
 from cli.http_client import open_http
-from cli.planning.hints import print_notice
+from cli.output import print_notice
 from cli.planning.root_module import RootModule
 from pyengine.errors import KilolockError
 

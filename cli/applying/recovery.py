@@ -6,7 +6,7 @@ import msgspec
 
 from cli.applying import apply_run
 from cli.applying.withheld_outputs import WithheldOutputs
-from cli.planning.hints import print_notice
+from cli.output import print_notice
 from cli.planning.root_module import RootModule
 from cli.planning.runs import ERRORED, unfinished_runs
 from pyengine.errors import KilolockError

@@ -5,9 +5,9 @@ from contextlib import suppress
 
 from cli.applying import apply_run, saved_plan
 from cli.applying.apply import apply_plan, require_saved
+from cli.output import print_notice
 from cli.planning import git
 from cli.planning.entry import Planned, Prompt, plan_request
-from cli.planning.hints import print_notice
 from cli.planning.planner import Planner
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule

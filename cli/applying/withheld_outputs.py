@@ -10,7 +10,8 @@ from typing import Final
 from cli.applying.saved_plan import Manifest, inputs_of_outputs
 from cli.configuration.addresses import Node, is_root_output, node_of
 from cli.configuration.cut import Scope
-from cli.planning.hints import names, print_notice
+from cli.output import print_notice
+from cli.planning.hints import names
 from cli.planning.named.strategy import NamedScope
 from cli.planning.orphans import Orphans
 from cli.planning.planner import Planner

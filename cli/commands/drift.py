@@ -7,7 +7,7 @@ import click
 
 from cli.client import call
 from cli.options import TEXT, Group, exact_option, format_of, shared_options, with_formats
-from cli.output import cell, print_csv, print_json, print_table, title
+from cli.output import cell, print_csv, print_json, print_notice, print_table, title
 from cli.state_options import ADDRESS, state_argument, state_of, state_option, state_or_all
 from pyengine.wording import count
 
@@ -80,7 +80,7 @@ def list_(
         )
         return
     if total > len(found):
-        click.echo(f"kl: listing {len(found):,} of {count(total, 'object')} (-limit)", err=True)
+        print_notice(f"listing {len(found):,} of {count(total, 'object')} (-limit)")
     groups = [
         [_row(item) for item in found if item["is_older"] == older] for older in (False, True)
     ]

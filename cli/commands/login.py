@@ -10,7 +10,7 @@ import click
 from cli import client, identity
 from cli.http_client import open_http
 from cli.options import TEXT, Command
-from cli.output import cell
+from cli.output import cell, print_notice
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, trust
 from pyengine.settings.values import parse_server_url
@@ -74,7 +74,7 @@ def token(url: str, rule: str | None, id_token_file: Path | None) -> None:
     try:
         trust.approve(server)
     except OSError as exc:  # many containers have a read-only home directory
-        click.echo(f"kl: cannot remember that you trust {server}: {exc}", err=True)
+        print_notice(f"cannot remember that you trust {server}: {exc}")
     click.echo(issued["token"])
 
 

@@ -16,7 +16,7 @@ from cli.migration.directory import Directory
 from cli.migration.store import Store
 from cli.migration.transfer import Result
 from cli.options import TEXT, F, Group, format_of, settings_of, shared_options
-from cli.output import escaped, print_json
+from cli.output import escaped, print_json, print_notice
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.settings import split_state_url
 from pyengine.settings.values import invalid
@@ -232,14 +232,10 @@ def _open(location: str, options: dict[str, Any]) -> Store:
 
     tables = options["dynamodb_table"]
     if not tables:
-        _print_notice("checking only lock files; for a lock table, add -dynamodb-table")
+        print_notice("checking only lock files; for a lock table, add -dynamodb-table")
     return Bucket(
-        location, options["endpoint"], options["workspace_key_prefix"], tables, _print_notice
+        location, options["endpoint"], options["workspace_key_prefix"], tables, print_notice
     )
-
-
-def _print_notice(text: str) -> None:
-    click.echo(f"kl: {text}", err=True)
 
 
 def _server(ctx: click.Context) -> str | None:

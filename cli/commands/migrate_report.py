@@ -9,7 +9,7 @@ from cli.migration.batch import Batch
 from cli.migration.store import split_name, state_url
 from cli.migration.transfer import Result
 from cli.options import format_of
-from cli.output import escaped, print_json, print_table, shorten
+from cli.output import escaped, print_json, print_notice, print_table, shorten
 from pyengine.errors import EXIT_FAILED
 from pyengine.wording import count
 
@@ -83,13 +83,13 @@ def print_import(
             print_table(list(rows[0]), [list(row.values()) for row in rows])
     unlinked = {row["state"] for row in reads if not row.get("linked")}
     if exposed := [one.state for one in results if one.state in unlinked]:
-        click.echo(f"kl: warning: {_UNLINKED} {escaped(shorten(exposed))}", err=True)
+        print_notice(f"warning: {_UNLINKED} {shorten(exposed)}")
     # Always, because workspaces under an unknown key prefix look like ordinary states.
     workspaces = [name for name in names if split_name(name)[1]]
     affected = " If you use only the default workspace, this does not affect you."
     if workspaces:
         affected = f" Workspaces: {escaped(shorten(workspaces))}"
-    click.echo(f"kl: warning: {_WORKSPACES}{affected}", err=True)
+    print_notice(f"warning: {_WORKSPACES}{affected}")
     return code
 
 
@@ -97,7 +97,7 @@ def print_totals(ctx: click.Context, batch: Batch, results: list[Result], **fiel
     """Print the problems and totals, and return the exit status."""
     for result in results:
         for problem in result.problems:
-            click.echo(escaped(f"kl: {result.location}: {problem}"), err=True)
+            print_notice(f"{result.location}: {problem}")
     if format_of(ctx) == "json":
         print_json({"dry_run": batch.dry_run, "states": results, **fields})
     else:

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from cli.client import call
 from cli.options import TEXT, Command, format_of, shared_options
-from cli.output import cell, encode_json, escaped, kl_command, print_json
+from cli.output import cell, encode_json, escaped, kl_command, print_json, print_notice
 from cli.state_options import slice_of, slice_option, state_option
 from pyengine.errors import KilolockError
 
@@ -53,7 +53,7 @@ def output(ctx: click.Context, name: str | None, slice_name: str | None, *, raw:
             value = "<sensitive>" if item.sensitive else _expression(item.value, item.type)
             click.echo(f"{cell(key)} = {value}")
         if not outputs:
-            click.echo(f"kl: state {cell(state)} has no outputs", err=True)
+            print_notice(f"state {state} has no outputs")
         return
     one = outputs.get(name)
     if one is None:

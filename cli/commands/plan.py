@@ -21,9 +21,8 @@ from cli.commands.terraform_options import (
 )
 from cli.configuration.addresses import parse_target
 from cli.configuration.expressions import CONFIGURATION
-from cli.output import escaped
+from cli.output import escaped, print_notice, print_output
 from cli.planning.entry import plan_request
-from cli.planning.hints import print_notice, print_output
 from cli.planning.plain import run_whole
 from cli.planning.planner import Planner
 from cli.planning.request import Request

@@ -20,7 +20,7 @@ from cli.commands.terraform_options import (
     variable_flags,
 )
 from cli.options import TEXT, Group, format_of, shared_options
-from cli.output import cell, kl_command, print_json, print_table
+from cli.output import cell, kl_command, print_json, print_notice, print_table
 from cli.state_options import state_argument, state_of, state_option
 from pyengine import textfile
 from pyengine.errors import EXIT_FAILED, KilolockError
@@ -124,7 +124,7 @@ def configure(
     stored = use(ctx, work, pool=True)
     _print_done(ctx, state, stored.provider, "configured")
     if not stored.is_used:
-        click.echo("kl: no resource in the state uses this provider block", err=True)
+        print_notice("no resource in the state uses this provider block")
     return 0
 
 

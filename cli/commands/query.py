@@ -9,7 +9,7 @@ import msgspec
 
 from cli.client import embedded_conninfo, run
 from cli.options import TEXT, Command, exact_option, format_of, settings_of, with_formats
-from cli.output import escaped, print_csv, print_json, print_table
+from cli.output import escaped, print_csv, print_json, print_notice, print_table
 from pyengine import textfile
 from pyengine.settings import Settings
 from pyengine.wording import count
@@ -78,10 +78,7 @@ def query(
     else:
         print_table(columns, rows, lambda value: "NULL" if value is None else escaped(value))
     if bytes(result["truncated"]) == b"true":
-        click.echo(
-            f"kl: showing only the first {count(len(rows), 'row')}; narrow the query",
-            err=True,
-        )
+        print_notice(f"showing only the first {count(len(rows), 'row')}; narrow the query")
 
 
 async def _execute(settings: Settings, sql: str) -> bytes:

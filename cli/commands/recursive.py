@@ -11,7 +11,7 @@ import click
 
 from cli.commands.terraform_options import F, flags_of
 from cli.options import format_of
-from cli.output import print_json
+from cli.output import print_json, print_notice
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import EXIT_FAILED, KilolockError
 
@@ -93,7 +93,6 @@ def run_recursive(
     detailed_exitcode: bool = False,
 ) -> int:
     """Plan or apply all root modules. approve: prompts the user; None for -auto-approve."""
-    from cli.planning.hints import print_notice
     from cli.planning.request import Request
     from cli.roots import report
     from cli.roots.jobs import Jobs

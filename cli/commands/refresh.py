@@ -14,6 +14,7 @@ from cli.commands.recursive import is_recursive, opened_repository, selection_op
 from cli.commands.refresh_report import print_report, progress_bar
 from cli.commands.terraform_options import TerraformCommand, flags_of, variable_flags
 from cli.options import Time, settings_of, shared_options
+from cli.output import print_notice
 from cli.state_options import slice_of, state_argument
 from cli.terraform.backend import slice_in
 from pyengine import times
@@ -168,7 +169,6 @@ def _refresh_roots(
     webhook: str | None,
 ) -> int:
     from cli.commands.refresh_all import Outcome, report
-    from cli.planning.hints import print_notice
     from cli.roots.jobs import Jobs
     from cli.roots.refreshing import refresh_roots
 
@@ -190,7 +190,6 @@ def _refresh_roots(
 def _refresh_one(
     ctx: click.Context, name: str | None, search_path: tuple[Path, ...], options: Options
 ) -> int:
-    from cli.planning.hints import print_notice
     from cli.refreshing import Work, refresh_root_module
     from pyengine.refresh.providers import Session
     from pyengine.refresh.run import refresh as run_refresh
@@ -200,7 +199,7 @@ def _refresh_one(
             try:
                 return await work(client)
             except asyncio.CancelledError:
-                click.echo("kl: cancelled: the refresh was interrupted and wrote nothing", err=True)
+                print_notice("cancelled: the refresh was interrupted and wrote nothing")
                 raise
 
         return use(ctx, announced, pool=True)

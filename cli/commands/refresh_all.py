@@ -16,8 +16,7 @@ from cli.client import Client, use
 from cli.commands.refresh_report import merged
 from cli.http_transport import system_trust
 from cli.options import format_of
-from cli.output import escaped, print_json, print_table
-from cli.planning.hints import print_notice
+from cli.output import escaped, print_json, print_notice, print_table
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.providers import Session
@@ -103,7 +102,7 @@ def report(
             click.echo("dry run: nothing is saved")
     for one in outcomes:
         for warning in one.warnings:
-            click.echo(f"kl: {escaped(one.state)}: {escaped(warning)}", err=True)
+            print_notice(f"{one.state}: {warning}")
     if webhook and any(one.drift or one.error for one in outcomes):
         _post(webhook, _summary(outcomes))
     return EXIT_FAILED if any(one.error for one in outcomes) else 0

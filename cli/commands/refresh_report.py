@@ -10,7 +10,7 @@ import click
 import msgspec
 
 from cli.options import format_of
-from cli.output import cell, print_json, print_list, print_pairs
+from cli.output import cell, print_json, print_list, print_notice, print_pairs
 from pyengine.refresh.result import Message, Progress, Result
 from pyengine.wording import count, listed
 
@@ -22,12 +22,11 @@ def print_report(ctx: click.Context, result: Result) -> None:
     else:
         _print_result(result)
         if result.slice:
-            click.echo(f"kl: this refresh covers only the slice {cell(result.slice)}", err=True)
+            print_notice(f"this refresh covers only the slice {result.slice}")
     if kept := sum(change.is_kept for change in result.changes):
-        click.echo(
-            f"kl: {count(kept, 'deleted object')} stayed in the state, because nothing confirms"
-            " the deletion; check the directory, region and account, then add -accept-deletions",
-            err=True,
+        print_notice(
+            f"{count(kept, 'deleted object')} stayed in the state, because nothing confirms"
+            " the deletion; check the directory, region and account, then add -accept-deletions"
         )
 
 
@@ -76,7 +75,7 @@ def _print_result(result: Result) -> None:
     print_list("failed", merged(result.failures), "-json")
     print_list("warnings", merged(result.warnings), "-json")
     for provider, output in result.outputs.items():
-        click.echo(f"kl: {cell(provider)} crashed. Its last output:", err=True)
+        print_notice(f"{provider} crashed. Its last output:")
         for line in output.splitlines():
             click.echo(f"  {cell(line.expandtabs(4))}", err=True)
 

@@ -13,6 +13,7 @@ from cli.output import (
     operation,
     print_json,
     print_list,
+    print_notice,
     print_pairs,
     print_table,
 )
@@ -132,7 +133,6 @@ def status(ctx: click.Context, name: str | None) -> None:
 
 def _warn_if_unfinished() -> None:
     """Print a notice if a `kl plan` or `kl apply` in this directory was interrupted."""
-    from cli.planning.hints import print_notice
     from cli.planning.runs import ERRORED, is_applying, unfinished_runs
     from cli.terraform.binary import data_directory
 

@@ -6,9 +6,10 @@ from dataclasses import dataclass
 
 from cli.configuration.addresses import addresses
 from cli.configuration.variables import Variables
+from cli.output import print_notice, print_output
 from cli.planning import state_reads
 from cli.planning.changed.strategy import ChangedScope
-from cli.planning.hints import names, print_notice, print_output
+from cli.planning.hints import names
 from cli.planning.named.strategy import NamedScope
 from cli.planning.planner import Planner, Strategy
 from cli.planning.request import Request

@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, BinaryIO
 
-from cli.planning.hints import print_output
+from cli.output import print_output
 from cli.planning.relaying import run_relayed, texts_of_file, texts_of_plan
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import CHANGES, pass_progress

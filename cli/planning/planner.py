@@ -15,7 +15,7 @@ from typing import Final, Protocol
 from cli.configuration.addresses import Node
 from cli.configuration.cut import Cut
 from cli.configuration.items import FallbackError
-from cli.planning.hints import print_notice, print_output
+from cli.output import print_notice, print_output
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import FALLBACK, NATIVE, Progress, Round, plan_cut, plan_directory
 from cli.terraform import flags as terraform_flags

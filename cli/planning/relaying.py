@@ -9,7 +9,7 @@ from zipfile import BadZipFile, ZipFile
 
 from cli.configuration.expressions import CONFIGURATION
 from cli.configuration.graph import Configuration
-from cli.planning.hints import print_notice
+from cli.output import print_notice
 from cli.planning.root_module import RootModule
 from cli.terraform.relay.plugins import find_plugins, is_enabled
 from pyengine.errors import KilolockError

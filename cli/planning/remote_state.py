@@ -5,8 +5,7 @@ from typing import Any
 
 from cli import client
 from cli.http_client import open_http
-from cli.output import name_part
-from cli.planning.hints import print_notice
+from cli.output import name_part, print_notice
 from cli.terraform.backend import slice_in
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, split_state_url

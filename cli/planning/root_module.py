@@ -13,8 +13,7 @@ from cli.configuration.graph import Configuration
 from cli.configuration.readers import Readers
 from cli.configuration.statements import Statements
 from cli.options import TERRAGRUNT_HINT
-from cli.output import kl_command_in
-from cli.planning.hints import print_notice
+from cli.output import kl_command_in, print_notice
 from cli.planning.remote_state import RemoteState
 from cli.planning.runs import Runs, unfinished_runs
 from cli.terraform import flags

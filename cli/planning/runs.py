@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
 from cli.configuration.addresses import addresses
-from cli.planning.hints import print_notice
+from cli.output import print_notice
 from pyengine.errors import KilolockError
 
 if TYPE_CHECKING:  # `kl status` needs neither

@@ -18,8 +18,7 @@ from msgspec import Struct
 
 from cli.configuration.addresses import Node, is_root_output, show
 from cli.configuration.remote_states import outputs_read, remote_states
-from cli.output import shorten
-from cli.planning.hints import print_notice
+from cli.output import print_notice, shorten
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import CHANGES, Round

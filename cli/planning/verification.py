@@ -7,7 +7,8 @@ from typing import Final
 from cli.configuration.addresses import Node
 from cli.configuration.fingerprints import PURE
 from cli.configuration.graph import ALL
-from cli.planning.hints import names, print_notice
+from cli.output import print_notice
+from cli.planning.hints import names
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round, plan_directory
 from cli.terraform.plan_file import Change

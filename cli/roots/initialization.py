@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from cli.planning.hints import print_notice, print_output
+from cli.output import print_notice, print_output
 from cli.roots.checkout import Checkout
 from cli.roots.plugin_cache import plugin_cache
 from cli.roots.root import Root

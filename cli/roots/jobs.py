@@ -17,8 +17,7 @@ from typing import IO, Final, NoReturn
 
 import click
 
-from cli.output import escaped
-from cli.planning.hints import print_notice
+from cli.output import escaped, print_notice
 from cli.roots.root import Outcome, Root, Status
 from pyengine.errors import KilolockError
 

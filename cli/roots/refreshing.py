@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-from cli.planning.hints import print_notice
+from cli.output import print_notice
 from cli.refreshing import refresh_root_module
 from cli.roots.jobs import Jobs, Work
 from cli.roots.opening import open_root

@@ -7,11 +7,10 @@ from dataclasses import dataclass, replace
 from cli.applying.scope import apply_request
 from cli.configuration.items import FallbackError
 from cli.configuration.variables import Variables
-from cli.output import shorten
+from cli.output import print_notice, print_output, shorten
 from cli.planning import summary
 from cli.planning.changed.strategy import ChangedScope
 from cli.planning.entry import Planned, plan_request
-from cli.planning.hints import print_notice, print_output
 from cli.planning.orphans import Orphans
 from cli.planning.planner import Planner
 from cli.planning.remote_state import RemoteState

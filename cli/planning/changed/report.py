@@ -4,10 +4,10 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from cli.configuration.addresses import Node, addresses, is_root_output, show
-from cli.output import shorten
+from cli.output import print_notice, shorten
 from cli.planning import git
 from cli.planning.changed.reasons import Cause, Reason
-from cli.planning.hints import names, print_notice
+from cli.planning.hints import names
 from cli.planning.rounds import Round
 from cli.planning.verification import compare, print_differences
 from pyengine.errors import KilolockError

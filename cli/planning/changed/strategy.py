@@ -13,11 +13,11 @@ from cli.configuration.addresses import Node, addresses, is_root_output, parse_t
 from cli.configuration.cut import Cut, Scope, cut
 from cli.configuration.items import FallbackError
 from cli.configuration.variables import Variables
+from cli.output import print_notice
 from cli.planning.changed import report
 from cli.planning.changed.reasons import Cause, Reason
 from cli.planning.changed.receipts import Receipts, find_full_plan_reason
 from cli.planning.dependents import find_impacts
-from cli.planning.hints import print_notice
 from cli.planning.orphans import Orphans
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING, Final
 
 from cli.configuration.addresses import Node, enclosing, is_root_output, parent, show
 from cli.configuration.graph import Configuration
-from cli.output import shorten
-from cli.planning.hints import as_targets, names, print_notice
+from cli.output import print_notice, shorten
+from cli.planning.hints import as_targets, names
 from cli.planning.rounds import Round
 from cli.planning.verification import compare, print_differences
 from cli.terraform.plan_file import Change

@@ -22,8 +22,9 @@ from cli.configuration.directory import File, read_file
 from cli.configuration.expressions import CONFIGURATION
 from cli.configuration.items import OBJECTS, STATEMENTS, kind_of
 from cli.configuration.variables import Variables
+from cli.output import print_notice
 from cli.planning import git
-from cli.planning.hints import as_targets, names, print_notice
+from cli.planning.hints import as_targets, names
 from cli.planning.orphans import Orphans
 from cli.planning.root_module import RootModule
 from pyengine.errors import KilolockError
