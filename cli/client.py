@@ -31,7 +31,7 @@ _TERMINATED: Final = 143
 _ADMIN_FUNCTIONS: Final = ("prune_state", "scrub_state")
 
 
-class Client(Protocol):
+class ServerClient(Protocol):
     """The operations that work both through a server and directly on a database."""
 
     async def call(self, function: str, arguments: dict[str, Any]) -> bytes:
@@ -54,7 +54,7 @@ def call(ctx: click.Context, function: str, **arguments: Any) -> Any:  # noqa: A
     """Call one function of `kl` and return its result. Arguments that are None are left out."""
     given = {name: value for name, value in arguments.items() if value is not None}
 
-    async def work(client: Client) -> Any:  # noqa: ANN401 - any JSON
+    async def work(client: ServerClient) -> Any:  # noqa: ANN401 - any JSON
         return decode(await client.call(function, given))
 
     return use(ctx, work, admin=function in _ADMIN_FUNCTIONS)
@@ -62,7 +62,7 @@ def call(ctx: click.Context, function: str, **arguments: Any) -> Any:  # noqa: A
 
 def use(
     ctx: click.Context,
-    work: Callable[[Client], Coroutine[Any, Any, T]],
+    work: Callable[[ServerClient], Coroutine[Any, Any, T]],
     *,
     admin: bool = False,
     create: bool = False,

@@ -9,7 +9,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from cli.client import Client, run
+from cli.client import ServerClient, run
 from cli.configuration.ignore_changes import find_ignore_changes
 from cli.http_client import open_http
 from cli.output import print_notice
@@ -24,7 +24,7 @@ from pyengine.refresh.result import Block, Message, Options, Progress, Result, R
 from pyengine.refresh.run import refresh
 from pyengine.settings import Settings, load, split_state_url
 
-Work = Callable[[Client], Coroutine[Any, Any, Any]]
+Work = Callable[[ServerClient], Coroutine[Any, Any, Any]]
 
 
 def refresh_root_module(

@@ -25,7 +25,7 @@ from server.api import backend, call, engine, health, metrics, openapi, query, t
 from server.bodies import DRAIN_BYTES
 from server.connections import refuse_odd_headers
 from server.oidc import Verifier
-from server.readers import Readers
+from server.readers import ReaderPool
 from server.web.public_url import public_path
 from server.web.rendering import show_error
 
@@ -73,7 +73,7 @@ def create_app(settings: Settings) -> App:
     replica = settings.read_conninfo and with_release(settings.read_conninfo, auth_setting)
     app.ctx.replica = replica and db.Database(replica, timeout=1, application_name="kld")
     queries = QueryDoor(settings.query_conninfo, Limits(seconds=settings.query_seconds))
-    app.ctx.readers = Readers(app.ctx.database.conninfo, replica, queries)
+    app.ctx.readers = ReaderPool(app.ctx.database.conninfo, replica, queries)
     app.ctx.verifier = Verifier()
     app.ctx.requests = metrics.Requests()
     app.add_route(home, "/", methods=["GET"])

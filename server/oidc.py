@@ -35,7 +35,7 @@ _TIMEOUT_SECONDS: Final = 10
 
 
 @dataclass(frozen=True)
-class Provider:
+class IdentityProvider:
     """A row of kl.identity_providers. `scopes` is None in a rule for jobs."""
 
     rule: str
@@ -63,7 +63,7 @@ class Verifier:
     def __init__(self) -> None:
         self._documents: dict[str, _Document] = defaultdict(_Document)
 
-    async def verify(self, provider: Provider, id_token: str) -> Json:
+    async def verify(self, provider: IdentityProvider, id_token: str) -> Json:
         """Return the claims of a token. Raises `unauthenticated`, `issuer_unavailable`."""
         try:
             header = jwt.get_unverified_header(id_token)
@@ -81,7 +81,9 @@ class Verifier:
         except (jwt.PyJWTError, RecursionError) as exc:
             raise _rejected(provider, str(exc)) from exc
 
-    async def redeem(self, provider: Provider, code: str, verifier: str, redirect_uri: str) -> Json:
+    async def redeem(
+        self, provider: IdentityProvider, code: str, verifier: str, redirect_uri: str
+    ) -> Json:
         """Return the claims of the person whom the issuer gave an authorization code."""
         configuration = await self._discover(provider)
         form = {
@@ -114,7 +116,7 @@ class Verifier:
         return profile | claims
 
     async def authorization_url(
-        self, provider: Provider, redirect_uri: str, state: str, challenge: str
+        self, provider: IdentityProvider, redirect_uri: str, state: str, challenge: str
     ) -> str:
         """Return the issuer's page at which a person signs in."""
         url = _secure_url((await self._discover(provider)).get("authorization_endpoint"))
@@ -130,7 +132,7 @@ class Verifier:
         }
         return str(url.copy_merge_params(parameters))
 
-    async def _find_key(self, provider: Provider, header: Json) -> jwt.PyJWK:
+    async def _find_key(self, provider: IdentityProvider, header: Json) -> jwt.PyJWK:
         if provider.keys:
             key = _choose_key(provider.keys, header)
         else:
@@ -142,7 +144,7 @@ class Verifier:
             raise _rejected(provider, "no known key of the rule's issuer has signed it")
         return key
 
-    async def _discover(self, provider: Provider) -> Json:
+    async def _discover(self, provider: IdentityProvider) -> Json:
         url = f"{provider.issuer.rstrip('/')}/.well-known/openid-configuration"
         configuration = await self._fetch(url, _CACHE_SECONDS)
         if configuration.get("issuer") != provider.issuer:
@@ -215,7 +217,7 @@ def _secure_url(address: object) -> httpx.URL:
     raise _unavailable(f"the endpoint {address} is not an https URL")
 
 
-def _rejected(provider: Provider, reason: str) -> KilolockError:
+def _rejected(provider: IdentityProvider, reason: str) -> KilolockError:
     return KilolockError(
         "unauthenticated", f'the identity token is not valid for rule "{provider.rule}": {reason}'
     )

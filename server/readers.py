@@ -62,7 +62,7 @@ REPORTS: Final = frozenset(
 _WITHOUT_TIMEOUT: Final = "verify_state"
 
 
-class Readers:
+class ReaderPool:
     """The connections of readers, and their event loop, which runs in a thread of its own.
 
     Only coroutines that are given to `run` may use `places`, `replica` and `door`.
@@ -117,5 +117,5 @@ async def call_function(
     if function not in REPORTS:
         return await calls.call(ctx.places, caller, function, arguments)
     seconds = None if function == _WITHOUT_TIMEOUT else ctx.settings.report_seconds
-    readers: Readers = ctx.readers
+    readers: ReaderPool = ctx.readers
     return await readers.run(calls.call(readers.places, caller, function, arguments, seconds))

@@ -9,7 +9,7 @@ from typing import Any, BinaryIO
 
 import click
 
-from cli.client import Client, decode, use
+from cli.client import ServerClient, decode, use
 from cli.options import VERSION, VERSIONS, Command, format_of, shared_options
 from cli.output import cell, print_json
 from cli.state_options import slice_of, slice_option, state_argument, state_option
@@ -51,7 +51,7 @@ def _read(
 ) -> None:
     state, slice_name = place
 
-    async def copy(client: Client) -> None:
+    async def copy(client: ServerClient) -> None:
         options = {"version": version, "slice": slice_name}
         async for piece in client.read_state(state, options):
             target.write(piece)
@@ -116,7 +116,7 @@ def push(
     options = {"source": source, "slice": slice_name, "force": str(force).lower()}
     document = textfile.read_stream(file, code="invalid_request").encode()
 
-    async def work(client: Client) -> Any:  # noqa: ANN401 - any JSON
+    async def work(client: ServerClient) -> Any:  # noqa: ANN401 - any JSON
         return decode(await client.write_state(state, document, options))
 
     written = use(ctx, work, admin=source == "apply", create=True)

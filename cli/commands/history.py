@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import click
 
-from cli.client import Client, call, decode, use
+from cli.client import ServerClient, call, decode, use
 from cli.options import TEXT, VERSION, Command, Group, format_of, shared_options
 from cli.output import cell, encode_json, operation, print_json, print_table, title
 from cli.state_options import state_argument, state_of, state_option, state_or_all
@@ -244,7 +244,7 @@ def verify(ctx: click.Context, name: str | None) -> int:
     """
     wanted = state_or_all(ctx, name)
 
-    async def work(client: Client) -> dict[str, Any]:
+    async def work(client: ServerClient) -> dict[str, Any]:
         names = [wanted]
         if wanted is None:
             names = [state["name"] for state in decode(await client.call("list_states", {}))]

@@ -14,7 +14,7 @@ from cli.commands.migrate_report import print_import, print_switch, print_totals
 from cli.migration.batch import Batch
 from cli.migration.directory import Directory
 from cli.migration.store import Store
-from cli.migration.transfer import Result
+from cli.migration.transfer import TransferResult
 from cli.options import TEXT, F, Group, format_of, settings_of, shared_options
 from cli.output import escaped, print_json, print_notice
 from pyengine.errors import EXIT_FAILED, KilolockError
@@ -206,7 +206,7 @@ def move_out(ctx: click.Context, /, destination: str, *, force: bool, **options:
 
 
 def _batch(location: str, options: dict[str, Any]) -> Batch:
-    def progress(result: Result, number: int, total: int) -> None:
+    def progress(result: TransferResult, number: int, total: int) -> None:
         versions = f", {count(result.versions, 'version')}" if result.versions else ""
         note = " (dry run)" if options["dry_run"] else ""
         line = f"[{number}/{total}] {result.state}: {result.outcome}{versions}{note}"

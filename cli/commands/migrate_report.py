@@ -7,7 +7,7 @@ import click
 
 from cli.migration.batch import Batch
 from cli.migration.store import split_name, state_url
-from cli.migration.transfer import Result
+from cli.migration.transfer import TransferResult
 from cli.options import format_of
 from cli.output import escaped, print_json, print_notice, print_table, shorten
 from pyengine.errors import EXIT_FAILED
@@ -57,7 +57,7 @@ _RULES: Final = {
 def print_import(
     ctx: click.Context,
     batch: Batch,
-    results: list[Result],
+    results: list[TransferResult],
     reads: list[dict[str, Any]],
     server: str,
 ) -> int:
@@ -93,7 +93,9 @@ def print_import(
     return code
 
 
-def print_totals(ctx: click.Context, batch: Batch, results: list[Result], **fields: object) -> int:
+def print_totals(
+    ctx: click.Context, batch: Batch, results: list[TransferResult], **fields: object
+) -> int:
     """Print the problems and totals, and return the exit status."""
     for result in results:
         for problem in result.problems:

@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from cli.client import Client, call, use
+from cli.client import ServerClient, call, use
 from cli.commands.refresh import concurrency_option, search_path_option
 from cli.commands.terraform_options import (
     TerraformCommand,
@@ -114,7 +114,7 @@ def configure(
 
     state, address, config = state_of(ctx), config_address(source, alias), _read_object(file)
 
-    async def work(client: Client) -> StoredConfig:
+    async def work(client: ServerClient) -> StoredConfig:
         search = SearchPath.from_environment(search_path)
         providers = Providers(Session(client), search, os.environ)
         return await providers.store_config(
@@ -229,7 +229,7 @@ def verify(
 
     state = state_of(ctx, name)
 
-    async def work(client: Client) -> list[_Checked]:
+    async def work(client: ServerClient) -> list[_Checked]:
         session = Session(client)
         providers = Providers(session, SearchPath.from_environment(search_path), os.environ, state)
         slots = asyncio.Semaphore(concurrency)

@@ -9,7 +9,7 @@ from typing import Any, Final
 import click
 import msgspec
 
-from cli.client import Client, use
+from cli.client import ServerClient, use
 from cli.commands.recursive import is_recursive, opened_repository, selection_options
 from cli.commands.refresh_report import print_report, progress_bar
 from cli.commands.terraform_options import TerraformCommand, flags_of, variable_flags
@@ -168,7 +168,7 @@ def _refresh_roots(
     jobs: int,
     webhook: str | None,
 ) -> int:
-    from cli.commands.refresh_all import Outcome, report
+    from cli.commands.refresh_all import RefreshSummary, report
     from cli.roots.jobs import Jobs
     from cli.roots.refreshing import refresh_roots
 
@@ -181,7 +181,9 @@ def _refresh_roots(
     for root, result in found.items():
         name = str(root.address or root.name)
         outcome = (
-            Outcome(name, error=str(result)) if isinstance(result, str) else Outcome.of(result)
+            RefreshSummary(name, error=str(result))
+            if isinstance(result, str)
+            else RefreshSummary.of(result)
         )
         outcomes.append(msgspec.structs.replace(outcome, state=name))
     return report(ctx, outcomes, dry_run=options.dry_run, webhook=webhook)
@@ -195,7 +197,7 @@ def _refresh_one(
     from pyengine.refresh.run import refresh as run_refresh
 
     def connect(work: Work) -> Any:  # noqa: ANN401 - the result of `work`
-        async def announced(client: Client) -> Any:  # noqa: ANN401
+        async def announced(client: ServerClient) -> Any:  # noqa: ANN401
             try:
                 return await work(client)
             except asyncio.CancelledError:

@@ -12,7 +12,7 @@ import click
 import httpx
 from msgspec import Struct
 
-from cli.client import Client, use
+from cli.client import ServerClient, use
 from cli.commands.refresh_report import merged
 from cli.http_transport import system_trust
 from cli.options import format_of
@@ -35,7 +35,7 @@ class _Stale(Struct):
     name: str
 
 
-class Outcome(Struct):
+class RefreshSummary(Struct):
     """The summary of one state's refresh. `drift` lists the addresses that need review.
 
     warnings: only kl's own, since a provider's may contain secrets.
@@ -74,11 +74,11 @@ def refresh_all(
     """Refresh `jobs` states at a time. A failure does not stop the other refreshes."""
     slots = asyncio.Semaphore(jobs)
 
-    async def work(client: Client) -> list[Outcome]:
+    async def work(client: ServerClient) -> list[RefreshSummary]:
         session = Session(client)
         stale = await session.call(list[_Stale], "stale_states", older_than=older_than)
 
-        async def one(state: str) -> Outcome:
+        async def one(state: str) -> RefreshSummary:
             async with slots:
                 return await _refresh(session, state, options, search)
 
@@ -88,7 +88,7 @@ def refresh_all(
 
 
 def report(
-    ctx: click.Context, outcomes: Sequence[Outcome], *, dry_run: bool, webhook: str | None
+    ctx: click.Context, outcomes: Sequence[RefreshSummary], *, dry_run: bool, webhook: str | None
 ) -> int:
     """Print the outcomes, post drift and failures to the webhook, and return the exit status."""
     if format_of(ctx) == "json":
@@ -108,7 +108,9 @@ def report(
     return EXIT_FAILED if any(one.error for one in outcomes) else 0
 
 
-async def _refresh(session: Session, state: str, options: Options, search: SearchPath) -> Outcome:
+async def _refresh(
+    session: Session, state: str, options: Options, search: SearchPath
+) -> RefreshSummary:
     try:
         result = await refresh(
             session,
@@ -120,11 +122,11 @@ async def _refresh(session: Session, state: str, options: Options, search: Searc
             on_stall=print_notice,
         )
     except KilolockError as exc:
-        return Outcome(state, error=exc.message)
-    return Outcome.of(result)
+        return RefreshSummary(state, error=exc.message)
+    return RefreshSummary.of(result)
 
 
-def _summary(outcomes: Sequence[Outcome]) -> str:
+def _summary(outcomes: Sequence[RefreshSummary]) -> str:
     """Return the webhook message, failures first. Omit provider errors: they may quote secrets."""
     drifted = [one for one in outcomes if one.drift]
     lines = []

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from typing import Final
 
-from cli.client import Client, decode
+from cli.client import ServerClient, decode
 from cli.migration.store import Entry, Store, has_state_content, split_name
-from cli.migration.transfer import Result, Transfer, read_statuses
+from cli.migration.transfer import Transfer, TransferResult, read_statuses
 from cli.output import escaped
 from pyengine.errors import KilolockError
 
@@ -32,10 +32,10 @@ class Batch:
     only: Sequence[str]
     exclude: Sequence[str]
     dry_run: bool
-    progress: Callable[[Result, int, int], None]
+    progress: Callable[[TransferResult, int, int], None]
     ignored: Counter[str] = field(default_factory=Counter)
 
-    async def move_in(self, client: Client, *, history: bool) -> list[Result]:
+    async def move_in(self, client: ServerClient, *, history: bool) -> list[TransferResult]:
         """Import the states of the store."""
         files = await asyncio.to_thread(self._sources)
         if not files:
@@ -46,7 +46,7 @@ class Batch:
             )
         return await self._run(client, files, lambda each: each.move_in(history=history))
 
-    async def move_out(self, client: Client, *, force: bool) -> list[Result]:
+    async def move_out(self, client: ServerClient, *, force: bool) -> list[TransferResult]:
         """Export states. A state that has or had a file in the store is written to that file."""
         locks = {
             row["name"]: row["locked_by"]
@@ -127,18 +127,18 @@ class Batch:
 
     async def _run(
         self,
-        client: Client,
+        client: ServerClient,
         files: dict[str, list[Entry]],
         move: Callable[[Transfer], Awaitable[None]],
-    ) -> list[Result]:
+    ) -> list[TransferResult]:
         waiting = iter(sorted(files.items()))
         uses = Counter(entries[0].key for entries in files.values())
-        results: list[Result] = []
+        results: list[TransferResult] = []
 
         async def work() -> None:
             for name, entries in waiting:
                 key = entries[0].key
-                result = Result(escaped(name), escaped(self.store.location(key)))
+                result = TransferResult(escaped(name), escaped(self.store.location(key)))
                 try:
                     _require_usable(name, entries, uses[key])
                     result.state = name

@@ -10,14 +10,14 @@ from hashlib import sha256
 import msgspec
 from msgspec import Struct
 
-from cli.client import Client, decode
+from cli.client import ServerClient, decode
 from cli.migration.store import Revision, Store
 from pyengine import statefile, textfile
 from pyengine.errors import KilolockError
 from pyengine.origin import Origin
 
 
-class Result(Struct):
+class TransferResult(Struct):
     """The outcome for one state, also of a dry run. Any problem means exit status 1."""
 
     state: str
@@ -27,7 +27,7 @@ class Result(Struct):
     problems: list[str] = msgspec.field(default_factory=list)
 
 
-class Status(Struct):
+class MigrationStatus(Struct):
     """A row of kl.migration_status."""
 
     revision: str | None = None
@@ -46,10 +46,10 @@ class _InvalidStateError(KilolockError):
 class Transfer:
     """One state and its file. Methods fill in `result`, and raise on failure."""
 
-    client: Client
+    client: ServerClient
     store: Store
     key: str
-    result: Result
+    result: TransferResult
     dry_run: bool
 
     async def move_in(self, *, history: bool) -> None:
@@ -158,13 +158,13 @@ class Transfer:
         return revisions[-1], None
 
 
-async def read_status(client: Client, state: str, origin: str = "") -> Status:
+async def read_status(client: ServerClient, state: str, origin: str = "") -> MigrationStatus:
     """Return the import status of a state. revision: only if it came from `origin`."""
     rows = await client.call("migration_status", {"state": state, "origin": origin})
-    return next(iter(msgspec.json.decode(rows, type=list[Status])), Status())
+    return next(iter(msgspec.json.decode(rows, type=list[MigrationStatus])), MigrationStatus())
 
 
-async def read_statuses(client: Client, states: Iterable[str]) -> dict[str, Status]:
+async def read_statuses(client: ServerClient, states: Iterable[str]) -> dict[str, MigrationStatus]:
     """Return the status of those states that the caller may read."""
     found = {}
     for state in states:
@@ -176,7 +176,7 @@ async def read_statuses(client: Client, states: Iterable[str]) -> dict[str, Stat
     return found
 
 
-def _missing_history(revisions: list[Revision], status: Status) -> list[Revision]:
+def _missing_history(revisions: list[Revision], status: MigrationStatus) -> list[Revision]:
     """Return the revisions between the last imported one and the latest."""
     for index, revision in enumerate(revisions):
         if revision.id == status.revision:

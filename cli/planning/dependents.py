@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from cli.configuration.addresses import Node, show
 from cli.configuration.graph import ALL, ORDER
 from cli.configuration.readers import Readers
-from cli.terraform.plan_file import Change
+from cli.terraform.plan_file import PlannedChange
 
 
 @dataclass(frozen=True)
@@ -20,7 +20,7 @@ class Impact:
 
 def find_impacts(
     readers: Readers,
-    changes: Iterable[Change],
+    changes: Iterable[PlannedChange],
     evaluated: Container[Node],
     refreshed: Mapping[Node, set[str]] | None = None,
 ) -> dict[Node, Impact]:
@@ -52,7 +52,7 @@ def find_impacts(
     return impacts
 
 
-def find_broken(readers: Readers, changes: Iterable[Change]) -> dict[Node, Impact]:
+def find_broken(readers: Readers, changes: Iterable[PlannedChange]) -> dict[Node, Impact]:
     """Return the resources that need a destroyed object, or whose replacement is triggered."""
     configuration = readers.configuration
     impacts: dict[Node, Impact] = {}

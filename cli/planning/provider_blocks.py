@@ -20,7 +20,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
-from cli.client import Client
+from cli.client import ServerClient
 from cli.configuration.addresses import Node, show
 from cli.configuration.cut import Scope, cut
 from cli.configuration.graph import Configuration
@@ -95,7 +95,7 @@ def store_blocks(
     """
     blocks = _evaluate(root, _readable(root).nodes("provider"), flags)
 
-    async def store(client: Client) -> dict[str, str | None]:
+    async def store(client: ServerClient) -> dict[str, str | None]:
         session = Session(client)
         required = await session.call(list[RequiredProvider], "required_providers", state=state)
         sources = [source for item in required for source in item.provider.split('"')[1:2]]

@@ -46,9 +46,9 @@ def run_relayed(
     if not plugins:
         attempt({})
         return
-    from cli.terraform.relay.session import Session  # gRPC takes time to import
+    from cli.terraform.relay.session import RelaySession  # gRPC takes time to import
 
-    session = Session(directory or binary.directory, environ)
+    session = RelaySession(directory or binary.directory, environ)
     with session.serving(plugins, named):
         failure = session.failure(attempt(session.variables))
     _LOG.info("served %s", ", ".join(session.attached) or "no provider")

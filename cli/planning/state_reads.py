@@ -34,7 +34,7 @@ _PARTIAL: Final = ("-target", "-target-file", "-exclude", "-exclude-file", "-ref
 _EXPECTED: Final = ("forbidden", "state_not_found")
 
 
-class Read(Struct, frozen=True):
+class BlockRead(Struct, frozen=True):
     """A `terraform_remote_state` block.
 
     outputs: None for all. instances: the state that each one reads, or None if that is not known.
@@ -48,7 +48,7 @@ class Read(Struct, frozen=True):
 class Reads(Struct, frozen=True):
     """The remote states that a root module reads. complete: it reads nothing else."""
 
-    blocks: list[Read]
+    blocks: list[BlockRead]
     complete: bool
 
 
@@ -220,7 +220,9 @@ def _describe(
     for node in nodes:
         outputs = outputs_read(root.readers, node)
         instances = dict(_states_read(state, node)) if node in known else None
-        blocks.append(Read(show(node), None if outputs is None else sorted(outputs), instances))
+        blocks.append(
+            BlockRead(show(node), None if outputs is None else sorted(outputs), instances)
+        )
     return Reads(blocks, complete and not root.configuration.unreadable)
 
 

@@ -6,7 +6,7 @@ from typing import Final
 from cli.configuration.graph import ALL
 from cli.output import escaped, shorten
 from cli.planning.rounds import Round
-from cli.terraform.plan_file import Change
+from cli.terraform.plan_file import PlannedChange
 
 _MOST_CHARACTERS: Final = 60_000  # a comment on GitHub takes 65,536
 HEADER: Final = ("| Action | Address | Attributes |", "|---|---|---|")
@@ -42,7 +42,7 @@ def change_rows(last: Round) -> list[str]:
     return [*map(_row, changes), *(_cells("invoke", a) for a in sorted(last.plan.invocations))]
 
 
-def _row(change: Change) -> str:
+def _row(change: PlannedChange) -> str:
     attributes = shorten([code(name) for name in sorted(change.attributes - {ALL})])
     return _cells(change.action, change.address, attributes)
 

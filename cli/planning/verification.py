@@ -11,7 +11,7 @@ from cli.output import print_notice
 from cli.planning.hints import names
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round, plan_directory
-from cli.terraform.plan_file import Change
+from cli.terraform.plan_file import PlannedChange
 
 # If these data sources return different values, that is a bug in kl, which -verify must show.
 _REPRODUCIBLE: Final = (
@@ -26,11 +26,11 @@ _REPRODUCIBLE: Final = (
 class Difference:
     """An object or output that the two plans treat differently. None means no change."""
 
-    full: Change | None
-    scoped: Change | None
+    full: PlannedChange | None
+    scoped: PlannedChange | None
 
     @property
-    def change(self) -> Change:
+    def change(self) -> PlannedChange:
         """Return either side."""
         found = self.full or self.scoped
         assert found is not None
@@ -68,7 +68,7 @@ def compare(root: RootModule, last: Round, flags: Sequence[str]) -> tuple[Round,
         )
     varying = {*timed, *root.readers.reach([*timed, *read], through_resources=True)}
 
-    def effect(change: Change | None) -> object:
+    def effect(change: PlannedChange | None) -> object:
         if change is None or (not change.is_managed and _is_in_check(root, change.node)):
             return None
         values = None if change.node in varying else change.detail

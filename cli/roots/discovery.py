@@ -12,7 +12,7 @@ from cli.configuration.data_files import repository_of
 from cli.configuration.expressions import CONFIGURATION
 from cli.roots.address import Address
 from cli.roots.checkout import Checkout, Directories
-from cli.roots.root import ADDRESS_ARGUMENTS, Root
+from cli.roots.root import ADDRESS_ARGUMENTS, DiscoveredRoot
 from cli.roots.values import UNKNOWN
 from pyengine.errors import KilolockError
 from pyengine.settings.project_file import PROJECT_FILE, DeclaredRoot, read_declared_roots
@@ -26,7 +26,7 @@ _LOCAL_SOURCE: Final = re.compile(rb'\bsource"?\s*[=:]\s*"(\.\.?/[^"\0]*)"')
 class Discovery:
     """uncovered: the directories that may be root modules, each with the reason."""
 
-    roots: list[Root] = field(default_factory=list)
+    roots: list[DiscoveredRoot] = field(default_factory=list)
     uncovered: dict[str, str] = field(default_factory=dict)
 
 
@@ -75,9 +75,9 @@ def discover(top: Path, flags: Sequence[str] = ()) -> Discovery:
     return found
 
 
-def _refuse_shared_data(roots: Sequence[Root]) -> None:
+def _refuse_shared_data(roots: Sequence[DiscoveredRoot]) -> None:
     """Through a link, one root's `init` would give another its backend address."""
-    first: dict[str, Root] = {}
+    first: dict[str, DiscoveredRoot] = {}
     for root in roots:
         other = first.setdefault(os.path.realpath(root.directory / root.data), root)
         for one, two in ((root, other), (other, root)) if other is not root else ():
@@ -112,10 +112,12 @@ def _configuration_text(directory: Path, names: Sequence[str]) -> bytes:
     return b"\n".join(file.read_bytes() for file in files if file.is_file())
 
 
-def _new_root(name: str, directory: Path, table: DeclaredRoot | None, *, is_alone: bool) -> Root:
+def _new_root(
+    name: str, directory: Path, table: DeclaredRoot | None, *, is_alone: bool
+) -> DiscoveredRoot:
     if table is None:
-        return Root(name, directory)
-    return Root(
+        return DiscoveredRoot(name, directory)
+    return DiscoveredRoot(
         f"{name}:{table.name}" if table.name else name,
         directory,
         # path.module of a downloaded module begins with it, so one state keeps the usual one.
@@ -129,7 +131,7 @@ def _new_root(name: str, directory: Path, table: DeclaredRoot | None, *, is_alon
 
 
 def _read_backend(
-    root: Root, table: DeclaredRoot | None, flags: Sequence[str], shared: Directories
+    root: DiscoveredRoot, table: DeclaredRoot | None, flags: Sequence[str], shared: Directories
 ) -> str | None:
     """Fill in the address or the error. Return the reason if the directory is not covered."""
     try:
@@ -156,7 +158,9 @@ def _read_backend(
     return None
 
 
-def _set_addresses(root: Root, written: Mapping[str, Any], declared: str | None) -> str | None:
+def _set_addresses(
+    root: DiscoveredRoot, written: Mapping[str, Any], declared: str | None
+) -> str | None:
     """Set the backend's arguments, and return an error message if they are invalid."""
     url = declared or written.get("address")
     if not url or not isinstance(url, str):

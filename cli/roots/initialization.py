@@ -10,7 +10,7 @@ from typing import Final
 from cli.output import print_notice, print_output
 from cli.roots.checkout import Checkout
 from cli.roots.plugin_cache import plugin_cache
-from cli.roots.root import Root
+from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping import provider_sources
 from cli.terraform.backend import RECORD
 from cli.terraform.binary import TerraformBinary
@@ -21,7 +21,9 @@ from pyengine.provider.lockfile import LOCK_FILE
 _STAMP: Final = "kl/initialized"  # in the data directory
 
 
-def initialize(root: Root, binary: TerraformBinary, flags: Sequence[str], *, exists: bool) -> None:
+def initialize(
+    root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str], *, exists: bool
+) -> None:
     """Leave the data directory initialized for the root's own state, or raise.
 
     flags: -var, -var-file and -no-color. exists: the server has that state.
@@ -62,12 +64,12 @@ def initialize(root: Root, binary: TerraformBinary, flags: Sequence[str], *, exi
     stamp.write_bytes(_describe(root, binary))
 
 
-def forget(root: Root) -> None:
+def forget(root: DiscoveredRoot) -> None:
     """Run `init` again next time, since that may fix the failure."""
     (root.directory / root.data / _STAMP).unlink(missing_ok=True)
 
 
-def _has_other_state(root: Root, binary: TerraformBinary) -> bool:
+def _has_other_state(root: DiscoveredRoot, binary: TerraformBinary) -> bool:
     record = initialized_backend(root.directory, {"TF_DATA_DIR": root.data}) or {}
     return (binary.data / RECORD).exists() and record.get("address") != root.url
 
@@ -89,7 +91,7 @@ def _run(
         return code, file.read()
 
 
-def _describe(root: Root, binary: TerraformBinary) -> bytes:
+def _describe(root: DiscoveredRoot, binary: TerraformBinary) -> bytes:
     """Hash the inputs of `init`, and the files that it writes."""
     checkout, data = _checkout(root), binary.data
     settings = [
@@ -103,7 +105,7 @@ def _describe(root: Root, binary: TerraformBinary) -> bytes:
     return hashlib.sha256(repr((facts, [*map(_read, files)], installed)).encode()).digest()
 
 
-def _checkout(root: Root) -> Checkout:
+def _checkout(root: DiscoveredRoot) -> Checkout:
     assert root.checkout is not None
     return root.checkout
 

@@ -18,19 +18,19 @@ from typing import IO, Final, NoReturn
 import click
 
 from cli.output import escaped, print_notice
-from cli.roots.root import Outcome, Root, Status
+from cli.roots.root import DiscoveredRoot, RootOutcome, Status
 from pyengine.errors import KilolockError
 
 # Prompts the user whether to apply the plan that was just printed.
 Confirm = Callable[[], bool]
-Work = Callable[[Confirm], Outcome]
+Work = Callable[[Confirm], RootOutcome]
 
 _POLL_SECONDS: Final = 0.2
 
 
 @dataclass
 class _Job:
-    root: Root
+    root: DiscoveredRoot
     pid: int
     pipe: Connection
     output: IO[bytes]
@@ -57,7 +57,7 @@ class Jobs:
         self.is_interrupted = False
 
     @property
-    def running(self) -> list[Root]:
+    def running(self) -> list[DiscoveredRoot]:
         """Return the roots whose processes are running."""
         return [job.root for job in self._jobs if not job.is_done]
 
@@ -86,7 +86,7 @@ class Jobs:
             for number, handler in before.items():
                 signal.signal(number, handler)
 
-    def start(self, root: Root, title: str, work: Work) -> None:
+    def start(self, root: DiscoveredRoot, title: str, work: Work) -> None:
         """Start a process for a root."""
         ours, theirs = Pipe()
         output = tempfile.TemporaryFile()  # noqa: SIM115 - closed when the job ends
@@ -99,9 +99,9 @@ class Jobs:
             pipe.close()
         _serve(work, theirs, output)
 
-    def wait(self) -> list[tuple[Root, Outcome]]:
+    def wait(self) -> list[tuple[DiscoveredRoot, RootOutcome]]:
         """Print output and prompt until at least one job has ended. Return the ended jobs."""
-        ended: list[tuple[Root, Outcome]] = []
+        ended: list[tuple[DiscoveredRoot, RootOutcome]] = []
         while not ended:
             active = [job for job in self._jobs if not job.is_done]
             ready = wait([job.pipe for job in active], _POLL_SECONDS)
@@ -109,7 +109,7 @@ class Jobs:
                 try:
                     outcome = job.pipe.recv()
                 except (EOFError, OSError):
-                    outcome = Outcome(Status.FAILED, "its process was killed")
+                    outcome = RootOutcome(Status.FAILED, "its process was killed")
                 job.needs_approval = outcome is None
                 if outcome is not None:
                     os.waitpid(job.pid, 0)
@@ -164,12 +164,12 @@ def _serve(work: Work, pipe: Connection, output: IO[bytes]) -> NoReturn:
             outcome = work(confirm)
         except (KilolockError, OSError) as exc:
             print_notice(str(exc))
-            outcome = Outcome(Status.FAILED, " ".join(str(exc).split()))
+            outcome = RootOutcome(Status.FAILED, " ".join(str(exc).split()))
         except (KeyboardInterrupt, EOFError, click.Abort, click.exceptions.Exit):
-            outcome = Outcome(Status.FAILED, "it was interrupted")
+            outcome = RootOutcome(Status.FAILED, "it was interrupted")
         except Exception:  # noqa: BLE001 - the other roots continue
             traceback.print_exc()
-            outcome = Outcome(
+            outcome = RootOutcome(
                 Status.FAILED, "internal error in kl; see the traceback in the output"
             )
         sys.stdout.flush()

@@ -9,7 +9,7 @@ from cli.output import kl_command_in
 from cli.planning.root_module import RootModule
 from cli.roots.initialization import initialize
 from cli.roots.repository import Repository
-from cli.roots.root import Root
+from cli.roots.root import DiscoveredRoot
 from cli.terraform.binary import TerraformBinary, find_binary
 from pyengine.settings import Settings
 
@@ -31,7 +31,7 @@ def prepare_environment(started_in: Path) -> None:
 
 class _Module(RootModule):
     def __init__(
-        self, binary: TerraformBinary, settings: Settings, root: Root, shell: Path
+        self, binary: TerraformBinary, settings: Settings, root: DiscoveredRoot, shell: Path
     ) -> None:
         super().__init__(binary, settings)
         self._data, self._shell = root.data, shell
@@ -41,7 +41,7 @@ class _Module(RootModule):
         return data + kl_command_in(self.directory, self._shell, *args)
 
 
-def open_root(root: Root, repository: Repository, flags: Sequence[str]) -> RootModule:
+def open_root(root: DiscoveredRoot, repository: Repository, flags: Sequence[str]) -> RootModule:
     """Change into a root and initialize it. The caller must call `runs.close()`."""
     settings = repository.servers.settings(root)
     binary = find_binary(root.directory, root.directory, settings)  # the same as in the survey

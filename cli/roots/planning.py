@@ -8,9 +8,9 @@ from cli.planning.request import Request
 from cli.roots.address import Address
 from cli.roots.jobs import Work
 from cli.roots.repository import Repository
-from cli.roots.root import Outcome, Root, Status
+from cli.roots.root import DiscoveredRoot, RootOutcome, Status
 from cli.roots.survey import Survey
-from cli.roots.work import Job, Source
+from cli.roots.work import Job, PreviewSource
 
 
 class Planning:
@@ -22,16 +22,16 @@ class Planning:
         self.repository, self._request = repository, request
         self._verify, self._auto_approve = verify, auto_approve
         self.survey = Survey(repository, changed=not request.full)
-        self.outcomes: dict[Root, Outcome] = {}
-        self._ended_before: dict[Root, int] = {}
+        self.outcomes: dict[DiscoveredRoot, RootOutcome] = {}
+        self._ended_before: dict[DiscoveredRoot, int] = {}
 
-    def decide(self, root: Root) -> Outcome | Work:
+    def decide(self, root: DiscoveredRoot) -> RootOutcome | Work:
         """Return the outcome of a root that Terraform need not or cannot plan, or else its job."""
         is_apply = self._request.command == "apply"
         before = self.repository.follows[root] if is_apply else self._upstream(root)
         if unfinished := [each for each in before if self.outcomes[each].status.is_unfinished]:
             status = Status.NOT_RUN if is_apply else Status.WAITING
-            return Outcome(status, self._name_unfinished(unfinished))
+            return RootOutcome(status, self._name_unfinished(unfinished))
         self._ended_before[root] = len(self.outcomes)
         applied = [each.name for each in before if self.outcomes[each].status is Status.APPLIED]
         if applied:
@@ -42,7 +42,7 @@ class Planning:
         elif applied and root in self.survey.relying:
             reason = f"its data sources may be affected by the apply of {shorten(applied)}"
         elif reason is None and not self._verify:
-            return Outcome(Status.SKIPPED)
+            return RootOutcome(Status.SKIPPED)
         request = replace(self._request, flags=[*root.flags, *self._request.flags])
         job = Job(root, self.repository, self.survey, request, reason, self.outcomes)
         if is_apply:
@@ -68,14 +68,16 @@ class Planning:
                         f" {'changed later' if is_apply else 'may change'}{advice}"
                     )
 
-    def _missed(self, root: Root, position: dict[Root, int]) -> Iterator[Root]:
+    def _missed(
+        self, root: DiscoveredRoot, position: dict[DiscoveredRoot, int]
+    ) -> Iterator[DiscoveredRoot]:
         for _, url in self.outcomes[root].urls:
             for other in self.repository.writers(Address.parse(url)):
                 has_new = bool(self.outcomes[other].outputs) and other is not root
                 if has_new and position[other] >= self._ended_before[root]:
                     yield other
 
-    def _unaccounted(self, root: Root) -> Iterator[Root]:
+    def _unaccounted(self, root: DiscoveredRoot) -> Iterator[DiscoveredRoot]:
         yield from (o for o in self._upstream(root) if self.outcomes[o].status.is_unfinished)
         for url in root.unexpected(self.outcomes[root].urls):
             for other in self.repository.writers(Address.parse(url)):
@@ -83,11 +85,11 @@ class Planning:
                 if other is not root and (found.outputs or found.status.is_unfinished):
                     yield other
 
-    def _upstream(self, root: Root) -> list[Root]:
+    def _upstream(self, root: DiscoveredRoot) -> list[DiscoveredRoot]:
         found = (w for read in root.reads for w in self.repository.writers(read.address))
         return [other for other in dict.fromkeys(found) if other is not root]
 
-    def _sources(self, root: Root) -> dict[str, Source]:
+    def _sources(self, root: DiscoveredRoot) -> dict[str, PreviewSource]:
         """Return by URL the states whose planned outputs a root reads, or may read."""
         repository, found = self.repository, {}
         for other, outcome in self.outcomes.items() if root.has_unknown_reads else ():
@@ -102,15 +104,15 @@ class Planning:
                         found[read.url] = self._source(root, read.url, is_certain=True)
         return found
 
-    def _source(self, root: Root, url: str, *, is_certain: bool) -> Source:
+    def _source(self, root: DiscoveredRoot, url: str, *, is_certain: bool) -> PreviewSource:
         address = Address.parse(url)
         assert address is not None
         writers = [
             w for w in self.repository.writers(address) if w is not root and w in self.outcomes
         ]
-        return Source(address, writers, is_certain)
+        return PreviewSource(address, writers, is_certain)
 
-    def _name_unfinished(self, roots: list[Root]) -> str:
+    def _name_unfinished(self, roots: list[DiscoveredRoot]) -> str:
         phrases = {
             Status.FAILED: "failed",
             Status.WAITING: "is waiting",

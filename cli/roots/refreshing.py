@@ -8,7 +8,7 @@ from cli.refreshing import refresh_root_module
 from cli.roots.jobs import Jobs, Work
 from cli.roots.opening import open_root
 from cli.roots.repository import Repository
-from cli.roots.root import Outcome, Root, Status
+from cli.roots.root import DiscoveredRoot, RootOutcome, Status
 from cli.roots.run import run_roots
 from pyengine.refresh.result import Options, Result
 
@@ -20,24 +20,24 @@ def refresh_roots(
     options: Options,
     search_path: Sequence[Path],
     most_jobs: int,
-) -> dict[Root, Result | str]:
+) -> dict[DiscoveredRoot, Result | str]:
     """Return the result or the error of each root that has a state. Failures do not propagate."""
-    outcomes: dict[Root, Outcome] = {}
+    outcomes: dict[DiscoveredRoot, RootOutcome] = {}
     places = [path.absolute() for path in search_path]
 
-    def refresh(root: Root) -> Outcome:
+    def refresh(root: DiscoveredRoot) -> RootOutcome:
         own = [*root.flags, *flags]
         open_root(root, repository, own)
         given = repository.servers.options
         result = refresh_root_module(root.directory, own, options, given=given, search_path=places)
         print_notice(f"the refresh {result.status}")
         status = Status.UNCHANGED if result.status == "succeeded" else Status.FAILED
-        return Outcome(status, refreshed=result)
+        return RootOutcome(status, refreshed=result)
 
-    def decide(root: Root) -> Outcome | Work:
+    def decide(root: DiscoveredRoot) -> RootOutcome | Work:
         if not repository.heads[root].version_no:
             print_notice(f"{root.name} has no state yet")
-            return Outcome(Status.SKIPPED)
+            return RootOutcome(Status.SKIPPED)
         return lambda _: refresh(root)
 
     run_roots(repository, decide, outcomes, jobs, most_jobs=most_jobs, fail_fast=options.fail_fast)

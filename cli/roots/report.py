@@ -9,7 +9,7 @@ import click
 from cli.output import print_table, shorten
 from cli.planning.summary import HEADER, code
 from cli.roots.repository import Repository
-from cli.roots.root import Outcome, Root, Status
+from cli.roots.root import DiscoveredRoot, RootOutcome, Status
 from cli.roots.survey import Survey
 from pyengine.wording import count
 
@@ -19,7 +19,7 @@ _ROUTINE: Final = (" ", "this token cannot write")  # the lines of -explain are 
 
 
 def print_outcomes(
-    repository: Repository, outcomes: Mapping[Root, Outcome], *, explain: bool
+    repository: Repository, outcomes: Mapping[DiscoveredRoot, RootOutcome], *, explain: bool
 ) -> None:
     """Print the roots with changes first. Only count the unchanged ones, unless `explain`."""
     click.echo()
@@ -34,7 +34,7 @@ def print_outcomes(
     click.echo(totals(outcomes))
 
 
-def totals(outcomes: Mapping[Root, Outcome]) -> str:
+def totals(outcomes: Mapping[DiscoveredRoot, RootOutcome]) -> str:
     """Return a sentence such as "10 roots: 1 with changes, 9 unchanged (8 skipped)"."""
     found = Counter(outcome.status for outcome in outcomes.values())
     skipped = found.pop(Status.SKIPPED, 0)
@@ -48,7 +48,9 @@ def totals(outcomes: Mapping[Root, Outcome]) -> str:
     return f"{count(len(outcomes), 'root')}: {', '.join(parts)}{note}"
 
 
-def notes(repository: Repository, survey: Survey, outcomes: Mapping[Root, Outcome]) -> list[str]:
+def notes(
+    repository: Repository, survey: Survey, outcomes: Mapping[DiscoveredRoot, RootOutcome]
+) -> list[str]:
     """Return the warnings and hints that follow the table."""
     warned = defaultdict(list)  # a root without changes has no section for its notices
     for root in (root for root in repository.roots if not outcomes[root].rows):
@@ -74,7 +76,10 @@ def notes(repository: Repository, survey: Survey, outcomes: Mapping[Root, Outcom
 
 
 def as_markdown(
-    title: str, repository: Repository, outcomes: Mapping[Root, Outcome], notices: Sequence[str]
+    title: str,
+    repository: Repository,
+    outcomes: Mapping[DiscoveredRoot, RootOutcome],
+    notices: Sequence[str],
 ) -> str:
     """Return the table, the notices, and as many changes of each root as there is room for."""
     listed = _listed(repository, outcomes)
@@ -107,7 +112,7 @@ def as_markdown(
     return "\n".join([*lines, ""])
 
 
-def _section(root: Root, outcome: Outcome, room: int) -> Iterator[str]:
+def _section(root: DiscoveredRoot, outcome: RootOutcome, room: int) -> Iterator[str]:
     top = ["", f"#### {code(root.name)}", ""]
     if notices := _fitting([f"- {code(notice[:500])}" for notice in outcome.notices], room // 2):
         top += [*notices, ""]
@@ -119,7 +124,7 @@ def _section(root: Root, outcome: Outcome, room: int) -> Iterator[str]:
 
 def describe(repository: Repository, survey: Survey) -> list[dict[str, Any]]:
     """Return the rows of `-list`. A root can run after all roots of lower levels."""
-    found: dict[Root, dict[str, Any]] = {}
+    found: dict[DiscoveredRoot, dict[str, Any]] = {}
     known = 0  # the number of levels with roots whose order is known
     for root in repository.roots:
         follows, reason = repository.follows[root], survey.reasons[root]
@@ -166,7 +171,9 @@ def print_list(rows: Sequence[Mapping[str, Any]]) -> None:
     )
 
 
-def _listed(repository: Repository, outcomes: Mapping[Root, Outcome]) -> list[tuple[Root, Outcome]]:
+def _listed(
+    repository: Repository, outcomes: Mapping[DiscoveredRoot, RootOutcome]
+) -> list[tuple[DiscoveredRoot, RootOutcome]]:
     found = [(root, outcomes[root]) for root in repository.roots]
     rank = {status: number for number, status in enumerate(Status)}
     return sorted((p for p in found if p[1].status not in _QUIET), key=lambda p: rank[p[1].status])

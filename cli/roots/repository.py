@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from cli.output import shorten
 from cli.roots.address import Address
 from cli.roots.discovery import discover
-from cli.roots.root import Root
-from cli.roots.servers import Head, Servers, Wanted, recorded_path
+from cli.roots.root import DiscoveredRoot
+from cli.roots.servers import Servers, StateHead, Wanted, recorded_path
 from pyengine.errors import KilolockError
 from pyengine.settings.trust import same_server
 
@@ -49,12 +49,12 @@ class Repository:
         _require_matches("-exclude", exclude, [*names, *found.uncovered])
         self._all = [root for root in found.roots if not _matches(root.name, exclude)]
         self.roots = [root for root in self._all if not only or _matches(root.name, only)]
-        self.heads: dict[Root, Head] = {}
-        self.upstream: dict[Address, Head] = {}
+        self.heads: dict[DiscoveredRoot, StateHead] = {}
+        self.upstream: dict[Address, StateHead] = {}
         self._names: dict[tuple[str, str], str] = {}  # as the server calls each state
-        self._on_server: dict[str, Root] = {}
+        self._on_server: dict[str, DiscoveredRoot] = {}
         self._read_heads()
-        self._by_state: dict[str, list[Root]] = defaultdict(list)
+        self._by_state: dict[str, list[DiscoveredRoot]] = defaultdict(list)
         for root in self._all:
             if root.address:
                 self._by_state[self.canonical(root.address).state].append(root)
@@ -76,7 +76,7 @@ class Repository:
             address, state=self._names.get((address.server, address.state), address.state)
         )
 
-    def writers(self, address: Address | None) -> list[Root]:
+    def writers(self, address: Address | None) -> list[DiscoveredRoot]:
         """Return the selected roots that write the outputs at an address.
 
         A server that no backend names may be another name of one that does, so it matches all.
@@ -93,7 +93,7 @@ class Repository:
             if own.overlaps(address if is_named else replace(address, server=own.server))
         ]
 
-    def _wanted_by(self, roots: Iterable[Root]) -> list[Wanted]:
+    def _wanted_by(self, roots: Iterable[DiscoveredRoot]) -> list[Wanted]:
         """Return the states that these roots read, each with a root that can reach its server."""
         found = {}
         for root in roots:
@@ -102,29 +102,29 @@ class Repository:
                     found[address] = other
         return [(root, address) for address, root in found.items()]
 
-    def _client_for(self, reader: Root, address: Address) -> Root | None:
+    def _client_for(self, reader: DiscoveredRoot, address: Address) -> DiscoveredRoot | None:
         """Return a root whose credentials are for the server of an address."""
         is_own = reader.address and reader.address.server == address.server
         return reader if is_own else self._on_server.get(address.server)
 
-    def read_upstream(self, roots: Iterable[Root]) -> None:
+    def read_upstream(self, roots: Iterable[DiscoveredRoot]) -> None:
         """Fill `upstream` with the output digests of the states that these roots read."""
         wanted = self._wanted_by(roots)
         for (_, address), head in zip(
             wanted, self.servers.heads(wanted, outputs=True), strict=True
         ):
             self.upstream.pop(address, None)
-            if isinstance(head, Head):
+            if isinstance(head, StateHead):
                 self.upstream[address] = head
                 self._names[address.server, address.state] = head.name
 
-    def unchanged_head(self, root: Root) -> Head | None:
+    def unchanged_head(self, root: DiscoveredRoot) -> StateHead | None:
         """Return a root's state, unless it or an upstream state changed since it was read."""
         assert root.address is not None
         wanted = self._wanted_by([root])
         (head,) = self.servers.heads([(root, root.address)], outputs=False)
         before = [self.upstream.get(address) for _, address in wanted]
-        if not isinstance(head, Head) or head.digest != self.heads[root].digest:
+        if not isinstance(head, StateHead) or head.digest != self.heads[root].digest:
             return None
         return head if self.servers.heads(wanted, outputs=True) == before else None
 
@@ -137,7 +137,7 @@ class Repository:
         heads = self.servers.heads(wanted, outputs=False)
         for (root, address), head in zip(wanted, heads, strict=True):
             self._on_server.setdefault(address.server, root)
-            if isinstance(head, Head):
+            if isinstance(head, StateHead):
                 self.heads[root] = head
                 self._names[address.server, address.state] = head.name
             elif head.code == "forbidden":  # with outputs:read, Terraform would see no resources
@@ -157,7 +157,9 @@ class Repository:
                         " module its own state or slice"
                     )
 
-    def _predecessors(self, root: Root, by_path: Mapping[Path, list[Root]]) -> list[Root]:
+    def _predecessors(
+        self, root: DiscoveredRoot, by_path: Mapping[Path, list[DiscoveredRoot]]
+    ) -> list[DiscoveredRoot]:
         found = [other for read in root.reads for other in self.writers(read.address)]
         for path in root.after:
             named = by_path.get(path, [])
@@ -173,22 +175,24 @@ class Repository:
                 ordered = list(TopologicalSorter(self.follows).static_order())
                 break
             except CycleError as exc:
-                cycle: list[Root] = exc.args[1]
+                cycle: list[DiscoveredRoot] = exc.args[1]
                 for root in cycle:
                     self.follows[root] = []
                     root.error = (
                         f"it is in a cycle: {' -> '.join(each.name for each in cycle)}; remove a"
                         " dependency, or leave out one root module with -exclude"
                     )
-        self.late: set[Root] = set()
-        depth: dict[Root, int] = {}
+        self.late: set[DiscoveredRoot] = set()
+        depth: dict[DiscoveredRoot, int] = {}
         for root in ordered:
             depth[root] = max((depth[other] + 1 for other in self.follows[root]), default=0)
             if root.has_unknown_reads or not self.late.isdisjoint(self.follows[root]):
                 self.late.add(root)
         self.roots.sort(key=lambda root: (root in self.late, depth[root]))
 
-    def _lost(self, recorded: dict[Address, str], discovered: Sequence[Root]) -> list[str]:
+    def _lost(
+        self, recorded: dict[Address, str], discovered: Sequence[DiscoveredRoot]
+    ) -> list[str]:
         """Return a warning for each state that was planned below `top`, and has no root now."""
         present = {self.canonical(root.address) for root in discovered if root.address}
         # An address that cannot be read now may still be the recorded one.

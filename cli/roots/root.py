@@ -17,7 +17,7 @@ ADDRESS_ARGUMENTS: Final = ("address", "lock_address", "unlock_address")
 
 
 @dataclass(eq=False)
-class Root:
+class DiscoveredRoot:
     """A directory with one state.
 
     name: its path, with ":NAME" if it is declared. data: its TF_DATA_DIR, relative to it. flags:
@@ -104,7 +104,7 @@ class Output:
 
 
 @dataclass
-class Outcome:
+class RootOutcome:
     """The result of one root. Only `outputs` has values.
 
     rows: the changes in Markdown. outputs: those that change; None stands for a value that kl

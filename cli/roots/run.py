@@ -6,16 +6,16 @@ from graphlib import TopologicalSorter
 
 from cli.roots.jobs import Jobs, Work
 from cli.roots.repository import Repository
-from cli.roots.root import Outcome, Root, Status
+from cli.roots.root import DiscoveredRoot, RootOutcome, Status
 
 # Returns the outcome of a root that needs no process, or else the work for one.
-Decide = Callable[[Root], Outcome | Work]
+Decide = Callable[[DiscoveredRoot], RootOutcome | Work]
 
 
 def run_roots(
     repository: Repository,
     decide: Decide,
-    outcomes: dict[Root, Outcome],
+    outcomes: dict[DiscoveredRoot, RootOutcome],
     jobs: Jobs,
     *,
     most_jobs: int,
@@ -23,17 +23,17 @@ def run_roots(
 ) -> None:
     """Fill `outcomes`, in the order in which roots end."""
     # None stands for all roots whose order is known. The others wait for them.
-    graph: dict[Root | None, list[Root | None]] = {
+    graph: dict[DiscoveredRoot | None, list[DiscoveredRoot | None]] = {
         root: [*repository.follows[root], *[None] * (root in repository.late)]
         for root in repository.roots
     }
     graph[None] = [root for root in repository.roots if root not in repository.late]
     sorter = TopologicalSorter(graph)
     sorter.prepare()
-    ready: deque[tuple[Root, Work]] = deque()
+    ready: deque[tuple[DiscoveredRoot, Work]] = deque()
     has_failed = any(root.error for root in repository.roots)
 
-    def end(root: Root, outcome: Outcome) -> None:
+    def end(root: DiscoveredRoot, outcome: RootOutcome) -> None:
         nonlocal has_failed
         outcomes[root] = outcome
         has_failed |= outcome.status is Status.FAILED
@@ -46,15 +46,15 @@ def run_roots(
                 if root is None:
                     sorter.done(None)
                     continue
-                step = Outcome(Status.FAILED, root.error) if root.error else decide(root)
-                if isinstance(step, Outcome):
+                step = RootOutcome(Status.FAILED, root.error) if root.error else decide(root)
+                if isinstance(step, RootOutcome):
                     end(root, step)
                 else:
                     ready.append((root, step))
             is_stopped = jobs.is_interrupted or (fail_fast and has_failed)
             if ready and is_stopped:
                 cause = "kl was interrupted" if jobs.is_interrupted else "stopped by -fail-fast"
-                end(ready.popleft()[0], Outcome(Status.NOT_RUN, cause))
+                end(ready.popleft()[0], RootOutcome(Status.NOT_RUN, cause))
             elif len(jobs.running) < most_jobs and (job := _take_next(ready, jobs.running)):
                 number = len(outcomes) + len(jobs.running) + 1
                 jobs.start(job[0], f"{job[0].name} ({number} of {len(repository.roots)})", job[1])
@@ -63,7 +63,9 @@ def run_roots(
                     end(root, outcome)
 
 
-def _take_next(ready: deque[tuple[Root, Work]], running: list[Root]) -> tuple[Root, Work] | None:
+def _take_next(
+    ready: deque[tuple[DiscoveredRoot, Work]], running: list[DiscoveredRoot]
+) -> tuple[DiscoveredRoot, Work] | None:
     """The states of one directory share its lock file, its generated files and errored.tfstate."""
     busy = {root.directory for root in running}
     found = next((job for job in ready if job[0].directory not in busy), None)

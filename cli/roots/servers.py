@@ -18,14 +18,14 @@ from cli import client
 from cli.configuration.data_files import repository_of
 from cli.http_client import HttpClient, open_http
 from cli.roots.address import Address
-from cli.roots.root import ADDRESS_ARGUMENTS, Root
+from cli.roots.root import ADDRESS_ARGUMENTS, DiscoveredRoot
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, split_state_url
 from pyengine.settings.project_file import find_project_file
 from pyengine.settings.trust import is_vouched_for, same_server
 
 # A root, whose credentials are used, and the state that it needs.
-Wanted = tuple[Root, Address]
+Wanted = tuple[DiscoveredRoot, Address]
 
 _BATCH: Final = 500
 # These errors concern only one of the states in a request.
@@ -35,7 +35,7 @@ _OF_ONE: Final = (
 )
 
 
-class Head(Struct, frozen=True):
+class StateHead(Struct, frozen=True):
     """A row of kl.state_heads."""
 
     name: str
@@ -56,14 +56,14 @@ class Servers:
                 "invalid_configuration",
                 "with -recursive, KL_STATE_URL and -state-url can name only a server, not a state",
             )
-        self._keys: dict[Root, str] = {}
+        self._keys: dict[DiscoveredRoot, str] = {}
         self._settings: dict[str, Settings] = {}
 
-    def settings(self, root: Root) -> Settings:
+    def settings(self, root: DiscoveredRoot) -> Settings:
         """Return the settings that `kl plan` would have in an initialized root."""
         return replace(self._settings[self._key(root)], state_url=root.url)
 
-    def _key(self, root: Root) -> str:
+    def _key(self, root: DiscoveredRoot) -> str:
         """Return a key that is equal for the roots that share credentials and a .kl.toml."""
         if root not in self._keys:
             assert root.address is not None
@@ -78,7 +78,7 @@ class Servers:
                 self._settings[key] = self._load(root, backend)
         return self._keys[root]
 
-    def _load(self, root: Root, backend: Mapping[str, Any]) -> Settings:
+    def _load(self, root: DiscoveredRoot, backend: Mapping[str, Any]) -> Settings:
         """Withhold the user's token from a server that only the directory names."""
         env = self._env
         found = load(self.options, env=env, cwd=root.directory, backend_only=True, recorded=backend)
@@ -88,14 +88,14 @@ class Servers:
         own = backend.get("password") or (env.get("TF_HTTP_PASSWORD") if inherited else None)
         return replace(found, token=own, token_withheld=bool(found.token) and found.token != own)
 
-    def heads(self, wanted: Sequence[Wanted], *, outputs: bool) -> list[Head | KilolockError]:
+    def heads(self, wanted: Sequence[Wanted], *, outputs: bool) -> list[StateHead | KilolockError]:
         """Return each state's head. outputs: only its output digests, which need `outputs:read`."""
 
         def arguments(numbers: Sequence[int]) -> dict[str, Any]:
             return {"slices": [wanted[n][1].slice for n in numbers], "outputs": outputs}
 
         rows = self._call_batched("state_heads", wanted, arguments)
-        return [r if isinstance(r, KilolockError) else msgspec.convert(r, Head) for r in rows]
+        return [r if isinstance(r, KilolockError) else msgspec.convert(r, StateHead) for r in rows]
 
     def match(self, wanted: Sequence[Wanted], digests: Sequence[str]) -> list[bool]:
         """Return for each digest whether its state has a matching root receipt."""
@@ -104,7 +104,7 @@ class Servers:
         )
         return [row is True for row in rows]
 
-    def siblings(self, roots: Iterable[Root]) -> tuple[str, dict[Address, str]]:
+    def siblings(self, roots: Iterable[DiscoveredRoot]) -> tuple[str, dict[Address, str]]:
         """Return the repository's ID, and the recorded directory of each of its states."""
         wanted = [(root, root.address) for root in roots if root.address]
         repositories, found = Counter[str](), dict[Address, str]()
@@ -159,7 +159,7 @@ class Servers:
             groups[self._key(root), address.environment].append(number)
         return list(groups.values())
 
-    def _use(self, root: Root, work: Callable[[HttpClient], Any]) -> Any:  # noqa: ANN401
+    def _use(self, root: DiscoveredRoot, work: Callable[[HttpClient], Any]) -> Any:  # noqa: ANN401
         async def connected() -> Any:  # noqa: ANN401
             async with open_http(self.settings(root)) as server:
                 return await work(server)

@@ -31,8 +31,8 @@ from cli.planning.runs import ERRORED
 from cli.roots.address import Address
 from cli.roots.checkout import Checkout
 from cli.roots.reads import reading_blocks
-from cli.roots.root import Root
-from cli.roots.servers import Head
+from cli.roots.root import DiscoveredRoot
+from cli.roots.servers import StateHead
 from cli.roots.values import UNKNOWN, arguments, constant
 from cli.terraform.binary import TerraformBinary
 from cli.terraform.plan_file import Plan
@@ -82,7 +82,7 @@ class Inputs:
 
 
 def read_inputs(
-    root: Root,
+    root: DiscoveredRoot,
     configuration: Configuration,
     variables: Variables,
     binary: TerraformBinary,
@@ -136,7 +136,7 @@ def read_inputs(
     )
 
 
-def find_unusable_state(head: Head) -> str | None:
+def find_unusable_state(head: StateHead) -> str | None:
     """Return why no receipt can stand for a root's own state."""
     if not head.version_no:
         return "its state does not exist yet, or was deleted (see kl list -deleted)"
@@ -148,7 +148,7 @@ def find_unusable_state(head: Head) -> str | None:
     return None
 
 
-def find_unseen_read(root: Root, upstream: Mapping[Address, Head]) -> str | None:
+def find_unseen_read(root: DiscoveredRoot, upstream: Mapping[Address, StateHead]) -> str | None:
     """Return why kl cannot determine whether the outputs that a root reads have changed."""
     for read in root.reads:
         head = upstream.get(read.address) if read.address else None
@@ -162,7 +162,11 @@ def find_unseen_read(root: Root, upstream: Mapping[Address, Head]) -> str | None
 
 
 def digests(
-    root: Root, place: str, inputs: Inputs, head: Head, upstream: Mapping[Address, Head]
+    root: DiscoveredRoot,
+    place: str,
+    inputs: Inputs,
+    head: StateHead,
+    upstream: Mapping[Address, StateHead],
 ) -> list[str]:
     """Return the digests of a root's receipts. Each covers more than the one before.
 

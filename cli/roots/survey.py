@@ -7,7 +7,7 @@ from typing import Final
 
 from cli.roots import skipping
 from cli.roots.repository import Repository
-from cli.roots.root import Root
+from cli.roots.root import DiscoveredRoot
 from cli.roots.servers import recorded_path
 from cli.terraform.binary import TerraformBinary, find_binary
 from pyengine.errors import KilolockError
@@ -27,11 +27,11 @@ class Survey:
         self._repository = repository
         self._releases: dict[object, str] = {}
         self._version_files = cache(self._read_version_files)
-        self.inputs: dict[Root, skipping.Inputs] = {}
-        self.reasons: dict[Root, str | None] = dict.fromkeys(
+        self.inputs: dict[DiscoveredRoot, skipping.Inputs] = {}
+        self.reasons: dict[DiscoveredRoot, str | None] = dict.fromkeys(
             repository.roots, "-changed is not given"
         )
-        self.relying: set[Root] = set()
+        self.relying: set[DiscoveredRoot] = set()
         for root in repository.roots if changed else ():
             try:
                 if root.checkout and not root.error:
@@ -46,12 +46,12 @@ class Survey:
                 root.error = str(exc)
         self._judge(list(self.inputs))
 
-    def judge_again(self, root: Root) -> None:
+    def judge_again(self, root: DiscoveredRoot) -> None:
         """Decide again for a root, with the outputs that an upstream apply has just written."""
         self._repository.read_upstream([root])
         self._judge([root] if root in self.inputs else [])
 
-    def _judge(self, roots: Sequence[Root]) -> None:
+    def _judge(self, roots: Sequence[DiscoveredRoot]) -> None:
         repository, digests = self._repository, {}
         for root in roots:
             head, inputs = repository.heads[root], self.inputs[root]

@@ -26,7 +26,7 @@ from cli.roots.opening import open_root
 from cli.roots.preview import PlannedState, UnknownValueError, changed_outputs, preview
 from cli.roots.reads import planned_urls, reading_blocks
 from cli.roots.repository import Repository
-from cli.roots.root import Outcome, Root, Status
+from cli.roots.root import DiscoveredRoot, RootOutcome, Status
 from cli.roots.servers import recorded_path
 from cli.roots.survey import Survey
 from cli.roots.values import UNKNOWN
@@ -35,11 +35,11 @@ from pyengine.wording import count
 
 
 @dataclass(frozen=True)
-class Source:
+class PreviewSource:
     """A state with planned outputs. is_certain: the reader's address is known to be this one."""
 
     address: Address
-    writers: list[Root]
+    writers: list[DiscoveredRoot]
     is_certain: bool
 
 
@@ -47,14 +47,14 @@ class Source:
 class Job:
     """reason: why the root is planned; None if only -verify does. outcomes: of earlier roots."""
 
-    root: Root
+    root: DiscoveredRoot
     repository: Repository
     survey: Survey
     request: Request
     reason: str | None
-    outcomes: Mapping[Root, Outcome]
+    outcomes: Mapping[DiscoveredRoot, RootOutcome]
 
-    def plan(self, sources: Mapping[str, Source], *, verify: bool) -> Outcome:
+    def plan(self, sources: Mapping[str, PreviewSource], *, verify: bool) -> RootOutcome:
         """Plan the root, against the planned outputs of `sources` if it reads them."""
         with self._opened() as module:
             try:
@@ -63,7 +63,7 @@ class Job:
             except PlanFailedError as exc:
                 self._print_preview(exc.output)
                 if isinstance(exc, UnknownValueError):
-                    return Outcome(
+                    return RootOutcome(
                         Status.WAITING,
                         f"it needs a value that is known only after the apply of {_names(sources)}",
                     )
@@ -83,7 +83,7 @@ class Job:
                 print_notice(outcome.notices[0])
             return outcome
 
-    def apply(self, confirm: Confirm | None) -> Outcome:
+    def apply(self, confirm: Confirm | None) -> RootOutcome:
         """Plan and apply the root. confirm: None approves any plan."""
         refusal = None
 
@@ -102,7 +102,7 @@ class Job:
             if refusal or code:
                 self._end_skipping(module)
             if refusal:
-                return Outcome(Status.NOT_RUN, refusal)
+                return RootOutcome(Status.NOT_RUN, refusal)
             if planned is None or code:
                 return self._failed(f"the {'apply' if planned else 'plan'} failed")
             outcome = self._conclude(module, planned)
@@ -120,9 +120,9 @@ class Job:
         finally:
             module.runs.close()
 
-    def _failed(self, detail: str) -> Outcome:
+    def _failed(self, detail: str) -> RootOutcome:
         initialization.forget(self.root)
-        return Outcome(Status.FAILED, detail)
+        return RootOutcome(Status.FAILED, detail)
 
     def _end_skipping(self, module: RootModule) -> None:
         """Drop a receipt that still matches, or the next run would call the root unchanged."""
@@ -139,7 +139,9 @@ class Job:
             if other in self.outcomes and self.outcomes[other].status.is_unfinished
         ]
 
-    def _preview(self, module: RootModule, sources: Mapping[str, Source]) -> Outcome | None:
+    def _preview(
+        self, module: RootModule, sources: Mapping[str, PreviewSource]
+    ) -> RootOutcome | None:
         """Return None if the root turns out to read none of the planned outputs."""
         if not self.repository.heads[self.root].version_no:
             Orphans(module)  # raises if the state was deleted
@@ -155,7 +157,7 @@ class Job:
         except FallbackError as reason:
             detail = f"it cannot be previewed on the outputs of {_names(sources)}: {reason}"
             print_notice(detail)
-            return Outcome(Status.WAITING, detail) if is_certain else None
+            return RootOutcome(Status.WAITING, detail) if is_certain else None
         if not (used or is_certain):
             return None
         self._print_preview(last.output)
@@ -169,7 +171,7 @@ class Job:
         planned = (each for outcome in self.outcomes.values() for each in outcome.outputs.values())
         print_output(without_secrets(output, planned))
 
-    def _planned_state(self, source: Source) -> PlannedState:
+    def _planned_state(self, source: PreviewSource) -> PlannedState:
         address, writers = source.address, source.writers
         for own in filter(None, (writer.address for writer in writers)):
             if own.server != address.server:
@@ -186,7 +188,7 @@ class Job:
         changes = {n: o for writer in writers for n, o in self.outcomes[writer].outputs.items()}
         return PlannedState(stored, changes)
 
-    def _conclude(self, module: RootModule, planned: Planned) -> Outcome:
+    def _conclude(self, module: RootModule, planned: Planned) -> RootOutcome:
         """Return the outcome of a real plan, and store the receipts if the plan is empty."""
         root, outcome = self.root, _outcome(module, planned.last)
         outcome.notices = [
@@ -219,7 +221,7 @@ class Job:
         return outcome
 
     def _record(
-        self, module: RootModule, last: Round, outcome: Outcome, *, may_write: bool
+        self, module: RootModule, last: Round, outcome: RootOutcome, *, may_write: bool
     ) -> str | None:
         """Store the receipts of an empty plan. Return why that is not possible."""
         root, repository, before = self.root, self.repository, self.survey.inputs[self.root]
@@ -266,11 +268,11 @@ class Job:
         return None
 
 
-def _outcome(module: RootModule, last: Round) -> Outcome:
+def _outcome(module: RootModule, last: Round) -> RootOutcome:
     outputs = changed_outputs(module, last)
     parts = [summary.headline(last)] if last.plan.managed or last.plan.invocations else []
     parts += [count(len(outputs), "output")] if outputs else []
-    return Outcome(
+    return RootOutcome(
         Status.CHANGED if last.has_changes else Status.UNCHANGED,
         ", ".join(parts) or "no resource changes",
         summary.change_rows(last),
@@ -279,7 +281,7 @@ def _outcome(module: RootModule, last: Round) -> Outcome:
     )
 
 
-def _names(sources: Mapping[str, Source]) -> str:
+def _names(sources: Mapping[str, PreviewSource]) -> str:
     return shorten(sorted({root.name for source in sources.values() for root in source.writers}))
 
 

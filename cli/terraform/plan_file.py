@@ -42,7 +42,7 @@ _ACTIONS: Final = {
 
 
 @dataclass(frozen=True)
-class Change:
+class PlannedChange:
     """The planned change of one object or root output.
 
     attributes: the names whose value or sensitivity changes, or ALL. after: the planned value.
@@ -89,7 +89,7 @@ class Plan:
     the configuration that Terraform chose for each of them. invocations: the addresses of actions.
     """
 
-    changes: list[Change]
+    changes: list[PlannedChange]
     evaluated: set[Node]
     state: PriorState
     providers: dict[Node, ProviderAddress | None]
@@ -102,7 +102,7 @@ class Plan:
         return {node_of(text) for c in changes for text in (c.address, c.moved_from) if text}
 
     @property
-    def managed(self) -> list[Change]:
+    def managed(self) -> list[PlannedChange]:
         """Return the changes of resources."""
         return [change for change in self.changes if change.is_managed]
 
@@ -139,7 +139,7 @@ def _read_protobuf(data: bytes, state: PriorState, binary: str) -> Plan:
     return Plan(changes, set(nodes), state, providers, invocations)
 
 
-def _read_change(entry: proto.ResourceChange) -> Change | None:
+def _read_change(entry: proto.ResourceChange) -> PlannedChange | None:
     """Return None for a no-op. Raises LookupError and ValueError for an unknown format."""
     if not entry.address or not entry.HasField("change"):
         raise ValueError("incomplete change")
@@ -156,7 +156,7 @@ def _read_change(entry: proto.ResourceChange) -> Change | None:
     if actions == ("update",) and not (is_output or moved_from or is_import):
         attributes = _differing(values[0], values[1], msgpack.packb)
         attributes.update(name for _, name in before ^ after)
-    return Change(
+    return PlannedChange(
         entry.address,
         entry.deposed_key,
         actions,
@@ -200,7 +200,7 @@ def read_shown(text: bytes, state: PriorState | None = None) -> Plan:
             # The JSON has no types, so a list that becomes a set would look unchanged.
             attributes |= state.dynamic_attributes(node_of(entry["address"]))
         changes.append(
-            Change(
+            PlannedChange(
                 entry["address"],
                 entry.get("deposed", ""),
                 actions,

@@ -9,7 +9,7 @@ from pyengine import db
 from pyengine.errors import KilolockError
 from server.auth import caller_of
 from server.bodies import read_body
-from server.readers import Readers
+from server.readers import ReaderPool
 
 _BODY_BYTES: Final = 1 << 20
 
@@ -36,6 +36,6 @@ async def query(request: Request) -> HTTPResponse:
         given = msgspec.json.decode(body, type=_Query)
     except (msgspec.DecodeError, UnicodeDecodeError) as exc:
         raise KilolockError("invalid_request", f'the body must be {{"sql": TEXT}}: {exc}') from exc
-    readers: Readers = request.app.ctx.readers
+    readers: ReaderPool = request.app.ctx.readers
     result = await readers.run(readers.door.ask(given.sql))
     return HTTPResponse(msgspec.json.encode(result), content_type="application/json")

@@ -13,7 +13,7 @@ from pyengine.errors import KilolockError
 from server.api import engine
 from server.auth import CALLBACK, EXCHANGE
 from server.bodies import read_body
-from server.oidc import Json, Provider, Verifier
+from server.oidc import IdentityProvider, Json, Verifier
 
 # The caller has no token yet.
 _BODY_BYTES: Final = 64 << 10
@@ -53,16 +53,16 @@ async def exchange(request: Request) -> HTTPResponse:
     return json(await issue_token(request, provider, claims), headers={"Cache-Control": "no-store"})
 
 
-async def list_providers(request: Request, *, for_people: bool) -> list[Provider]:
+async def list_providers(request: Request, *, for_people: bool) -> list[IdentityProvider]:
     """Return the rules for people, or those for jobs."""
     database: db.Database = request.app.ctx.database
     async with database.transaction(read_only=True) as conn:
         rows = await db.call_rows(conn, "identity_providers")
-    providers = [msgspec.convert(row._asdict(), Provider) for row in rows]
+    providers = [msgspec.convert(row._asdict(), IdentityProvider) for row in rows]
     return [provider for provider in providers if bool(provider.scopes) == for_people]
 
 
-async def find_provider(request: Request, rule: str, *, for_people: bool) -> Provider:
+async def find_provider(request: Request, rule: str, *, for_people: bool) -> IdentityProvider:
     """Return one rule. Raises `invalid_request`."""
     for provider in await list_providers(request, for_people=for_people):
         if provider.rule == rule:
@@ -73,7 +73,7 @@ async def find_provider(request: Request, rule: str, *, for_people: bool) -> Pro
     )
 
 
-async def issue_token(request: Request, provider: Provider, claims: Json) -> Json:
+async def issue_token(request: Request, provider: IdentityProvider, claims: Json) -> Json:
     """Return `token` and `expires_at` for verified claims. Raises `forbidden`."""
     database: db.Database = request.app.ctx.database
     async with database.transaction() as conn:

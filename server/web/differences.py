@@ -13,7 +13,7 @@ _MOST_COLUMNS: Final = 3
 Change = dict[str, Any]
 
 
-class Difference(NamedTuple):
+class ValueDifference(NamedTuple):
     """One changed value. `before` and `after` are the common prefix and suffix of two strings."""
 
     kind: str  # masked, added, removed, changed, other
@@ -28,11 +28,11 @@ class Repeated(NamedTuple):
 
     path: str
     olds: list[Any]
-    new: Difference
+    new: ValueDifference
     objects: list[Any]
 
 
-class Group(NamedTuple):
+class ChangeGroup(NamedTuple):
     """Objects with the same name and the same changed attributes, in different modules."""
 
     rows: list[tuple[Any, list[Change]]]
@@ -43,7 +43,7 @@ class Group(NamedTuple):
         return len(self.rows) >= _OFTEN
 
 
-def fold(rows: list[Any]) -> tuple[list[Repeated], list[Group]]:
+def fold(rows: list[Any]) -> tuple[list[Repeated], list[ChangeGroup]]:
     """Return the changes that many objects share, and the objects with their other changes."""
     places: dict[object, list[tuple[Any, Change]]] = {}
     for row in rows:
@@ -60,7 +60,7 @@ def fold(rows: list[Any]) -> tuple[list[Repeated], list[Group]]:
         )
         for found in sorted(often.values(), key=len, reverse=True)
     ]
-    groups: dict[object, Group] = {}
+    groups: dict[object, ChangeGroup] = {}
     for row in rows:
         rest = [change for change in _changes(row) if _key(change) not in often]
         if row.change == "encrypted" or (row.change == "changed" and not rest):
@@ -69,7 +69,7 @@ def fold(rows: list[Any]) -> tuple[list[Repeated], list[Group]]:
         if row.change == "changed" and len(rest) <= _MOST_COLUMNS:
             address = text.split_address(row.address)
             shape = (address.type, address.name, *(change["path"] for change in rest))
-        groups.setdefault(shape, Group([])).rows.append((row, rest))
+        groups.setdefault(shape, ChangeGroup([])).rows.append((row, rest))
     return repeated, list(groups.values())
 
 
@@ -90,22 +90,22 @@ def _unique(values: Any) -> list[Any]:  # noqa: ANN401 - any JSON
     return list({repr(value): value for value in values}.values())
 
 
-def difference(change: Change, keep: int = 34) -> Difference:
+def difference(change: Change, keep: int = 34) -> ValueDifference:
     """Return the part of a value that changed, with up to `keep` characters before it."""
     old, new = change.get("old"), change.get("new")
     if "other" in change:
-        return Difference("other")
+        return ValueDifference("other")
     if _MASK in (old, new):
-        return Difference("masked")
+        return ValueDifference("masked")
     if "old" not in change:
-        return Difference("added", new=new)
+        return ValueDifference("added", new=new)
     if "new" not in change:
-        return Difference("removed", old=old)
+        return ValueDifference("removed", old=old)
     if not (isinstance(old, str) and isinstance(new, str) and old and new):
-        return Difference("changed", old, new)
+        return ValueDifference("changed", old, new)
     start, end = _shared(old, new)
     before, after = old[:start], old[len(old) - end :]
-    return Difference(
+    return ValueDifference(
         "changed",
         old[start : len(old) - end],
         new[start : len(new) - end],

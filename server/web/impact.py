@@ -39,7 +39,7 @@ class Key(NamedTuple):
     type: str
 
 
-class Box(NamedTuple):
+class DiagramBox(NamedTuple):
     """A box of the diagram. `y` is its vertical centre."""
 
     id: str
@@ -107,12 +107,12 @@ async def show_downstream(reader: Reader, arguments: Arguments) -> Page:
     }
 
 
-Column = list[tuple[str, list[Box]]]  # modules with their boxes
+Column = list[tuple[str, list[DiagramBox]]]  # modules with their boxes
 
 
 def _draw(
     nodes: list[Any], marks: dict[str, str], *, by_module: bool
-) -> tuple[list[Column], list[list[tuple[Box, Box]]]]:
+) -> tuple[list[Column], list[list[tuple[DiagramBox, DiagramBox]]]]:
     """Return the boxes of each column, and the lines from the column before it."""
     keys = {}
     members: dict[Key, list[Any]] = {}
@@ -126,9 +126,9 @@ def _draw(
         key: {keys[needed] for node in inside for needed in node.depends_on if needed in keys}
         for key, inside in members.items()
     }
-    boxes: dict[Key, Box] = {}
+    boxes: dict[Key, DiagramBox] = {}
     columns: list[Column] = []
-    lines: list[list[tuple[Box, Box]]] = []
+    lines: list[list[tuple[DiagramBox, DiagramBox]]] = []
     for depth in range(max(key.depth for key in members) + 1):
         above = {  # the mean height of each box's dependencies, so that few lines cross
             key: sum(found) / len(found) if found else 0
@@ -147,7 +147,7 @@ def _draw(
                 addresses = [node.config_address for node in members[key]]
                 found_marks = {mark for a in addresses for mark in marks.get(a, "").split()}
                 instances = sum(node.instances for node in members[key])
-                boxes[key] = Box(
+                boxes[key] = DiagramBox(
                     f"n{len(boxes)}",
                     key,
                     addresses,

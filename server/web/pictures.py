@@ -29,7 +29,7 @@ class Squares(NamedTuple):
     path: str
 
 
-class Box(NamedTuple):
+class Rectangle(NamedTuple):
     """A rectangle, in percent of its parent."""
 
     x: str
@@ -44,9 +44,9 @@ class Module(NamedTuple):
     name: str
     resources: int
     locked_by: str | None
-    box: Box
-    frame: Box
-    grid: Box
+    box: Rectangle
+    frame: Rectangle
+    grid: Rectangle
     columns: int
     rows: int
     squares: list[Squares]
@@ -123,9 +123,9 @@ def _age(moment: datetime) -> str:
     return str(sum(seconds_since(moment) >= days * 86400 for days in _AGES))
 
 
-def _box(x: float, y: float, w: float, h: float, width: float, height: float) -> Box:
+def _box(x: float, y: float, w: float, h: float, width: float, height: float) -> Rectangle:
     parts = ((x, width), (y, height), (w, width), (h, height))
-    return Box(*(f"{100 * part / whole:.2f}%" for part, whole in parts))
+    return Rectangle(*(f"{100 * part / whole:.2f}%" for part, whole in parts))
 
 
 _Pixels = tuple[float, float, float, float]

@@ -19,7 +19,7 @@ from pyengine import db
 from pyengine.errors import KilolockError
 from pyengine.query import QueryDoor
 from server.auth import caller_of
-from server.readers import Readers
+from server.readers import ReaderPool
 from server.replica import following
 
 T = TypeVar("T")
@@ -104,7 +104,7 @@ class Reader:
 
 
 async def with_reader(
-    readers: Readers, request: Request, state: str | None, work: Callable[[Reader], Awaitable[T]]
+    readers: ReaderPool, request: Request, state: str | None, work: Callable[[Reader], Awaitable[T]]
 ) -> T:
     """Run `work` on the replica if it is up to date, otherwise in the state's database."""
     caller, places = caller_of(request), readers.places

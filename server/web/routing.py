@@ -7,7 +7,7 @@ from urllib.parse import parse_qs
 from sanic import HTTPResponse, Request
 
 from server.bodies import read_body
-from server.readers import Readers
+from server.readers import ReaderPool
 from server.web.compression import compressed
 from server.web.reader import Reader, with_reader
 from server.web.rendering import render
@@ -33,7 +33,7 @@ def route(view: View) -> Callable[[Request], Coroutine[Any, Any, HTTPResponse]]:
     """Return the handler of a view."""
 
     async def handle(request: Request) -> HTTPResponse:
-        readers: Readers = request.app.ctx.readers
+        readers: ReaderPool = request.app.ctx.readers
         arguments = await read_arguments(request)
         return await readers.run(_respond(readers, view, request, arguments))
 
@@ -41,7 +41,7 @@ def route(view: View) -> Callable[[Request], Coroutine[Any, Any, HTTPResponse]]:
 
 
 async def _respond(
-    readers: Readers, view: View, request: Request, arguments: Arguments
+    readers: ReaderPool, view: View, request: Request, arguments: Arguments
 ) -> HTTPResponse:
     async def read(reader: Reader) -> tuple[Page | DeferredPage, str | None]:
         if state is None:  # otherwise the view checks the permission for that state

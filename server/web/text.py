@@ -24,7 +24,7 @@ _KEY: Final = re.compile(r'\[(?:"(?:[^"\\]|\\.)*"|-?\d+)\]')
 _encode: Final = msgspec.json.Encoder(decimal_format="number").encode
 
 
-class Address(NamedTuple):
+class AddressParts(NamedTuple):
     """The parts of an address: `module.a.` `aws_vpc.` `main`. A module has only a name."""
 
     module: str
@@ -49,12 +49,12 @@ def like_patterns(terms: str) -> list[str]:
     return ["%" + re.sub(r"[\\%_]", r"\\\g<0>", term) + "%" for term in terms.split()]
 
 
-def split_address(address: str) -> Address:
+def split_address(address: str) -> AddressParts:
     """Split an address into its module, type and name."""
     match = _ADDRESS.fullmatch(address)
     if match is None or not match[3]:
-        return Address("", "", address)
-    return Address(match[1], f"{match[2] or ''}{match[3]}.", match[4])
+        return AddressParts("", "", address)
+    return AddressParts(match[1], f"{match[2] or ''}{match[3]}.", match[4])
 
 
 def without_keys(address: str) -> str:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.commands.refresh_all import Outcome, _summary
+from cli.commands.refresh_all import RefreshSummary, _summary
 from cli.output import print_csv
 from pyengine import times
 from tests.support.documents import instance, resource, state
@@ -45,8 +45,10 @@ def test_csv_sends_no_control_characters_to_a_terminal(capfd, monkeypatch):
 
 
 def test_webhook_text_is_escaped_and_bounded():
-    drifted = [Outcome(f"s{no}", 1, ['a.b["<!channel>\n&"]', "🌍" * 9000]) for no in range(500)]
-    text = _summary([*drifted, Outcome("@all`", error="secret")])
+    drifted = [
+        RefreshSummary(f"s{no}", 1, ['a.b["<!channel>\n&"]', "🌍" * 9000]) for no in range(500)
+    ]
+    text = _summary([*drifted, RefreshSummary("@all`", error="secret")])
     first, _, third, *rest, last = text.splitlines()
     assert first.startswith("Could not refresh `@all'`;")
     assert third.startswith('- s0: a.b["&lt;!channel&gt;\\n&amp;"]')

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from cli.roots import report
-from cli.roots.root import Outcome, Root, Status
+from cli.roots.root import DiscoveredRoot, RootOutcome, Status
 from tests.support.network_mirror import network_mirror
 from tests.support.waiting import wait_for
 
@@ -164,10 +164,12 @@ def test_nothing_is_applied_after_an_interrupt_that_terraform_misses(repository,
 def test_the_summary_fits_into_a_comment(tmp_path):
     rows = [f"| create | `terraform_data.größe[{number}]` |  |" for number in range(500)]
     outcomes = {
-        Root(f"apps/service-{number}", tmp_path): Outcome(Status.CHANGED, "500 to create", rows)
+        DiscoveredRoot(f"apps/service-{number}", tmp_path): RootOutcome(
+            Status.CHANGED, "500 to create", rows
+        )
         for number in range(1000)
     }
-    outcomes[Root("last", tmp_path)] = Outcome(Status.FAILED, "the plan | failed")
+    outcomes[DiscoveredRoot("last", tmp_path)] = RootOutcome(Status.FAILED, "the plan | failed")
     text = report.as_markdown(
         "Plan", SimpleNamespace(roots=list(outcomes)), outcomes, ["x" * 999] * 99
     )

@@ -20,7 +20,7 @@ from cli.migration.switch.files import (
     backend_lines,
     configuration_files,
 )
-from cli.migration.switch.imports import ARGUMENTS, Imports, LeftError, Source
+from cli.migration.switch.imports import ARGUMENTS, Imports, LeftError, SourceState
 from cli.roots.checkout import Checkout
 from pyengine import hcl, textfile
 from pyengine.settings.project_file import DeclaredRoot
@@ -69,7 +69,7 @@ class OldRoot:
                 raise LeftError(f"-backend-config and its backend block set {name} differently")
         self.is_partial = bool({"key", "path"} & (options.keys() - given.keys()))
         given = given | options
-        source = Source.of(backend, self.directory, given)
+        source = SourceState.of(backend, self.directory, given)
         if missing := source.unknown:
             hint = "" if given.keys() & missing else "; pass it with -backend-config"
             named = (each for each in backend_config if "=" not in each)
@@ -121,7 +121,7 @@ class OldRoot:
             name = os.path.relpath(path, self.directory)
             raise LeftError(f"{name} has a syntax error, or is not UTF-8") from None
 
-    def _require_current(self, source: Source) -> None:
+    def _require_current(self, source: SourceState) -> None:
         """Local files can be compared with the import. Those in a bucket need credentials."""
         others = self.directory.joinpath(source.values["workspace_dir"] or "").glob("*/")
         for workspace in ["default", *(path.name for path in others)]:

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from cli.client import Client, decode
+from cli.client import ServerClient, decode
 from cli.migration.store import STATE_FILE, state_url, workspace_key
-from cli.migration.transfer import Status, read_status, read_statuses
+from cli.migration.transfer import MigrationStatus, read_status, read_statuses
 
 # The arguments that select a state, with their defaults.
 ARGUMENTS: Final[Mapping[str, Mapping[str, str | None]]] = {
@@ -23,7 +23,7 @@ class LeftError(Exception):
 
 
 @dataclass(frozen=True)
-class Source:
+class SourceState:
     """A state of the s3 or local backend. A value of None is unknown.
 
     directory: the root module, in which relative paths begin.
@@ -34,7 +34,7 @@ class Source:
     values: Mapping[str, str | None]
 
     @classmethod
-    def of(cls, backend: str, directory: Path, given: Mapping[str, Any]) -> "Source":
+    def of(cls, backend: str, directory: Path, given: Mapping[str, Any]) -> "SourceState":
         """Convert the arguments of a backend. A missing or null one has its default."""
         values = {
             name: default if given.get(name) is None else given[name]
@@ -63,9 +63,9 @@ class Source:
             return str((self.directory / values["path"]).resolve())
         return str((self.directory / values["workspace_dir"]).resolve() / workspace / STATE_FILE)
 
-    def having(self, **values: str | None) -> "Source":
+    def having(self, **values: str | None) -> "SourceState":
         """Return a copy with other values."""
-        return Source(self.backend, self.directory, {**self.values, **values})
+        return SourceState(self.backend, self.directory, {**self.values, **values})
 
 
 @dataclass(frozen=True)
@@ -73,11 +73,11 @@ class Imports:
     """The readable states of one server. names: the states that came from each location."""
 
     server: str
-    statuses: Mapping[str, Status]
+    statuses: Mapping[str, MigrationStatus]
     names: Mapping[str, Sequence[str]]
 
     @classmethod
-    async def read(cls, client: Client, server: str, prefixes: Sequence[str]) -> "Imports":
+    async def read(cls, client: ServerClient, server: str, prefixes: Sequence[str]) -> "Imports":
         """Read the import status of the states whose names have one of the prefixes."""
         states = [row["name"] for row in decode(await client.call("list_states", {}))]
         selected = [name for name in states if name.startswith(tuple(prefixes))]
@@ -103,7 +103,7 @@ class Imports:
         """Return the address of the state from a location. Raises LeftError."""
         return state_url(self.server, self.state_at(location))
 
-    def workspaces(self, source: Source) -> dict[str, str]:
+    def workspaces(self, source: SourceState) -> dict[str, str]:
         """Return the location of each imported workspace of a backend, the default one first."""
         default = source.having(workspace="default").location
         found = {"default": default} if default in self.names else {}
@@ -115,13 +115,13 @@ class Imports:
                     found[name] = location
         return found
 
-    def like(self, source: Source) -> Iterator[Source]:
+    def like(self, source: SourceState) -> Iterator[SourceState]:
         """Yield the arguments with which a backend of this type reads each imported state."""
         prefix = source.values.get("workspace_key_prefix")
         start = "env:/" if prefix is None else f"{prefix}/".lstrip("/")
         for location in self.names:
             if source.backend == "local" and not location.startswith("s3://"):
-                yield Source.of("local", source.directory, {"path": location})
+                yield SourceState.of("local", source.directory, {"path": location})
             elif source.backend == "s3" and location.startswith("s3://"):
                 bucket, _, key = location.removeprefix("s3://").partition("/")
                 base = source.having(bucket=bucket, workspace_key_prefix=start.rstrip("/"))

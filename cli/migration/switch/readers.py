@@ -14,7 +14,7 @@ from cli.configuration.addresses import Node
 from cli.configuration.syntax import NativeElement
 from cli.migration.store import STATE_FILE, state_url
 from cli.migration.switch.files import ConfigurationFile, quoted
-from cli.migration.switch.imports import ARGUMENTS, Imports, LeftError, Source
+from cli.migration.switch.imports import ARGUMENTS, Imports, LeftError, SourceState
 from cli.roots.checkout import Checkout
 from cli.roots.values import UNKNOWN, Values, arguments
 
@@ -24,7 +24,7 @@ _INPUT: Final = re.compile(r"\b(?:var|local)\.")
 
 
 @dataclass
-class Reader:
+class RemoteStateBlock:
     """One block, with its instances in all root modules that use it.
 
     general: the instances with the root variables unknown. actual: with the values that files
@@ -36,8 +36,8 @@ class Reader:
     is_overridden: bool = False
     is_unknown: bool = False
     is_in_module: bool = False
-    general: list[Source] = field(default_factory=list)
-    actual: list[Source] = field(default_factory=list)
+    general: list[SourceState] = field(default_factory=list)
+    actual: list[SourceState] = field(default_factory=list)
 
     def add_use(self, variants: Sequence[Checkout], node: Node) -> None:
         """Add the block's instances in a root module. variants: the root with each variable set."""
@@ -52,7 +52,7 @@ class Reader:
         self.general += general
         self.actual += actual
 
-    def targets(self, imports: Imports) -> list[Source]:
+    def targets(self, imports: Imports) -> list[SourceState]:
         """Return the states that the block is known to read, and the imports that it may read."""
         found = [source for source in self.actual if not source.unknown]
         is_open = len(found) < len(self.actual)
@@ -79,7 +79,7 @@ class Reader:
             raise LeftError("it has no config argument")
         self.file.replace_reader(members, self._address(targets, imports))
 
-    def _sources(self, checkout: Checkout, root: Values, node: Node) -> Iterator[Source]:
+    def _sources(self, checkout: Checkout, root: Values, node: Node) -> Iterator[SourceState]:
         given = arguments(checkout.module(node.module), node.key)
         is_literal = re.fullmatch(r'"\w+"', given.get("backend", ""))
         for module in root.in_module(node.module, with_disabled=True):
@@ -93,7 +93,9 @@ class Reader:
                 if isinstance(backend, str) and backend in ARGUMENTS:
                     if not isinstance(config, dict):
                         config = dict.fromkeys(ARGUMENTS[backend], config)
-                    yield Source.of(backend, checkout.directory, config | {"workspace": workspace})
+                    yield SourceState.of(
+                        backend, checkout.directory, config | {"workspace": workspace}
+                    )
 
     def _require_understood(self) -> None:
         if self.is_unknown:
@@ -118,7 +120,7 @@ class Reader:
         found += [members["workspace"]] if "workspace" in members else []
         return {each.name: each.expression for each in found if isinstance(each, NativeElement)}
 
-    def _address(self, targets: Sequence[Source], imports: Imports) -> list[str]:
+    def _address(self, targets: Sequence[SourceState], imports: Imports) -> list[str]:
         """Return the lines of an expression: a constant, a template, or a lookup in a map."""
         urls = [imports.url(target.location) for target in targets]
         expressions = self._expressions()
@@ -163,7 +165,7 @@ def _pattern(expression: str) -> str:
     return ".*".join(map(re.escape, re.split(r"\$\{[^{}]*\}", expression[1:-1])))
 
 
-def _fits(candidate: Source, source: Source, patterns: Mapping[str, str]) -> bool:
+def _fits(candidate: SourceState, source: SourceState, patterns: Mapping[str, str]) -> bool:
     if source.backend == "local":  # many paths name one file
         return True
     key, prefix = candidate.values["key"] or "", candidate.values["workspace_key_prefix"]

@@ -22,7 +22,7 @@ from cli.migration.store import state_url
 from cli.migration.switch.backends import OldRoot
 from cli.migration.switch.files import Files, TextFile, configuration_files
 from cli.migration.switch.imports import Imports, LeftError
-from cli.migration.switch.readers import Reader
+from cli.migration.switch.readers import RemoteStateBlock
 from cli.roots.address import Address
 from cli.roots.checkout import Checkout, Directories
 from cli.roots.discovery import configuration_directories
@@ -210,11 +210,11 @@ class Switch:
         is_known = read and read <= self._imports.names.keys()
         return bool(self._switched & read) or (self._has_hidden_state and not is_known)
 
-    def _find_readers(self) -> list[Reader]:
+    def _find_readers(self) -> list[RemoteStateBlock]:
         checkouts = self._checkouts.values()
         called = {each.module(name).path for each in checkouts for name in each.modules[1:]}
         owners = {owner.directory for owner in self._owners.values()}
-        found: dict[tuple[Path, str], Reader] = {}
+        found: dict[tuple[Path, str], RemoteStateBlock] = {}
         for checkout in checkouts:
             if checkout.directory in called - owners and not checkout.backend():
                 continue
@@ -224,7 +224,7 @@ class Switch:
                 module = checkout.module(node.module)
                 first, *overrides = module.files_of(node.key)
                 file = self._files.configuration(module.path / first.name)
-                reader = found.setdefault((file.path, node.name), Reader(file, node.name))
+                reader = found.setdefault((file.path, node.name), RemoteStateBlock(file, node.name))
                 reader.is_overridden |= bool(overrides)
                 reader.add_use(variants, node)
         self._list_unevaluated(sorted(called | self._checkouts.keys()), found)

@@ -9,7 +9,7 @@ from cli.output import print_notice, shorten
 from cli.planning.hints import as_targets, names
 from cli.planning.rounds import Round
 from cli.planning.verification import compare, print_differences
-from cli.terraform.plan_file import Change
+from cli.terraform.plan_file import PlannedChange
 from pyengine.wording import count
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ def verify(named: "NamedScope", last: Round) -> bool:
     modules = {node.module for node in outside & named.orphans.all if node.module}
     outside.update(node for module in modules for node in map(parent, enclosing(module)))
 
-    def is_wrong(change: Change) -> bool:
+    def is_wrong(change: PlannedChange) -> bool:
         is_planned = is_root_output(change.node) and change.node in last.plan.evaluated
         if not is_planned and (is_root_output(change.node) or not named.scope.has(change.address)):
             return False

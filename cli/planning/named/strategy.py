@@ -18,7 +18,7 @@ from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.terraform import flags as terraform_flags
-from cli.terraform.plan_file import Change
+from cli.terraform.plan_file import PlannedChange
 from pyengine.errors import KilolockError
 
 
@@ -44,7 +44,7 @@ class NamedScope:
         self.held: set[Node] = set()
         self.stuck: set[Node] = set()
         self.dependents: dict[Node, Impact] = {}
-        self.outside: list[Change] = []
+        self.outside: list[PlannedChange] = []
         self._written_files = WrittenFiles(root.configuration)
         self._input_readers: dict[Node, Impact] = {}
         for source in sorted(inputs):
@@ -138,7 +138,7 @@ class NamedScope:
         """Return whether the plan agrees with the full plan inside the scope."""
         return report.verify(self, last)
 
-    def _may_change(self, change: Change) -> bool:
+    def _may_change(self, change: PlannedChange) -> bool:
         moves_orphan = change.moved_from and change.node not in self.root.configuration
         return self.scope.has(change.address) or bool(
             moves_orphan and self.scope.has(change.moved_from or "")
@@ -213,6 +213,6 @@ def _is_block(node: Node) -> bool:
     return node.is_object or is_root_output(node) or node.kind == "check"
 
 
-def _can_be_held(change: Change) -> bool:
+def _can_be_held(change: PlannedChange) -> bool:
     edits = change.actions == ("update",) or len(change.actions) > 1
     return edits and not (change.moved_from or change.is_import or change.is_tainted)

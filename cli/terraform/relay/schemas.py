@@ -40,7 +40,7 @@ class _Cached(Struct, frozen=True, array_like=True):
     identities: bytes | None  # None: the provider does not have the call
 
 
-class Schemas:
+class PluginSchemas:
     """A plugin's responses to the schema and identity schema calls."""
 
     def __init__(self, cached: _Cached) -> None:
@@ -91,7 +91,7 @@ class Schemas:
         return {name.decode() for name in set(self._type.findall(text))}
 
 
-def read_cached(plugin: Plugin, environ: Mapping[str, str]) -> Schemas | None:
+def read_cached(plugin: Plugin, environ: Mapping[str, str]) -> PluginSchemas | None:
     """Return the cached schemas. None: there are none, or the file is corrupt."""
     path = _path(plugin, environ)
     with suppress(OSError, msgspec.DecodeError):
@@ -100,11 +100,11 @@ def read_cached(plugin: Plugin, environ: Mapping[str, str]) -> Schemas | None:
             cached = msgspec.msgpack.decode(content[4:], type=_Cached)
             with suppress(OSError):
                 path.touch()  # the file that was used longest ago is removed first
-            return Schemas(cached)
+            return PluginSchemas(cached)
     return None
 
 
-async def fetch(plugin: Plugin, directory: Path, environ: Mapping[str, str]) -> Schemas:
+async def fetch(plugin: Plugin, directory: Path, environ: Mapping[str, str]) -> PluginSchemas:
     """Request the plugin's schemas, and cache them. Raises ProviderError."""
     process = await ProviderProcess.start(plugin.executable, directory, environ)
     async with Provider(process) as provider:
@@ -112,7 +112,7 @@ async def fetch(plugin: Plugin, directory: Path, environ: Mapping[str, str]) -> 
         cached = _Cached(provider.protocol, schema, identities)
     content = msgspec.msgpack.encode(cached)
     write_cache_file(_path(plugin, environ), _checksum(content) + content, _MOST_FILES)
-    return Schemas(cached)
+    return PluginSchemas(cached)
 
 
 def _path(plugin: Plugin, environ: Mapping[str, str]) -> Path:

@@ -23,7 +23,7 @@ _LOG: Final = logging.getLogger("kilolock.relay")
 _OPEN_FILES: Final = 10_000  # each provider configuration takes about ten
 
 
-class Session:
+class RelaySession:
     """The relayed providers of a run. panics: of plugins that crashed, known after the run."""
 
     def __init__(self, directory: Path, environ: Mapping[str, str]) -> None:
@@ -31,7 +31,7 @@ class Session:
         self.panics: list[str] = []
         self._directory, self._environ = directory, environ
         self._addresses: dict[str, dict[str, Any]] = {}
-        self._served: dict[str, tuple[Router, schemas.Schemas]] = {}
+        self._served: dict[str, tuple[Router, schemas.PluginSchemas]] = {}
 
     @property
     def variables(self) -> dict[str, str]:
@@ -111,7 +111,7 @@ class Session:
 
     async def _find_schemas(
         self, plugin: Plugin, texts: Sequence[bytes] | None
-    ) -> schemas.Schemas | None:
+    ) -> schemas.PluginSchemas | None:
         """Return None rather than fetch a schema that Terraform would not request."""
         name = plugin.source.rpartition("/")[2].encode()
         if cached := schemas.read_cached(plugin, self._environ):
@@ -125,7 +125,7 @@ class Session:
             self.panics.append(panic)
 
 
-async def _serve_schemas(stack: AsyncExitStack, served: schemas.Schemas, path: str) -> None:
+async def _serve_schemas(stack: AsyncExitStack, served: schemas.PluginSchemas, path: str) -> None:
     def returning(response: bytes) -> Any:  # noqa: ANN401 - grpc has no types
         async def respond(*_: object) -> bytes:
             return response
