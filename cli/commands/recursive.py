@@ -16,7 +16,7 @@ from cli.terraform import flags as terraform_flags
 from pyengine.errors import EXIT_FAILED, KilolockError
 
 if TYPE_CHECKING:
-    from cli.roots.repository import Repository
+    from cli.roots.finding.repository import Repository
 
 _KEY: Final = "kilolock.recursive"
 _MOST_JOBS: Final = 4  # by default: a large provider takes a gigabyte of memory
@@ -65,9 +65,9 @@ def is_recursive(ctx: click.Context) -> bool:
 @contextmanager
 def opened_repository(ctx: click.Context, flags: Sequence[str]) -> Iterator["Repository"]:
     """Yield the root modules below the current directory. Any error in the block exits with 1."""
-    from cli.roots.opening import prepare_environment
-    from cli.roots.repository import Repository
-    from cli.roots.servers import Servers
+    from cli.roots.finding.repository import Repository
+    from cli.roots.finding.servers import Servers
+    from cli.roots.running.opening import prepare_environment
 
     given, shared = ctx.meta[_KEY], ctx.ensure_object(dict)
     started_in = Path(shared.get("started_in", Path.cwd()))
@@ -94,11 +94,11 @@ def run_recursive(
 ) -> int:
     """Plan or apply all root modules. approve: prompts the user; None for -auto-approve."""
     from cli.planning.request import Request
-    from cli.roots import report
-    from cli.roots.jobs import Jobs
-    from cli.roots.planning import Planning
+    from cli.roots.reviewing import report
     from cli.roots.root import Status
-    from cli.roots.run import run_roots
+    from cli.roots.running.jobs import Jobs
+    from cli.roots.running.planning import Planning
+    from cli.roots.running.scheduler import run_roots
 
     given, command = ctx.meta[_KEY], str(ctx.command.name)
     flags = _checked_flags(ctx, scope, verify=verify)

@@ -169,8 +169,8 @@ def _refresh_roots(
     webhook: str | None,
 ) -> int:
     from cli.commands.refresh_all import RefreshSummary, report
-    from cli.roots.jobs import Jobs
-    from cli.roots.refreshing import refresh_roots
+    from cli.roots.running.jobs import Jobs
+    from cli.roots.running.refreshing import refresh_roots
 
     with opened_repository(ctx, flags_of(ctx)) as repository:
         processes = Jobs(bool, sys.stderr.buffer)  # standard output may be JSON

@@ -16,6 +16,7 @@ from cli.configuration.addresses import Node, node_of, parent, show
 if TYPE_CHECKING:
     from cli.configuration.graph import Configuration
 
+_BUILT_IN: Final = "terraform.io/builtin/terraform"
 _DEFAULT_HOSTS: Final = re.compile(r"^registry\.(?:terraform\.io|opentofu\.org)/")
 _ADDRESS: Final = re.compile(r'(?:(module\..*)\.)?provider\["([^"]+)"\](?:\.([^[]+).*)?')
 
@@ -52,6 +53,14 @@ class ProviderGraph:
         """Return the configuration of a resource or data source."""
         name = self._configuration.fact(block, "provider") or block.type.partition("_")[0]
         return self.resolve(block.module, name)[0]
+
+    @property
+    def installable(self) -> set[str]:
+        """Return the providers that `init` must install, without the default registry."""
+        nodes = self._configuration.nodes
+        found = {self.of(node).source for node in nodes("resource", "data", "ephemeral", "action")}
+        found.update(map(self.source_of, nodes("provider", "required")))
+        return found - {_BUILT_IN}
 
     def resolve(self, module: str, name: str) -> tuple[ProviderAddress, list[Node]]:
         """Resolve a name such as "aws.west". Return its address, and the items that lead there."""
@@ -106,7 +115,7 @@ class ProviderGraph:
     def source(self, module: str, local: str) -> str:
         """Return the source address of a provider, without the default registry."""
         if (module, local) not in self._sources:
-            default = "terraform.io/builtin/terraform" if local == "terraform" else local
+            default = _BUILT_IN if local == "terraform" else local
             source = (
                 self._configuration.fact(Node(module, f"required.{local}"), "source") or default
             )

@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from cli.configuration.addresses import Node
+from cli.configuration.checkout import Checkout
+from cli.configuration.evaluation import UNKNOWN
 from cli.roots.address import Address
-from cli.roots.checkout import Checkout
-from cli.roots.reads import Read, find_reads
-from cli.roots.values import UNKNOWN
+from cli.roots.finding.reads import Read, find_reads
 from pyengine.backend_block import initialized_backend
 
 ADDRESS_ARGUMENTS: Final = ("address", "lock_address", "unlock_address")

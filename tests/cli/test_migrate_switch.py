@@ -8,8 +8,8 @@ from uuid import uuid4
 
 import pytest
 
-from cli.roots.checkout import Checkout
-from cli.roots.reads import find_reads
+from cli.configuration.checkout import Checkout
+from cli.roots.finding.reads import find_reads
 from tests.support.documents import encoded, instance, resource, state
 from tests.support.switching import Repository, backend, read, reader, tree, write
 

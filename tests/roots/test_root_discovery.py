@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from cli.roots.discovery import discover
-from cli.roots.values import UNKNOWN
+from cli.configuration.evaluation import UNKNOWN
+from cli.roots.finding.discovery import discover
 from pyengine.errors import KilolockError
 from tests.support.documents import resource, state
 from tests.support.guarded import Guarded

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cli.roots import report
+from cli.roots.reviewing import report
 from cli.roots.root import DiscoveredRoot, RootOutcome, Status
 from tests.support.network_mirror import network_mirror
 from tests.support.waiting import wait_for

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from cli.configuration.checkout import Checkout
 from cli.configuration.graph import Configuration
 from cli.configuration.items import UnreadableError
 from cli.migration.directory import Directory
@@ -21,7 +22,6 @@ from cli.migration.switch.files import (
     configuration_files,
 )
 from cli.migration.switch.imports import ARGUMENTS, Imports, LeftError, SourceState
-from cli.roots.checkout import Checkout
 from pyengine import hcl, textfile
 from pyengine.settings.project_file import DeclaredRoot
 from pyengine.settings.values import invalid

@@ -10,10 +10,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
+from cli.configuration.evaluation import Values
 from cli.configuration.expressions import CONFIGURATION
 from cli.configuration.json_syntax import JsonElement, JsonFile
 from cli.configuration.syntax import Edit, NativeElement, NativeFile, edited
-from cli.roots.values import Values
 from pyengine import textfile
 from pyengine.errors import KilolockError
 

@@ -11,12 +11,12 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from cli.configuration.addresses import Node
+from cli.configuration.checkout import Checkout
+from cli.configuration.evaluation import UNKNOWN, Values, arguments
 from cli.configuration.syntax import NativeElement
 from cli.migration.store import STATE_FILE, state_url
 from cli.migration.switch.files import ConfigurationFile, quoted
 from cli.migration.switch.imports import ARGUMENTS, Imports, LeftError, SourceState
-from cli.roots.checkout import Checkout
-from cli.roots.values import UNKNOWN, Values, arguments
 
 # A quoted template: the text before its first interpolation, the rest, and the text after the last.
 _TEMPLATE: Final = re.compile(r'"([^"\\$%]*)((?:[^"\\$%]*\$\{[^{}~"]*\})+)([^"\\$%]*)"')
@@ -148,7 +148,7 @@ class RemoteStateBlock:
             others = {state_url(imports.server, name) for name in imports.statuses} - set(urls)
             if not any(re.fullmatch(_pattern(template), url) for url in others):
                 return [template]
-        # cli.roots.values must be able to evaluate the selector.
+        # cli.configuration.evaluation must be able to evaluate the selector.
         if "workspace" in varying:  # null means the default one
             expressions["workspace"] = f'coalesce({expressions["workspace"]}, "default")'
         selector = ", ".join(expressions[name] for name in varying)

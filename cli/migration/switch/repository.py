@@ -15,6 +15,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from cli.configuration.addresses import node_of
+from cli.configuration.checkout import Checkout, Directories
 from cli.configuration.data_files import repository_of
 from cli.configuration.expressions import CONFIGURATION
 from cli.configuration.items import UnreadableError
@@ -24,8 +25,7 @@ from cli.migration.switch.files import Files, TextFile, configuration_files
 from cli.migration.switch.imports import Imports, LeftError
 from cli.migration.switch.readers import RemoteStateBlock
 from cli.roots.address import Address
-from cli.roots.checkout import Checkout, Directories
-from cli.roots.discovery import configuration_directories
+from cli.roots.finding.discovery import configuration_directories
 from pyengine.settings.project_file import (
     PROJECT_FILE,
     DeclaredRoot,

@@ -19,6 +19,8 @@ from typing import Final
 import msgspec
 
 from cli.configuration.addresses import Node, parent, show
+from cli.configuration.checkout import Checkout
+from cli.configuration.evaluation import UNKNOWN, arguments, constant
 from cli.configuration.expressions import PATH_NAME
 from cli.configuration.fingerprints import PURE, Fingerprints
 from cli.configuration.graph import Configuration
@@ -29,17 +31,14 @@ from cli.planning.changed.receipts import find_full_plan_reason, surroundings_of
 from cli.planning.root_module import RootModule
 from cli.planning.runs import ERRORED
 from cli.roots.address import Address
-from cli.roots.checkout import Checkout
-from cli.roots.reads import reading_blocks
+from cli.roots.finding.reads import reading_blocks
+from cli.roots.finding.servers import StateHead
 from cli.roots.root import DiscoveredRoot
-from cli.roots.servers import StateHead
-from cli.roots.values import UNKNOWN, arguments, constant
 from cli.terraform.binary import TerraformBinary
 from cli.terraform.plan_file import Plan
 from pyengine.provider.lockfile import read_lock_file
 from pyengine.settings import Settings
 
-BUILT_IN: Final = "terraform.io/builtin/terraform"
 # Data source types that read local files, run programs, or read the state of another backend.
 _NEVER_ASSUMED: Final = (
     *("local_*", "archive_*", "external", "*_external", "shell_*", "git_*", "sops_*", "dotenv*"),
@@ -226,18 +225,9 @@ def _find_unreadable(configuration: Configuration) -> str | None:
     return f"{configuration.unreadable[0]} cannot be read" if configuration.unreadable else None
 
 
-def provider_sources(configuration: Configuration) -> set[str]:
-    """Return the providers that `init` must install, without the default registry."""
-    providers = configuration.providers
-    blocks = configuration.nodes("resource", "data", "ephemeral", "action")
-    found = {providers.of(node).source for node in blocks}
-    found.update(map(providers.source_of, configuration.nodes("provider", "required")))
-    return found - {BUILT_IN}
-
-
 def _find_unpinned(configuration: Configuration, locked: Sequence[str]) -> str | None:
     """Describe a provider or module that a new `init` could install in another version."""
-    for source in sorted(provider_sources(configuration)):
+    for source in sorted(configuration.providers.installable):
         if not any(f"/{each}".endswith(f"/{source}") for each in locked):
             return f"the provider {source} is not in .terraform.lock.hcl"
     for module, source, version in _downloads(configuration):

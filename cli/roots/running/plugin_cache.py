@@ -15,8 +15,7 @@ from typing import Final
 
 import platformdirs
 
-from cli.roots.checkout import Checkout
-from cli.roots.skipping import provider_sources
+from cli.configuration.checkout import Checkout
 from pyengine.provider.discovery import os_arch
 from pyengine.provider.lockfile import (
     LOCK_FILE,
@@ -33,7 +32,7 @@ _MOST_ADDITIONS: Final = 1000
 def plugin_cache(checkout: Checkout, data: Path) -> Iterator[dict[str, str]]:
     """Yield the variables for `init`, which runs inside the block."""
     directory = checkout.directory
-    needed = provider_sources(checkout)
+    needed = checkout.providers.installable
     if not (needed or checkout.remote or (directory / LOCK_FILE).exists()):
         yield {}
         return

@@ -10,9 +10,9 @@ from typing import Any, Final
 
 from cli.configuration.addresses import Node, child, show
 from cli.configuration.directory import ModuleDirectory
+from cli.configuration.evaluation import Values, arguments, constant
 from cli.configuration.graph import Configuration, InstalledModule
 from cli.configuration.variables import Variables
-from cli.roots.values import Values, arguments, constant
 
 _DEEPEST: Final = 30  # a module may call itself
 Directories = dict[tuple[Path, bool], ModuleDirectory]

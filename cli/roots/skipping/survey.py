@@ -5,10 +5,10 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from cli.roots import skipping
-from cli.roots.repository import Repository
+from cli.roots.finding.repository import Repository
+from cli.roots.finding.servers import recorded_path
 from cli.roots.root import DiscoveredRoot
-from cli.roots.servers import recorded_path
+from cli.roots.skipping import inputs as skipping
 from cli.terraform.binary import TerraformBinary, find_binary
 from pyengine.errors import KilolockError
 

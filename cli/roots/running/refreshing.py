@@ -5,11 +5,11 @@ from pathlib import Path
 
 from cli.output import print_notice
 from cli.refreshing import refresh_root_module
-from cli.roots.jobs import Jobs, Work
-from cli.roots.opening import open_root
-from cli.roots.repository import Repository
+from cli.roots.finding.repository import Repository
 from cli.roots.root import DiscoveredRoot, RootOutcome, Status
-from cli.roots.run import run_roots
+from cli.roots.running.jobs import Jobs, Work
+from cli.roots.running.opening import open_root
+from cli.roots.running.scheduler import run_roots
 from pyengine.refresh.result import Options, Result
 
 

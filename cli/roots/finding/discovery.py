@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from cli.configuration.checkout import Checkout, Directories
 from cli.configuration.data_files import repository_of
+from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.expressions import CONFIGURATION
 from cli.roots.address import Address
-from cli.roots.checkout import Checkout, Directories
 from cli.roots.root import ADDRESS_ARGUMENTS, DiscoveredRoot
-from cli.roots.values import UNKNOWN
 from pyengine.errors import KilolockError
 from pyengine.settings.project_file import PROJECT_FILE, DeclaredRoot, read_declared_roots
 

@@ -7,11 +7,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from cli.configuration.checkout import Checkout
 from cli.output import print_notice, print_output
-from cli.roots.checkout import Checkout
-from cli.roots.plugin_cache import plugin_cache
 from cli.roots.root import DiscoveredRoot
-from cli.roots.skipping import provider_sources
+from cli.roots.running.plugin_cache import plugin_cache
 from cli.terraform.backend import RECORD
 from cli.terraform.binary import TerraformBinary
 from pyengine.backend_block import initialized_backend
@@ -101,7 +100,7 @@ def _describe(root: DiscoveredRoot, binary: TerraformBinary) -> bytes:
     ]
     files = (root.directory / LOCK_FILE, data / RECORD, data / "modules" / "modules.json")
     installed = sorted(path for path in data.glob("providers/*/*/*/*/*") if path.exists())
-    facts = (binary.release, checkout.modules, settings, sorted(provider_sources(checkout)))
+    facts = (binary.release, checkout.modules, settings, sorted(checkout.providers.installable))
     return hashlib.sha256(repr((facts, [*map(_read, files)], installed)).encode()).digest()
 
 

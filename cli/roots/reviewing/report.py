@@ -8,9 +8,9 @@ import click
 
 from cli.output import print_table, shorten
 from cli.planning.summary import HEADER, code
-from cli.roots.repository import Repository
+from cli.roots.finding.repository import Repository
 from cli.roots.root import DiscoveredRoot, RootOutcome, Status
-from cli.roots.survey import Survey
+from cli.roots.skipping.survey import Survey
 from pyengine.wording import count
 
 _MOST_BYTES: Final = 31_500  # a comment on Bitbucket takes 32,000 characters

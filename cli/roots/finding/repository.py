@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from cli.output import shorten
 from cli.roots.address import Address
-from cli.roots.discovery import discover
+from cli.roots.finding.discovery import discover
+from cli.roots.finding.servers import Servers, StateHead, Wanted, recorded_path
 from cli.roots.root import DiscoveredRoot
-from cli.roots.servers import Servers, StateHead, Wanted, recorded_path
 from pyengine.errors import KilolockError
 from pyengine.settings.trust import same_server
 

@@ -5,6 +5,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 
 from cli.applying.scope import apply_request
+from cli.configuration.checkout import Checkout
+from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.items import FallbackError
 from cli.configuration.variables import Variables
 from cli.output import print_notice, print_output, shorten
@@ -17,19 +19,18 @@ from cli.planning.remote_state import RemoteState
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Round
-from cli.roots import initialization, skipping
 from cli.roots.address import Address
-from cli.roots.checkout import Checkout
-from cli.roots.jobs import Confirm
-from cli.roots.masking import without_secrets
-from cli.roots.opening import open_root
-from cli.roots.preview import PlannedState, UnknownValueError, changed_outputs, preview
-from cli.roots.reads import planned_urls, reading_blocks
-from cli.roots.repository import Repository
+from cli.roots.finding.reads import planned_urls, reading_blocks
+from cli.roots.finding.repository import Repository
+from cli.roots.finding.servers import recorded_path
+from cli.roots.reviewing.masking import without_secrets
+from cli.roots.reviewing.preview import PlannedState, UnknownValueError, changed_outputs, preview
 from cli.roots.root import DiscoveredRoot, RootOutcome, Status
-from cli.roots.servers import recorded_path
-from cli.roots.survey import Survey
-from cli.roots.values import UNKNOWN
+from cli.roots.running import initialization
+from cli.roots.running.jobs import Confirm
+from cli.roots.running.opening import open_root
+from cli.roots.skipping import inputs as skipping
+from cli.roots.skipping.survey import Survey
 from pyengine.errors import KilolockError
 from pyengine.wording import count
 

@@ -6,11 +6,11 @@ from dataclasses import replace
 from cli.output import shorten
 from cli.planning.request import Request
 from cli.roots.address import Address
-from cli.roots.jobs import Work
-from cli.roots.repository import Repository
+from cli.roots.finding.repository import Repository
 from cli.roots.root import DiscoveredRoot, RootOutcome, Status
-from cli.roots.survey import Survey
-from cli.roots.work import Job, PreviewSource
+from cli.roots.running.jobs import Work
+from cli.roots.running.work import Job, PreviewSource
+from cli.roots.skipping.survey import Survey
 
 
 class Planning:

@@ -19,6 +19,7 @@ from msgpack import ExtType
 from cli.configuration.addresses import Node, is_root_output
 from cli.configuration.cut import Cut, Scope, cut
 from cli.configuration.directory import ModuleDirectory
+from cli.configuration.evaluation import arguments
 from cli.configuration.items import FallbackError
 from cli.configuration.scratch import Scratch
 from cli.configuration.syntax import NativeFile, edited
@@ -28,7 +29,6 @@ from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Round, Workplace
 from cli.planning.runs import Runs
 from cli.roots.root import Output
-from cli.roots.values import arguments
 from cli.terraform.backend import RECORD
 
 Json = Any

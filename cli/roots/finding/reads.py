@@ -4,12 +4,12 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from cli.configuration.addresses import Node
+from cli.configuration.checkout import Checkout
+from cli.configuration.evaluation import UNKNOWN, Value, Values, arguments
 from cli.configuration.graph import Configuration
 from cli.configuration.readers import Readers
 from cli.configuration.remote_states import outputs_read, remote_states
 from cli.roots.address import Address
-from cli.roots.checkout import Checkout
-from cli.roots.values import UNKNOWN, Value, Values, arguments
 from cli.terraform.plan_file import Plan
 
 

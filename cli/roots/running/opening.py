@@ -7,9 +7,9 @@ from typing import Final
 
 from cli.output import kl_command_in
 from cli.planning.root_module import RootModule
-from cli.roots.initialization import initialize
-from cli.roots.repository import Repository
+from cli.roots.finding.repository import Repository
 from cli.roots.root import DiscoveredRoot
+from cli.roots.running.initialization import initialize
 from cli.terraform.binary import TerraformBinary, find_binary
 from pyengine.settings import Settings
 

@@ -4,9 +4,9 @@ from collections import deque
 from collections.abc import Callable
 from graphlib import TopologicalSorter
 
-from cli.roots.jobs import Jobs, Work
-from cli.roots.repository import Repository
+from cli.roots.finding.repository import Repository
 from cli.roots.root import DiscoveredRoot, RootOutcome, Status
+from cli.roots.running.jobs import Jobs, Work
 
 # Returns the outcome of a root that needs no process, or else the work for one.
 Decide = Callable[[DiscoveredRoot], RootOutcome | Work]

@@ -1,0 +1,1 @@
+"""Find the root modules of a repository, their states, and their order."""

@@ -1,0 +1,1 @@
+"""Preview readers on planned outputs, and report the outcome of a run."""

@@ -1,0 +1,1 @@
+"""Initialize, plan, apply or refresh each root module in a process of its own."""

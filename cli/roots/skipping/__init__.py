@@ -1,0 +1,1 @@
+"""Prove that a root module is unchanged without running Terraform."""
