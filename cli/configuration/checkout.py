@@ -6,15 +6,14 @@ import re
 from collections.abc import Sequence
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from cli.configuration.addresses import Node, child, show
 from cli.configuration.directory import ModuleDirectory
-from cli.configuration.evaluation import Values, arguments, constant
+from cli.configuration.evaluation import UNKNOWN, Value, Values
 from cli.configuration.graph import Configuration, InstalledModule
 from cli.configuration.variables import Variables
 
-_DEEPEST: Final = 30  # a module may call itself
 Directories = dict[tuple[Path, bool], ModuleDirectory]
 
 
@@ -24,7 +23,7 @@ class _NotDownloaded(ModuleDirectory):
 
 
 class Checkout(Configuration):
-    """The modules in `remote` have no items. `problem` names a local one that cannot be read."""
+    """The modules in `remote` have no items. `problem` names one that is missing or unknown."""
 
     def __init__(
         self, directory: Path, flags: Sequence[str] = (), shared: Directories | None = None
@@ -37,7 +36,7 @@ class Checkout(Configuration):
         # Only a large directory gains from the cache, and a checkout without init gets no files.
         cache = directory / ".terraform" / "kl" / "cache"
         self._modules[""] = self._read(directory, cache / "checkout" if cache.is_dir() else None)
-        self._add_calls("")
+        self._add_calls("", [directory.resolve()])
 
     @cached_property
     def variables(self) -> Variables:
@@ -53,26 +52,36 @@ class Checkout(Configuration):
                     return "cloud", {}
                 if item.key == "terraform.backend":
                     text = directory.sources[file.name][item.start : item.end]
-                    return Values(self, self.variables).backend(text, is_json=file.is_json)
+                    return self._values.backend(text, is_json=file.is_json)
         return None
 
-    def _add_calls(self, module: str) -> None:
+    def source_of(self, module: str) -> tuple[Value, Value]:
+        """Return `source` and `version` of a module's call. See `Values.source_of`."""
+        return self._values.source_of(module)
+
+    @cached_property
+    def _values(self) -> Values:
+        return Values(self, self.variables)
+
+    def _add_calls(self, module: str, callers: Sequence[Path]) -> None:
+        """Read the modules below one. callers: its directory, and those of the modules above it."""
         for key in self.module(module).keys("module"):
             called = child(module, key)
-            source = constant(arguments(self.module(module), key).get("source", "null"))
+            source, _ = self.source_of(called)
             is_local = isinstance(source, str) and re.match(r"\.\.?/", source)
             path = posixpath.normpath(f"{self.module_path(module)}/{source}") if is_local else ""
             self.installed[called] = InstalledModule(called, str(source), path)
-            if not is_local:
-                self.remote.add(called)
-            elif called.count(".") < _DEEPEST and (self.directory / path).is_dir():
-                self._modules[called] = self._read((self.directory / path).resolve())
-                if not self.problem:
-                    self._add_calls(called)
-                    continue
-            else:
-                self.problem = f"the directory of {show(Node(called))} cannot be read"
             self._modules[called] = _NotDownloaded(self.directory, None, tofu=False)
+            place = self.directory / path
+            if source is UNKNOWN:
+                self.problem = f"the source of {show(Node(called))} cannot be evaluated"
+            elif not is_local:
+                self.remote.add(called)
+            elif not place.is_dir() or place.resolve() in callers:  # a module may call itself
+                self.problem = f"the directory of {show(Node(called))} cannot be read"
+            else:
+                self._modules[called] = self._read(place.resolve())
+                self._add_calls(called, [*callers, place.resolve()])
 
     def _read(self, path: Path, cache: Path | None = None) -> ModuleDirectory:
         if (path, self._tofu) not in self._shared:

@@ -104,6 +104,22 @@ class Values:
             for caller in list(outer.instances(given)) or [outer] * with_disabled:
                 yield Values(self.configuration, self.variables, module, caller)
 
+    def source_of(self, module: str) -> tuple[Value, Value]:
+        """Return `source` and `version` of a module's call, each a string or UNKNOWN.
+
+        `self` must be the root module's values. A call without a version has "".
+        """
+        assert self.configuration is not None
+        call = parent(module)
+        given = arguments(self.configuration.module(call.module), call.key)
+        values = self._before_expansion(call.module)
+        source, version = (values.of(given.get(name, "null")) for name in ("source", "version"))
+        version = "" if version is None else version
+        return (
+            source if isinstance(source, str) else UNKNOWN,
+            version if isinstance(version, str) else UNKNOWN,
+        )
+
     def backend(self, text: bytes, *, is_json: bool) -> tuple[str, dict[str, Value]]:
         """Return the type and the arguments in the text of a backend block."""
         if is_json:
@@ -113,6 +129,13 @@ class Values:
             block = NativeFile(text + b"\n").elements()[0]
             name, given = "".join(block.labels), _arguments(block)
         return name, {key: self.of(expression) for key, expression in given.items()}
+
+    def _before_expansion(self, module: str) -> "Values":
+        """Return the values in a module as `init` has them: without `each` and `count`."""
+        if not module:
+            return self
+        caller = self._before_expansion(parent(module).module)
+        return Values(self.configuration, self.variables, module, caller)
 
     def _value(self, node: "Syntax") -> Value:
         parts = _parts(node)
