@@ -9,7 +9,7 @@ import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, Final
 
@@ -19,6 +19,12 @@ from pyengine.provider.cli_config import read_cli_config
 from pyengine.settings import Settings
 
 _POLL_SECONDS: Final = 0.1
+# A version manager selects the release for each directory from these files.
+_VERSION_FILES: Final = (
+    *(".terraform-version", ".opentofu-version", ".tool-versions", ".tfswitchrc"),
+    *("mise.toml", ".mise.toml"),
+)
+_RELEASES: Final[dict[object, str]] = {}
 
 
 @dataclass(frozen=True)
@@ -48,7 +54,16 @@ class TerraformBinary:
 
     @cached_property
     def release(self) -> str:
-        """Return product and version, such as "OpenTofu v1.11.5". The file name may mislead."""
+        """Return product and version, such as "OpenTofu v1.11.5". The file name may mislead.
+
+        The binary runs once for all directories that have the same version manager's files.
+        """
+        key = (self.path, _version_files(self.directory), _version_files(self.started_in))
+        if key not in _RELEASES:
+            _RELEASES[key] = self._read_release()
+        return _RELEASES[key]
+
+    def _read_release(self) -> str:
         printed = self.output(["version"], variables={"TF_CLI_ARGS": None})
         found = re.search(rb"(?m)^(?:Terraform|OpenTofu) v\d+\.\d+\S*", printed)
         if found is None:
@@ -164,6 +179,14 @@ def find_binary(directory: Path, started_in: Path, settings: Settings) -> Terraf
         )
     path = os.path.abspath(path)  # noqa: PTH100 - resolve() would follow a version manager's link
     return TerraformBinary(path, directory, started_in, _credentials(settings))
+
+
+@cache
+def _version_files(directory: Path) -> tuple[tuple[str, bytes], ...]:
+    """Return the names and contents of the version managers' files in and above a directory."""
+    above = _version_files(directory.parent) if directory != directory.parent else ()
+    files = (directory / name for name in _VERSION_FILES)
+    return (*above, *((file.name, file.read_bytes()) for file in files if file.is_file()))
 
 
 def _needs_tofu(directory: Path) -> bool:
