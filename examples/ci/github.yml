@@ -29,7 +29,7 @@ jobs:
       - uses: hashicorp/setup-terraform@v3
         with:
           terraform_version: 1.15.5
-          terraform_wrapper: false
+          terraform_wrapper: false # with the wrapper, a cancelled apply cannot save its state
       - name: Install kl
         env:
           KILOLOCK_PACKAGE: ${{ vars.KILOLOCK_PACKAGE }}
@@ -42,17 +42,20 @@ jobs:
           token=$(kl token "$KL_STATE_URL" "github-$GITHUB_EVENT_NAME")
           echo "::add-mask::$token"
           echo "TF_HTTP_PASSWORD=$token" >>"$GITHUB_ENV"
+
+      # GitHub cancels a step by signalling its shell. With exec, kl gets the signal instead.
       - name: Plan
         if: github.event_name == 'pull_request'
-        run: kl plan -recursive -changed -summary "$GITHUB_STEP_SUMMARY"
+        run: exec kl plan -recursive -changed -summary "$GITHUB_STEP_SUMMARY"
       - name: Apply
         if: github.event_name == 'push'
         run: |
           git fetch origin main
           git diff --stat --exit-code HEAD FETCH_HEAD # an outdated run would undo later merges
-          kl apply -recursive -changed -allow-removed -auto-approve -lock-timeout=10m
-      - name: Refresh and verify
+          exec kl apply -recursive -changed -allow-removed -auto-approve -lock-timeout=10m
+      - name: Refresh
         if: github.event_name == 'schedule'
-        run: |
-          kl refresh -recursive -lock-timeout=10m
-          kl plan -recursive -changed -verify -lock-timeout=10m -summary "$GITHUB_STEP_SUMMARY"
+        run: exec kl refresh -recursive -lock-timeout=10m
+      - name: Verify
+        if: github.event_name == 'schedule'
+        run: exec kl plan -recursive -changed -verify -lock-timeout=10m -summary "$GITHUB_STEP_SUMMARY"

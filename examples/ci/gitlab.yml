@@ -14,13 +14,14 @@ default:
     - TF_HTTP_PASSWORD=$(kl token "$KL_STATE_URL" "$RULE")
     - export TF_HTTP_PASSWORD
 
+# With exec, kl gets the signal that cancels a job. It must be the last command of its script.
 plan:
   rules:
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"
   variables:
     RULE: gitlab-plan
   script:
-    - kl plan -recursive -changed -summary plan.md
+    - exec kl plan -recursive -changed -summary plan.md
   artifacts:
     expose_as: plan
     paths: [plan.md]
@@ -35,7 +36,7 @@ apply:
   script:
     - git fetch origin main
     - git diff --stat --exit-code HEAD FETCH_HEAD # an outdated job would undo later merges
-    - kl apply -recursive -changed -allow-removed -auto-approve -lock-timeout=10m
+    - exec kl apply -recursive -changed -allow-removed -auto-approve -lock-timeout=10m
 
 nightly:
   rules:
@@ -45,4 +46,4 @@ nightly:
     RULE: gitlab-main
   script:
     - kl refresh -recursive -lock-timeout=10m
-    - kl plan -recursive -changed -verify -lock-timeout=10m
+    - exec kl plan -recursive -changed -verify -lock-timeout=10m
