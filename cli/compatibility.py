@@ -12,7 +12,7 @@ from typing import Final
 import click
 
 from cli.state_options import state_or_all
-from pyengine.settings import split_state_url
+from pyengine.state_url import StateUrl
 
 # An address, or the start of one such as a resource type.
 _ADDRESS: Final = re.compile(r"[._]|^(module|data|output)$")
@@ -37,7 +37,7 @@ class _Line:
         if self.has("state"):
             return True
         if urls := self.values("state-url"):
-            return bool(split_state_url(urls[-1])[1])
+            return bool(StateUrl.read(urls[-1]).state)
         return state_or_all(self.ctx, None) is not None
 
 

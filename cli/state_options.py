@@ -5,13 +5,12 @@ import shlex
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
-from urllib.parse import parse_qs, urlsplit
 
 import click
 
 from cli.options import TERRAGRUNT_HINT, F, Text, remember, settings_of
 from pyengine.errors import KilolockError
-from pyengine.settings import split_state_url
+from pyengine.state_url import StateUrl
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -106,7 +105,7 @@ def state_or_all(ctx: click.Context, name: str | None) -> str | None:
     """Return the state as `state_of` does, or None if nothing selects a state."""
     if name is None and "state" not in ctx.ensure_object(dict):
         url = settings_of(ctx).state_url
-        return state_of(ctx) if url and split_state_url(url)[1] else None
+        return state_of(ctx) if url and StateUrl.read(url).state else None
     return state_of(ctx, name)
 
 
@@ -120,21 +119,15 @@ def slice_of(
     if name is not None or option is not None:
         return name or option or "", slice_name or ""
     url = settings_of(ctx).state_url
-    state = split_state_url(url)[1] if url else None
-    if not state and Path("terragrunt.hcl").exists():
+    named = StateUrl.read(url) if url else StateUrl("", "")
+    if not named.state and Path("terragrunt.hcl").exists():
         raise KilolockError("invalid_configuration", TERRAGRUNT_HINT)
-    if not url or not state:
+    if not named.state:
         recursive = any(param.name == "recursive" for param in ctx.command.params)
+        advice = ". For all root modules below this directory, add -recursive" if recursive else ""
         raise click.UsageError(
             "no state is named; add -state NAME, or run kl in a root module with a Kilolock"
-            " backend" + ". For all root modules below this directory, add -recursive" * recursive,
+            f" backend{advice}",
             ctx,
         )
-    if slice_name is not None:
-        return state, slice_name
-    named = set(parse_qs(urlsplit(url).query, keep_blank_values=True).get("slice", ()))
-    if "" in named or len(named) > 1:
-        raise click.UsageError(
-            "?slice= in the state URL must name one slice; remove it to use the whole state", ctx
-        )
-    return state, named.pop() if named else ""
+    return named.state, named.slice if slice_name is None else slice_name

@@ -16,13 +16,13 @@ from cli.commands.terraform_options import TerraformCommand, flags_of, variable_
 from cli.options import Time, settings_of, shared_options
 from cli.output import print_notice
 from cli.state_options import slice_of, state_argument
-from cli.terraform.backend import slice_in
 from pyengine import times
 from pyengine.errors import EXIT_FAILED
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.result import Options
-from pyengine.settings import load, split_state_url
+from pyengine.settings import load
 from pyengine.settings.trust import same_server
+from pyengine.state_url import StateUrl
 
 
 class _Seconds(click.IntRange):
@@ -239,10 +239,12 @@ def _refresh_one(
 def _is_root_module_of(ctx: click.Context, state: str, slice_name: str) -> bool:
     """Return whether `terraform init` recorded this state and server in this directory."""
     url, used = load(backend_only=True).state_url, settings_of(ctx)
+    if url is None:
+        return False
+    own = StateUrl.read(url)
     return (
-        url is not None
-        and split_state_url(url)[1] == state
-        and slice_name in ("", slice_in(url))
+        own.state == state
+        and slice_name in ("", own.slice)
         and (used.transport == "sql" or same_server(used.state_url, url))
     )
 

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import click
 
 from cli.options import Command, actor_option, settings_of
-from cli.terraform.backend import slice_in
 from cli.terraform.binary import TerraformBinary, find_binary
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, split_state_url
+from pyengine.state_url import StateUrl
 
 if TYPE_CHECKING:
     from cli.planning.root_module import RootModule
@@ -105,20 +105,29 @@ def root_module_of(ctx: click.Context) -> "RootModule":
 def refuse_other_state(ctx: click.Context) -> None:
     """Raise if -state-url or KL_STATE_URL contradicts the backend, which Terraform would use."""
     named, backend = settings_of(ctx), _backend_settings(ctx).state_url
-    setting = {"flag": "-state-url", "env": "KL_STATE_URL"}.get(named.sources.get("state_url", ""))
-    if not (setting and named.state_url and backend):
+    if backend is None:
         return
-    (server, state), (own_server, own_state) = map(split_state_url, (named.state_url, backend))
+    own = StateUrl.read(backend)
+    setting = {"flag": "-state-url", "env": "KL_STATE_URL"}.get(named.sources.get("state_url", ""))
+    if not (setting and named.state_url):
+        return
+    given = StateUrl.read(named.state_url)
     if (
-        server.rpartition("@")[2].split("//")[-1] != own_server.rpartition("@")[2].split("//")[-1]
-        or state not in ("", own_state)
-        or slice_in(named.state_url) not in ("", slice_in(backend))
+        _host(named.state_url) != _host(backend)
+        or given.state not in ("", own.state)
+        or given.slice not in ("", own.slice)
     ):
+        server = split_state_url(backend)[0].rpartition("@")[2]
         raise KilolockError(
             "invalid_configuration",
-            f"{setting} contradicts this directory's backend, which is the state {own_state} on"
-            f" {own_server.rpartition('@')[2]}; remove {setting}, or change the backend",
+            f"{setting} contradicts this directory's backend, which is the state {own.state} on"
+            f" {server}; remove {setting}, or change the backend",
         )
+
+
+def _host(url: str) -> str:
+    """Return the server without its login and its scheme, since http may redirect to https."""
+    return split_state_url(url)[0].rpartition("@")[2].split("//")[-1]
 
 
 def _backend_settings(ctx: click.Context) -> Settings:

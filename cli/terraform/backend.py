@@ -3,11 +3,10 @@
 import os
 from pathlib import Path
 from typing import Any, Final
-from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import msgspec
 
-from pyengine.errors import KilolockError
+from pyengine.state_url import StateUrl, with_slice
 
 RECORD: Final = "terraform.tfstate"  # in the directory `.terraform`
 # Terraform then waits for over four minutes while the server is unreachable.
@@ -39,7 +38,7 @@ class BackendRecord:
         """
         config = self._record["backend"]["config"]
         changed: dict[str, Any] = {
-            name: _with_slice(address, slice_name)
+            name: with_slice(address, slice_name)
             for name in _ADDRESSES
             if (address := self.address(name))
         }
@@ -59,16 +58,4 @@ def is_recorded_by_tofu(data: Path) -> bool:
 
 def slice_in(address: str) -> str:
     """Return the slice that a backend address names, or "" for the whole state."""
-    name = dict(parse_qsl(urlsplit(address).query, keep_blank_values=True)).get("slice")
-    if name == "":
-        raise KilolockError(
-            "invalid_configuration", "the address has an empty ?slice=; name a slice, or remove it"
-        )
-    return name or ""
-
-
-def _with_slice(address: str, name: str) -> str:
-    """Return the address of a slice. Proxies may need the other parameters."""
-    parts = urlsplit(address)
-    parameters = [(key, value) for key, value in parse_qsl(parts.query) if key != "slice"]
-    return parts._replace(query=urlencode([*parameters, ("slice", name)])).geturl()
+    return StateUrl.read(address).slice

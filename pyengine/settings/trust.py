@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote
 
-from pyengine.settings.values import split_state_url
+from pyengine.state_url import server_of, split
 from pyengine.textfile import read_text
 
 
@@ -55,7 +55,7 @@ def sign_in_settings(url: str | None, backend: Mapping[str, Any]) -> dict[str, A
 
 
 def _token_file(url: str) -> Path:
-    return approved_servers().with_name("tokens") / quote("{}-{}:{}{}".format(*_server(url)), "")
+    return approved_servers().with_name("tokens") / quote(server_of(url).replace("://", "-", 1), "")
 
 
 def is_vouched_for(url: str, env: Mapping[str, str]) -> bool:
@@ -63,19 +63,12 @@ def is_vouched_for(url: str, env: Mapping[str, str]) -> bool:
     if same_server(url, env.get("TF_HTTP_ADDRESS")):
         return True
     file = approved_servers()
-    return file.exists() and split_state_url(url)[0] in read_text(file).splitlines()
+    return file.exists() and split(url)[0] in read_text(file).splitlines()
 
 
 def same_server(one: str | None, other: str | None) -> bool:
     """Return whether two URLs have the same scheme, host, port and path prefix."""
     try:
-        return bool(one and other and _server(one) == _server(other))
+        return bool(one and other and server_of(one) == server_of(other))
     except ValueError:
         return False
-
-
-def _server(url: str) -> tuple[str, str | None, int, str]:
-    parts = urlsplit(url)
-    port = parts.port or (443 if parts.scheme == "https" else 80)
-    # The marker covers /v1/states/ and /v1/state-unlock/.
-    return parts.scheme, parts.hostname, port, parts.path.partition("/v1/state")[0].rstrip("/")

@@ -2,14 +2,12 @@
 
 import re
 from typing import Final
-from urllib.parse import unquote, urlsplit
 
 from pyengine.errors import KilolockError
+from pyengine.state_url import SERVER_PATH, split
 
 # Not a URL, or one in which no / or @ in a password ends the user information too early.
 _ONE_LOGIN: Final = re.compile(r"(?!\w+://)|\w+://([^/?@]*@)?[^?@]*(\?|$)")
-# The path under which a reverse proxy serves Kilolock.
-_ROOT: Final = re.compile(r"(/(?!v1/|ui/|\.)[\w.~-]+)*/", re.ASCII)
 _UNITS: Final = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
 
 
@@ -55,21 +53,8 @@ def parse_size(value: int | str) -> int:
 
 
 def split_state_url(url: str) -> tuple[str, str]:
-    """Split a state URL into the URL of the server and the name of the state.
-
-    The URL of a server is allowed if its path is empty or ends with /. The name is then empty.
-    """
-    try:
-        parts = urlsplit(url)
-        _ = parts.port  # raises if it is invalid
-    except ValueError:
-        raise _wrong_state_url(url) from None  # its message repeats the URL
-    if parts.scheme in ("http", "https") and parts.netloc and _ROOT.fullmatch(parts.path or "/"):
-        return f"{parts.scheme}://{parts.netloc}{parts.path.rstrip('/')}", ""
-    base, found, name = parts.path.partition("/v1/states/")
-    if parts.scheme not in ("http", "https") or not parts.netloc or not found or not name:
-        raise _wrong_state_url(url)
-    return f"{parts.scheme}://{parts.netloc}{base}", unquote(name)
+    """Return the URL of the server, and the name of the state or "". See `state_url.split`."""
+    return split(url)
 
 
 def parse_server_url(url: str) -> str:
@@ -82,15 +67,10 @@ def parse_public_url(url: str) -> str:
     match = re.fullmatch(
         r"(?ai)(https?)://([\w.-]+|\[[\da-f:]+\])(:\d{1,5})?(/.*?)??/?", url.strip()
     )
-    if not match or not _ROOT.fullmatch(f"{match[4] or ''}/"):
+    if not match or not SERVER_PATH.fullmatch(f"{match[4] or ''}/"):
         raise invalid("invalid public URL: use https://HOST or https://HOST/PATH, without /ui")
     origin = f"{match[1]}://{match[2]}{match[3] or ''}".lower()
     return origin.removesuffix(":443" if origin.startswith("https") else ":80") + (match[4] or "")
-
-
-def _wrong_state_url(url: str) -> KilolockError:
-    shown = url.rpartition("@")[2].partition("?")[0]  # the rest may have a password
-    return invalid(f"invalid state URL {shown!r}: use http(s)://HOST/v1/states/NAME")
 
 
 def parse_token(value: str) -> str:

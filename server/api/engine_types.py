@@ -4,13 +4,13 @@ Fields have the names of the SQL functions' arguments, so most requests are pass
 """
 
 from typing import Annotated, Any, Final, Literal
-from urllib.parse import urlsplit
 from uuid import UUID
 
 import msgspec
 from msgspec import Meta, Raw, Struct, field
 
 from pyengine.errors import KilolockError
+from pyengine.state_url import escaped_name
 from server.api.backend import decode
 
 # PostgreSQL cannot store a NUL in a string.
@@ -280,8 +280,7 @@ def invalid(message: str, pointer: str) -> KilolockError:
 
 def _name_in(url: str) -> str:
     try:
-        _, found, name = urlsplit(url).path.partition("/v1/states/")
-        if found:
+        if name := escaped_name(url):
             return decode(name)
     except (ValueError, KilolockError) as exc:
         raise invalid(f"invalid state_url: {exc}", "/state_url") from exc

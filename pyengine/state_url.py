@@ -1,0 +1,131 @@
+"""State URLs: http(s)://HOST[/PATH]/v1/states/NAME[?slice=SLICE]. No error repeats a secret."""
+
+import re
+from dataclasses import dataclass
+from typing import Final, Self
+from urllib.parse import parse_qs, parse_qsl, quote, unquote, urlencode, urlsplit
+
+from pyengine.errors import KilolockError
+
+# The path under which a reverse proxy serves Kilolock.
+SERVER_PATH: Final = re.compile(r"(/(?!v1/|ui/|\.)[\w.~-]+)*/", re.ASCII)
+_STATES: Final = "/v1/states/"
+_CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
+
+
+@dataclass(frozen=True, slots=True)
+class StateUrl:
+    """A state on a server. server: as `server_of` returns it. slice: "" for the whole state."""
+
+    server: str
+    state: str
+    slice: str = ""
+
+    @classmethod
+    def read(cls, url: str) -> Self:
+        """Read the URL of a state, or of a server: its state is "". Raises KilolockError."""
+        state = split(url)[1]
+        slices = set(parse_qs(urlsplit(url).query, keep_blank_values=True).get("slice", ()))
+        if "" in slices or len(slices) > 1:
+            raise KilolockError(
+                "invalid_configuration",
+                "?slice= in the state URL must name one slice; remove it to use the whole state",
+            )
+        return cls(server_of(url), state, slices.pop() if slices else "")
+
+    @classmethod
+    def parse(cls, url: object) -> Self | None:
+        """Return None unless a value is the URL of the current version of a state."""
+        if not isinstance(url, str):
+            return None
+        try:
+            found = cls.read(url)
+        except KilolockError:
+            return None
+        return found if found.state and "version" not in parse_qs(urlsplit(url).query) else None
+
+    @classmethod
+    def of_lock(cls, url: object) -> Self | None:
+        """Return the state and slice of a `lock_address` or `unlock_address`."""
+        plain = str(url).replace("/v1/state-unlock/", _STATES)
+        return cls.parse(re.sub(r"/lock(?=\?|\Z)", "", plain))
+
+    @property
+    def environment(self) -> str:
+        """Return the prefix of the state name that selects an environment, or ""."""
+        found = re.match(r"ws_[^/]+/env_[^/]+/", self.state)
+        return found[0] if found else ""
+
+    def overlaps(self, other: "StateUrl") -> bool:
+        """Return whether two URLs name the same state or slice, or a whole state and its slice."""
+        return (self.server, self.state) == (other.server, other.state) and (
+            self.slice == other.slice or not (self.slice and other.slice)
+        )
+
+    def __str__(self) -> str:
+        return f"{self.state}?slice={self.slice}" if self.slice else self.state
+
+
+def split(url: str) -> tuple[str, str]:
+    """Return the server as it is written, with any login, and the name of the state.
+
+    The URL of a server is allowed if its path is empty or ends with /. The name is then empty.
+    """
+    try:
+        parts = urlsplit(url)
+        _ = parts.port  # raises if it is invalid
+    except ValueError:
+        raise _invalid(url) from None  # its message repeats the URL
+    name = escaped_name(url)
+    is_server = SERVER_PATH.fullmatch(parts.path or "/")
+    if parts.scheme not in ("http", "https") or not parts.netloc or not (name or is_server):
+        raise _invalid(url)
+    path = parts.path.partition(_STATES)[0] if name else parts.path.rstrip("/")
+    return f"{parts.scheme}://{parts.netloc}{path}", unquote(name)
+
+
+def escaped_name(url: str) -> str:
+    """Return the name of the state as the URL spells it, or "". Raises KilolockError, ValueError.
+
+    Terraform takes a stray space for a part of the name, and finds an empty state.
+    """
+    name = urlsplit(url).path.partition(_STATES)[2]
+    ends = url[:1] + url[-1:] + name[:1] + name[-1:]
+    if _CONTROL.search(url) or " " in ends or not ends.isprintable():
+        raise _invalid(
+            url,
+            "remove the white space or control character; if the state's name starts or ends with"
+            " a space, write it as %20",
+        )
+    return name
+
+
+def server_of(url: str) -> str:
+    """Return SCHEME://HOST:PORT[/PATH] of any backend address, to compare. Raises ValueError."""
+    parts = urlsplit(url)
+    port = parts.port or (443 if parts.scheme == "https" else 80)
+    # The marker covers /v1/states/ and /v1/state-unlock/.
+    path = parts.path.partition("/v1/state")[0].rstrip("/")
+    return f"{parts.scheme}://{parts.hostname}:{port}{path}"
+
+
+def state_path(state: str) -> str:
+    """Return the path of a state on its server."""
+    # "." and ".." would lead to another state: they are resolved before the request is sent.
+    parts = (
+        part.replace(".", "%2E") if part in (".", "..") else part
+        for part in quote(state, safe="/@").split("/")
+    )
+    return _STATES + "/".join(parts)
+
+
+def with_slice(url: str, name: str) -> str:
+    """Return a backend address for a slice. Proxies may need the other parameters."""
+    parts = urlsplit(url)
+    parameters = [(key, value) for key, value in parse_qsl(parts.query) if key != "slice"]
+    return parts._replace(query=urlencode([*parameters, ("slice", name)])).geturl()
+
+
+def _invalid(url: str, advice: str = "use http(s)://HOST/v1/states/NAME") -> KilolockError:
+    shown = url.rpartition("@")[2].partition("?")[0]  # the rest may have a password
+    return KilolockError("invalid_configuration", f"invalid state URL {shown!r}: {advice}")
