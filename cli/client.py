@@ -2,12 +2,22 @@
 
 `call(ctx, "state_history", state=name)` runs `kl.state_history` in the database, or calls
 /v1/call/state_history on a server. The result is the same JSON.
+
+A command has one HTTP client for each server, and all its calls share that client.
 """
 
 import asyncio
+import os
 import signal
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine
-from contextlib import AsyncExitStack, aclosing, asynccontextmanager
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine
+from contextlib import (
+    AbstractContextManager,
+    AsyncExitStack,
+    aclosing,
+    asynccontextmanager,
+    closing,
+    nullcontext,
+)
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
@@ -20,6 +30,7 @@ from pyengine.errors import KilolockError
 from pyengine.settings import Settings
 
 if TYPE_CHECKING:
+    from cli.http_client import HttpClient
     from pyengine.db import Caller, Database
     from pyengine.places import Places
 
@@ -27,6 +38,7 @@ T = TypeVar("T")
 
 _DECODER: Final = msgspec.json.Decoder(float_hook=Decimal)
 _TERMINATED: Final = 143
+_CONNECTIONS_KEY: Final = "kilolock.connections"
 # In the embedded database, only the owner may call these.
 _ADMIN_FUNCTIONS: Final = ("prune_state", "scrub_state")
 
@@ -74,13 +86,10 @@ def use(
     missing. pool: allow concurrent calls.
     """
     settings = settings_of(ctx)
+    if settings.transport == "http":
+        return use_server(settings, work)
 
     async def connected() -> T:
-        if settings.transport == "http":
-            from cli.http_client import open_http
-
-            async with open_http(settings) as http:
-                return await work(http)
         opening = open_database(settings, admin=admin, create=create, pool=pool)
         async with opening as (database, caller):
             from pyengine.places import Places
@@ -91,22 +100,97 @@ def use(
     return run(connected)
 
 
-def run(work: Callable[[], Coroutine[Any, Any, T]]) -> T:
-    """Run `work` in an event loop. SIGTERM cancels it, so that everything is closed in order."""
+def call_server(settings: Settings, function: str, /, **arguments: Any) -> Any:  # noqa: ANN401
+    """Call one function of `kl` on the server of the state URL. None is sent as null."""
+    return decode(use_server(settings, lambda server: server.call(function, arguments)))
+
+
+def use_server(settings: Settings, work: Callable[["HttpClient"], Awaitable[T]]) -> T:
+    """Run `work` with the command's client for the server of the state URL."""
+    with _connections() as connections:
+        return run(lambda: work(connections.client(settings)), connections)
+
+
+def run(work: Callable[[], Awaitable[T]], connections: "Connections | None" = None) -> T:
+    """Run `work` in the main thread. SIGTERM cancels it, so that everything is closed in order."""
 
     async def cancellable() -> T:
-        task = asyncio.current_task()
+        task, loop = asyncio.current_task(), asyncio.get_running_loop()
         assert task is not None
-        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
-        return await work()
+        before = signal.getsignal(signal.SIGTERM)
+        loop.add_signal_handler(signal.SIGTERM, task.cancel)
+        try:
+            return await work()
+        finally:
+            loop.remove_signal_handler(signal.SIGTERM)
+            signal.signal(signal.SIGTERM, before)
 
-    before = signal.getsignal(signal.SIGTERM)
     try:
-        return asyncio.run(cancellable())
+        return connections.run(cancellable()) if connections else asyncio.run(cancellable())
     except asyncio.CancelledError:
         raise click.exceptions.Exit(_TERMINATED) from None
-    finally:
-        signal.signal(signal.SIGTERM, before)  # closing the loop sets the default handler
+
+
+class Connections:
+    """The HTTP clients of one thread, and the event loop that their connections belong to."""
+
+    def __init__(self) -> None:
+        self._runner: asyncio.Runner | None = None
+        self._clients: list[HttpClient] = []
+        self._reached: set[str] = set()
+
+    def client(self, settings: Settings) -> "HttpClient":
+        """Return the client for the server of the state URL. It works only inside `run`."""
+        from cli.http_client import HttpClient
+
+        for client in self._clients:
+            if client.serves(settings):
+                return client
+        self._clients.append(HttpClient(settings, self._reached))
+        return self._clients[-1]
+
+    def run(self, work: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine. No task outlives it."""
+        runner = self._runner = self._runner or asyncio.Runner(loop_factory=asyncio.new_event_loop)
+        try:
+            return runner.run(work)
+        finally:
+            if asyncio.all_tasks(runner.get_loop()):
+                self.close()
+
+    def close(self) -> None:
+        """Close everything, unless it is in use. A later call connects again."""
+        if self._runner and not self._runner.get_loop().is_running():
+            with self._runner as runner:
+                self._runner = None
+                runner.run(self._end())
+
+    async def _end(self) -> None:
+        tasks = asyncio.all_tasks() - {asyncio.current_task()}
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        while self._clients:
+            await self._clients.pop().aclose()
+
+
+def _connections() -> AbstractContextManager[Connections]:
+    """Return the command's connections. Outside a command, they last for one call."""
+    ctx = click.get_current_context(silent=True)
+    if ctx is None:
+        return closing(Connections())
+    if _CONNECTIONS_KEY not in ctx.meta:
+        ctx.meta[_CONNECTIONS_KEY] = ctx.find_root().with_resource(closing(Connections()))
+    return nullcontext(ctx.meta[_CONNECTIONS_KEY])
+
+
+def _disconnect() -> None:
+    with _connections() as connections:
+        connections.close()
+
+
+# A child process shares no socket or event loop, but knows which servers have responded.
+os.register_at_fork(before=_disconnect)
 
 
 def decode(result: bytes) -> Any:  # noqa: ANN401 - any JSON

@@ -6,9 +6,10 @@ import re
 import ssl
 from asyncio import sleep
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
-from contextlib import aclosing, asynccontextmanager, contextmanager
+from contextlib import aclosing, contextmanager
+from dataclasses import replace
 from typing import Any, Final
-from urllib.parse import quote
+from urllib.parse import quote, urlsplit
 
 import httpx
 import msgspec
@@ -19,11 +20,13 @@ from cli.output import print_notice
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, split_state_url
 from pyengine.settings.trust import saved_token
+from pyengine.state_url import server_of, state_path
 
 _BLOCK: Final = 1 << 20
 # Storing a very large state takes minutes.
 _TIMEOUT: Final = httpx.Timeout(60.0, connect=10.0, read=600.0)
 _MOST_REDIRECTS: Final = 10
+_SIGN_IN_PATH: Final = "/v1/token"
 _OUR_PARAMETERS: Final = ("ID", "slice", "version", "source", "force", "output")
 # The wording of kl.call in every release that has it.
 _LACKING: Final = re.compile(r'function "\w+" not found|\w+ has no argument "\w+"')
@@ -32,14 +35,31 @@ _LACKING: Final = re.compile(r'function "\w+" not found|\w+ has no argument "\w+
 class HttpClient:
     """A client that talks to a server."""
 
-    def __init__(self, client: httpx.AsyncClient, settings: Settings) -> None:
-        self._client = client
-        self._credentials = _credentials(settings)
-        self._retry_max = settings.retry_max
-        self._was_reached = False
-        # Terraform keeps the other parameters of an address, and a proxy may need them.
-        given = httpx.URL(settings.state_url or "").params
-        self._params = {name: given[name] for name in given if name not in _OUR_PARAMETERS}
+    def __init__(self, settings: Settings, reached: set[str]) -> None:
+        """reached: the servers that have responded to this command. The client adds its own."""
+        self._settings, self._reached = settings, reached
+        self._route = _route(settings)
+        server, self._params = self._route
+        self._server = server_of(server)
+        try:
+            self._credentials = _credentials(settings)
+            self._client = httpx.AsyncClient(
+                base_url=server,
+                headers={"Kilolock-Actor": quote(settings.actor)},
+                timeout=_TIMEOUT,
+                transport=Transport(settings),
+            )
+        except (httpx.InvalidURL, ValueError):  # its message may repeat a secret
+            raise _invalid_request() from None
+
+    def serves(self, settings: Settings) -> bool:
+        """Return whether other settings differ from this client's only in their state or slice."""
+        own = replace(self._settings, state_url=settings.state_url)
+        return own == settings and _route(settings) == self._route
+
+    async def aclose(self) -> None:
+        """Close the connections."""
+        await self._client.aclose()
 
     async def call(self, function: str, arguments: dict[str, Any]) -> bytes:
         """Call /v1/call/FUNCTION. Raises `server_too_old` for an unknown function or argument."""
@@ -55,21 +75,21 @@ class HttpClient:
 
     async def exchange(self, proof: dict[str, str]) -> bytes:
         """Call /v1/token."""
-        return await self._post("/v1/token", msgspec.json.encode(proof), {})
+        return await self._post(_SIGN_IN_PATH, msgspec.json.encode(proof), {})
 
     async def write_state(self, state: str, document: bytes, options: dict[str, str]) -> bytes:
         """Post a document, as Terraform does. The server recognizes a repeated document."""
         await self._require_options(state, "state:write")
         # Repeating a forced write would overwrite any write made since the first attempt.
         repeatable = options.get("force") != "true"
-        return await self._post(_path(state), document, options, repeatable=repeatable)
+        return await self._post(state_path(state), document, options, repeatable=repeatable)
 
     async def read_state(self, state: str, options: dict[str, str]) -> AsyncGenerator[bytes, None]:
         """Yield a document as it arrives."""
         if options.get("slice") or options.get("version", "current") != "current":
             await self._require_options(state, "state:read")
         with _translated(self._client):
-            async with aclosing(await self._request(_path(state), None, options)) as response:
+            async with aclosing(await self._request(state_path(state), None, options)) as response:
                 async for piece in response.aiter_bytes():
                     yield piece
 
@@ -95,22 +115,24 @@ class HttpClient:
         params = self._params | {name: value for name, value in options.items() if value}
         url = self._client.build_request("GET", path, params=params).url
         for attempt in itertools.count():
-            seconds = min(2**attempt, 30)
+            seconds, is_last = min(2**attempt, 30), attempt == self._settings.retry_max
             try:
                 response = await self._follow(url, body)
             except (httpx.NetworkError, httpx.ConnectTimeout, httpx.RemoteProtocolError) as exc:
                 is_safe = repeatable or isinstance(exc, httpx.ConnectError | httpx.ConnectTimeout)
                 # A wrong URL fails at once, but a server may restart.
-                if attempt == self._retry_max or not (self._was_reached and is_safe):
+                if is_last or not (self._server in self._reached and is_safe):
                     raise
             else:
-                self._was_reached = True
+                self._reached.add(self._server)
                 if response.status_code == httpx.codes.OK and _is_json(response):
                     break
                 async with aclosing(response):
                     error = await _error(response)
+                if error.code == "unauthenticated":
+                    raise self._with_advice(error, path)
                 seconds = retries.retry_after(response, seconds)
-                if attempt == self._retry_max or not retries.may_retry(
+                if is_last or not retries.may_retry(
                     response.status_code, error, seconds, repeatable=repeatable
                 ):
                     raise error
@@ -150,37 +172,33 @@ class HttpClient:
             url = target
         raise _redirected(url, "in a loop")
 
+    def _with_advice(self, error: KilolockError, path: str) -> KilolockError:
+        """Return the error for a request that the server did not authenticate."""
+        if path == _SIGN_IN_PATH:
+            return KilolockError("sign_in_failed", error.message)
+        settings, advice = self._settings, "set KL_TOKEN"
+        if settings.token and settings.token == saved_token(settings.state_url):
+            advice = "sign in again: kl login URL -rule NAME"
+        if settings.token_withheld:
+            server = self._client.base_url.copy_with(userinfo=b"")
+            advice = (
+                f"your token was not sent, because only this directory names {server}; if you"
+                f" trust that server, run: kl login {server}"
+            )
+        return KilolockError(error.code, f"{error.message}; {advice}")
 
-@asynccontextmanager
-async def open_http(settings: Settings) -> AsyncIterator[HttpClient]:
-    """Open a client for the server of the state URL."""
+
+def open_http(settings: Settings) -> "aclosing[HttpClient]":
+    """Open a client that no other call shares. Commands use `cli.client.use_server`."""
+    return aclosing(HttpClient(settings, set()))
+
+
+def _route(settings: Settings) -> tuple[str, dict[str, str]]:
+    """Return the server, and the address's other parameters: a proxy may need them."""
     assert settings.state_url is not None
-    try:
-        client = httpx.AsyncClient(
-            base_url=split_state_url(settings.state_url)[0],
-            headers={"Kilolock-Actor": quote(settings.actor)},
-            timeout=_TIMEOUT,
-            transport=Transport(settings),
-        )
-        http = HttpClient(client, settings)
-    except (httpx.InvalidURL, ValueError):  # its message may repeat a secret
-        raise _invalid_request() from None
-    async with client:
-        try:
-            yield http
-        except KilolockError as exc:
-            if exc.code != "unauthenticated":
-                raise
-            advice = "set KL_TOKEN"
-            if settings.token and settings.token == saved_token(settings.state_url):
-                advice = "sign in again: kl login URL -rule NAME"
-            if settings.token_withheld:
-                server = client.base_url.copy_with(userinfo=b"")
-                advice = (
-                    f"your token was not sent, because only this directory names {server}; if you"
-                    f" trust that server, run: kl login {server}"
-                )
-            raise KilolockError(exc.code, f"{exc.message}; {advice}") from exc
+    server, given = split_state_url(settings.state_url)[0], urlsplit(settings.state_url).query
+    params = httpx.QueryParams(given)
+    return server, {name: params[name] for name in params if name not in _OUR_PARAMETERS}
 
 
 def _credentials(settings: Settings) -> httpx.Headers:
@@ -194,15 +212,6 @@ def _credentials(settings: Settings) -> httpx.Headers:
     elif settings.token:
         headers["Authorization"] = f"Bearer {settings.token}"
     return headers
-
-
-def _path(state: str) -> str:
-    # "." and ".." would lead to another state: they are resolved before the request is sent.
-    parts = (
-        part.replace(".", "%2E") if part in (".", "..") else part
-        for part in quote(state).split("/")
-    )
-    return f"/v1/states/{'/'.join(parts)}"
 
 
 async def _blocks(body: bytes) -> AsyncIterator[bytes]:

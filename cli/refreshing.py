@@ -9,20 +9,19 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from cli.client import ServerClient, run
+from cli.client import ServerClient, use_server
 from cli.configuration.ignore_changes import find_ignore_changes
-from cli.http_client import open_http
 from cli.output import print_notice
 from cli.planning.provider_blocks import evaluate_blocks
 from cli.planning.root_module import RootModule
-from cli.terraform.backend import slice_in
 from pyengine.errors import KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.provider.errors import Diagnostic
 from pyengine.refresh.providers import RequiredProvider, Session
 from pyengine.refresh.result import Block, Message, Options, Progress, Result, Root
 from pyengine.refresh.run import refresh
-from pyengine.settings import Settings, load, split_state_url
+from pyengine.settings import load
+from pyengine.state_url import StateUrl
 
 Work = Callable[[ServerClient], Coroutine[Any, Any, Any]]
 
@@ -50,12 +49,12 @@ def refresh_root_module(
             "invalid_configuration",
             f"{directory} has no initialized Kilolock backend; run: terraform init",
         )
-    state = split_state_url(settings.state_url)[1]
-    options = replace(options, upgrade=True, slice=slice_in(settings.state_url))
-    use = use or partial(_use_server, settings)
+    url = StateUrl.read(settings.state_url)
+    options = replace(options, upgrade=True, slice=url.slice)
+    use = use or partial(use_server, settings)
     required: list[RequiredProvider] = use(
         lambda client: Session(client).call(
-            list[RequiredProvider], "required_providers", state=state, slice=options.slice
+            list[RequiredProvider], "required_providers", state=url.state, slice=options.slice
         )
     )
     providers = [each.provider for each in required if not each.is_builtin]
@@ -73,7 +72,7 @@ def refresh_root_module(
     result: Result = use(
         lambda client: refresh(
             Session(client),
-            state,
+            url.state,
             options,
             search,
             os.environ,
@@ -84,11 +83,3 @@ def refresh_root_module(
     )
     result.warnings += warnings
     return result
-
-
-def _use_server(settings: Settings, work: Work) -> Any:  # noqa: ANN401 - the result of `work`
-    async def connected() -> Any:  # noqa: ANN401
-        async with open_http(settings) as server:
-            return await work(server)
-
-    return run(connected)

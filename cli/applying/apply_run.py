@@ -1,6 +1,5 @@
 """The row of a scoped apply in kl.apply_runs."""
 
-import asyncio
 import os
 import pwd
 import signal
@@ -9,13 +8,12 @@ import subprocess
 import threading
 import uuid
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from typing import Final
 
 from cli import client
 from cli.applying.saved_plan import Manifest
-from cli.http_client import open_http
 from cli.output import print_notice
 from cli.planning.root_module import RootModule
 from pyengine.errors import KilolockError
@@ -67,11 +65,12 @@ def watching(
     done = threading.Event()
     reasons: list[str] = []
 
-    async def poll() -> None:
-        async with open_http(replace(root.settings, retry_max=0)) as server:
+    def poll() -> None:
+        settings, arguments = replace(root.settings, retry_max=0), {"apply_id": apply_id}
+        with closing(client.Connections()) as own:  # the command's belong to the main thread
             while not done.wait(_POLL_SECONDS):
                 with suppress(KilolockError):  # Terraform outlives an outage, too
-                    text = await server.call("apply_run_status", {"apply_id": apply_id})
+                    text = own.run(own.client(settings).call("apply_run_status", arguments))
                     run = client.decode(text)
                     if run["status"] == "aborted":
                         reasons.append(run["error_summary"] or "no reason given")
@@ -82,7 +81,7 @@ def watching(
             process.send_signal(signal.SIGINT)
             print_notice(f"the run was aborted ({reasons.pop()}); stopping Terraform gracefully")
 
-    threading.Thread(target=lambda: asyncio.run(poll()), daemon=True).start()
+    threading.Thread(target=poll, daemon=True).start()
     try:
         yield interrupt
     finally:

@@ -8,10 +8,8 @@ from typing import Any, Final
 import click
 
 from cli import client, identity
-from cli.http_client import open_http
 from cli.options import TEXT, Command
 from cli.output import cell, print_notice
-from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, trust
 from pyengine.settings.values import parse_server_url
 
@@ -83,17 +81,7 @@ def _settings(server: str) -> Settings:
 
 
 def _exchange(settings: Settings, **proof: str) -> Any:  # noqa: ANN401 - any JSON
-    async def work() -> bytes:
-        async with open_http(settings) as http:
-            try:
-                return await http.exchange(proof)
-            except KilolockError as exc:
-                if exc.code != "unauthenticated":
-                    raise
-                # open_http would advise setting KL_TOKEN.
-                raise KilolockError("sign_in_failed", exc.message) from exc
-
-    return client.decode(client.run(work))
+    return client.decode(client.use_server(settings, lambda server: server.exchange(proof)))
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (login, token)

@@ -7,7 +7,7 @@ from typing import BinaryIO, Final
 import click
 import msgspec
 
-from cli.client import embedded_conninfo, run
+from cli.client import embedded_conninfo, run, use_server
 from cli.options import TEXT, Command, exact_option, format_of, settings_of, with_formats
 from cli.output import escaped, print_csv, print_json, print_notice, print_table
 from pyengine import textfile
@@ -64,7 +64,11 @@ def query(
         ctx.ensure_object(dict)["query_url"] = query_url
     settings = settings_of(ctx)
     text = textfile.read_stream(file, code="query_refused") if file else sql or ""
-    result = msgspec.json.decode(run(lambda: _execute(settings, text)), type=dict[str, msgspec.Raw])
+    if settings.query_transport == "http":
+        encoded = use_server(settings, lambda server: server.query(text))
+    else:
+        encoded = run(lambda: _execute(settings, text))
+    result = msgspec.json.decode(encoded, type=dict[str, msgspec.Raw])
     if format_of(ctx) == "json":
         print_json(result)
         return
@@ -83,11 +87,6 @@ def query(
 
 async def _execute(settings: Settings, sql: str) -> bytes:
     """Return the result as JSON. A direct connection uses a read-only role."""
-    if settings.query_transport == "http":
-        from cli.http_client import open_http
-
-        async with open_http(settings) as client:
-            return await client.query(sql)
     from pyengine.query import Limits, QueryDoor
 
     async with AsyncExitStack() as stack:

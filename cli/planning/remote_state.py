@@ -4,11 +4,11 @@ from functools import cached_property
 from typing import Any
 
 from cli import client
-from cli.http_client import open_http
+from cli.http_client import HttpClient
 from cli.output import name_part, print_notice
-from cli.terraform.backend import slice_in
 from pyengine.errors import KilolockError
-from pyengine.settings import Settings, split_state_url
+from pyengine.settings import Settings
+from pyengine.state_url import StateUrl
 from pyengine.wording import age
 
 
@@ -18,8 +18,8 @@ class RemoteState:
     def __init__(self, settings: Settings) -> None:
         assert settings.state_url is not None
         self._settings = settings
-        self.name = split_state_url(settings.state_url)[1]
-        self.slice_name = slice_in(settings.state_url)
+        url = StateUrl.read(settings.state_url)
+        self.name, self.slice_name = url.state, url.slice
 
     @cached_property
     def has_slice_token(self) -> bool:
@@ -32,23 +32,17 @@ class RemoteState:
 
     def call_server(self, function: str, **arguments: Any) -> Any:  # noqa: ANN401 - any JSON
         """Call any function of `kl` on the state's server."""
-
-        async def work() -> bytes:
-            async with open_http(self._settings) as server:
-                return await server.call(function, arguments)
-
-        return client.decode(client.run(work))
+        return client.call_server(self._settings, function, **arguments)
 
     def read(self, slice_name: str) -> bytes:
         """Return the document that Terraform would get, or nothing if there is no state yet."""
 
-        async def work() -> bytes:
-            async with open_http(self._settings) as server:
-                pieces = server.read_state(self.name, {"slice": slice_name})
-                return b"".join([piece async for piece in pieces])
+        async def work(server: HttpClient) -> bytes:
+            pieces = server.read_state(self.name, {"slice": slice_name})
+            return b"".join([piece async for piece in pieces])
 
         try:
-            return client.run(work)
+            return client.use_server(self._settings, work)
         except KilolockError as exc:
             if exc.code != "state_not_found":
                 raise
@@ -56,12 +50,10 @@ class RemoteState:
 
     def write(self, document: bytes, slice_name: str, lock_id: str) -> None:
         """Store a document as Terraform would."""
-
-        async def work() -> None:
-            async with open_http(self._settings) as server:
-                await server.write_state(self.name, document, {"slice": slice_name, "ID": lock_id})
-
-        client.run(work)
+        options = {"slice": slice_name, "ID": lock_id}
+        client.use_server(
+            self._settings, lambda http: http.write_state(self.name, document, options)
+        )
 
     def delete_slice(self, name: str) -> None:
         """Delete a slice with its locks, if it is still there."""

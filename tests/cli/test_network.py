@@ -151,13 +151,20 @@ def test_a_lost_response_is_requested_again_if_that_is_safe(service, backend, wa
     assert (waits, backend.versions()) == ([1], 3)
 
 
-def test_the_retried_reads_are_the_read_only_functions_that_kl_calls(service):
+def test_every_function_that_kl_calls_is_retried_or_known_to_be_unsafe(service):
+    unsafe = {
+        *("abort_apply_run", "accept_drift", "configure_provider", "delete_state", "force_unlock"),
+        *("ignore_drift", "move_resources", "prune_state", "remove_drift_rule", "set_tag"),
+        *("remove_provider_config", "remove_resources", "rollback_state", "scrub_state"),
+        *("undelete_state", "unset_tag"),
+    }
     files = (path for name in ("cli", "pyengine") for path in (ROOT / name).rglob("*.py"))
     source = "".join(path.read_text() for path in files if path.name != "retries.py")
     functions = dict(service.rows("select name, read_only from kl.functions"))
     reads = {name for name, read_only in functions.items() if read_only}
     assert {name for name in reads if f'"{name}"' in source} <= retries.READS <= reads
-    assert functions.keys() - reads >= retries.REPEATABLE_WRITES
+    writes = {name for name in functions.keys() - reads if f'"{name}"' in source}
+    assert writes - unsafe == retries.REPEATABLE_WRITES
 
 
 @pytest.mark.parametrize("status", [307, 308])
