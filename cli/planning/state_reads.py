@@ -17,7 +17,9 @@ import msgspec
 from msgspec import Struct
 
 from cli.configuration.addresses import Node, is_root_output, show
+from cli.configuration.graph import Configuration
 from cli.configuration.remote_states import outputs_read, remote_states
+from cli.configuration.state_reads import reading_blocks
 from cli.output import print_notice, shorten
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
@@ -226,17 +228,32 @@ def _describe(
     return Reads(blocks, complete and not root.configuration.unreadable)
 
 
+def planned_urls(configuration: Configuration, plan: Plan) -> set[tuple[Node, str]]:
+    """Return the addresses that Terraform has read during a plan, each with its data source."""
+    return {
+        (node, url)
+        for node in reading_blocks(configuration)
+        for _, url, _ in _urls_read(plan.state, node)
+    }
+
+
 def _states_read(state: PriorState, node: Node) -> Iterator[tuple[str, str]]:
     """Yield the address of each instance that reads from Kilolock, with the name of that state."""
+    for address, url, is_secret in _urls_read(state, node):
+        with suppress(KilolockError):  # another server
+            if not is_secret and (name := split_state_url(url)[1]):
+                yield address, name
+
+
+def _urls_read(state: PriorState, node: Node) -> Iterator[tuple[str, str, bool]]:
+    """Yield each instance with an `http` backend, its URL, and whether that is sensitive."""
     for address, values, marks in state.instances(node):
         config = values.get("config") or {}
         if config.keys() == {"value", "type"}:  # as a state stores a value of any type
             config = config["value"] or {}
-        is_secret = any(path == ("config", "address")[: len(path)] for path in _paths(marks))
-        if values.get("backend") == "http" and not is_secret:
-            with suppress(KilolockError):  # another server
-                if name := split_state_url(str(config.get("address")))[1]:
-                    yield address, name
+        if values.get("backend") == "http":
+            is_secret = any(path == ("config", "address")[: len(path)] for path in _paths(marks))
+            yield address, str(config.get("address")), is_secret
 
 
 def _paths(marks: Iterable[Any]) -> Iterator[tuple[object, ...]]:

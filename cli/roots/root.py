@@ -9,8 +9,8 @@ from typing import Any, Final
 from cli.configuration.addresses import Node
 from cli.configuration.checkout import Checkout
 from cli.configuration.evaluation import UNKNOWN
+from cli.configuration.state_reads import StateRead, find_reads
 from cli.roots.address import Address
-from cli.roots.finding.reads import Read, find_reads
 from pyengine.backend_block import initialized_backend
 
 ADDRESS_ARGUMENTS: Final = ("address", "lock_address", "unlock_address")
@@ -43,9 +43,9 @@ class DiscoveredRoot:
         return str(self.backend["address"])
 
     @cached_property
-    def reads(self) -> list[Read]:
+    def reads(self) -> list[StateRead]:
         """Return the root's `terraform_remote_state` data sources."""
-        return find_reads(self.checkout) if self.checkout else []
+        return find_reads(self.checkout, self.checkout.variables) if self.checkout else []
 
     @cached_property
     def has_unknown_reads(self) -> bool:

@@ -9,7 +9,7 @@ from uuid import uuid4
 import pytest
 
 from cli.configuration.checkout import Checkout
-from cli.roots.finding.reads import find_reads
+from cli.configuration.state_reads import find_reads
 from tests.support.documents import encoded, instance, resource, state
 from tests.support.switching import Repository, backend, read, reader, tree, write
 
@@ -214,7 +214,8 @@ def test_recursive_evaluates_each_new_address(repository, text, space, form, exp
     write({"app/r.tf": f'{text}\nvariable "space" {{ default = {space} }}'})
     assert repository.switch() == {}
     assert form in read("app/r.tf")
-    (found,) = find_reads(Checkout(Path("app").resolve()))
+    checkout = Checkout(Path("app").resolve())
+    (found,) = find_reads(checkout, checkout.variables)
     assert found.url == f"{repository.url}/{expected}"
 
 

@@ -8,6 +8,7 @@ from cli.applying.scope import apply_request
 from cli.configuration.checkout import Checkout
 from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.items import FallbackError
+from cli.configuration.state_reads import reading_blocks
 from cli.configuration.variables import Variables
 from cli.output import print_notice, print_output, shorten
 from cli.planning import summary
@@ -19,8 +20,8 @@ from cli.planning.remote_state import RemoteState
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Round
+from cli.planning.state_reads import planned_urls
 from cli.roots.address import Address
-from cli.roots.finding.reads import planned_urls, reading_blocks
 from cli.roots.finding.repository import Repository
 from cli.roots.finding.servers import recorded_path
 from cli.roots.reviewing.masking import without_secrets

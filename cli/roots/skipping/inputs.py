@@ -24,6 +24,7 @@ from cli.configuration.evaluation import UNKNOWN, arguments, constant
 from cli.configuration.expressions import PATH_NAME
 from cli.configuration.fingerprints import PURE, Fingerprints
 from cli.configuration.graph import Configuration
+from cli.configuration.state_reads import reading_blocks
 from cli.configuration.statements import Statements
 from cli.configuration.variables import Variables
 from cli.output import shorten
@@ -31,7 +32,6 @@ from cli.planning.changed.receipts import find_full_plan_reason, surroundings_of
 from cli.planning.root_module import RootModule
 from cli.planning.runs import ERRORED
 from cli.roots.address import Address
-from cli.roots.finding.reads import reading_blocks
 from cli.roots.finding.servers import StateHead
 from cli.roots.root import DiscoveredRoot
 from cli.terraform.binary import TerraformBinary

@@ -1,0 +1,58 @@
+"""Evaluate which states the `terraform_remote_state` data sources of a configuration read."""
+
+from dataclasses import dataclass
+from functools import cached_property
+
+from cli.configuration.addresses import Node
+from cli.configuration.evaluation import UNKNOWN, Value, Values, arguments
+from cli.configuration.graph import Configuration
+from cli.configuration.readers import Readers
+from cli.configuration.remote_states import outputs_read, remote_states
+from cli.configuration.variables import Variables
+from cli.roots.address import Address
+
+
+@dataclass(frozen=True)
+class StateRead:
+    """One instance of a data source.
+
+    url: the address of an `http` backend, None for another backend, or UNKNOWN. outputs: those
+    that are used, or None for all. config: the value of that argument.
+    """
+
+    node: Node
+    url: Value
+    outputs: set[str] | None = None
+    config: Value = UNKNOWN
+
+    @cached_property
+    def address(self) -> Address | None:
+        """Return the state, if it is known and in Kilolock."""
+        return Address.parse(self.url)
+
+
+def reading_blocks(configuration: Configuration) -> list[Node]:
+    """Return the data sources that can affect a plan. One inside a `check` block only warns."""
+    return [node for node in remote_states(configuration) if node in configuration]
+
+
+def find_reads(configuration: Configuration, variables: Variables) -> list[StateRead]:
+    """Return the reads of the root module and of its modules."""
+    found, readers = [], None
+    for node in reading_blocks(configuration):
+        readers = readers or Readers(configuration)
+        given = arguments(configuration.module(node.module), node.key)
+        outputs = outputs_read(readers, node)
+        for module in Values(configuration, variables).in_module(node.module):
+            for values in module.instances(given):
+                backend = values.of(given.get("backend", "?"))
+                config = values.of(given.get("config", "?"))
+                found.append(StateRead(node, _url(backend, config), outputs, config))
+    return found
+
+
+def _url(backend: Value, config: Value) -> Value:
+    if isinstance(backend, str) and backend != "http":
+        return None
+    url = config.get("address") if backend == "http" and isinstance(config, dict) else None
+    return url if isinstance(url, str) else UNKNOWN
