@@ -19,6 +19,12 @@ def contains(directory: Path, commit: str) -> bool:
     )
 
 
+def commit_in(clone: Path, name: str) -> str | None:
+    """Return the commit that a name means in a clone, and never in a repository around it."""
+    found = _git(clone, "--git-dir=.git", "rev-parse", "--verify", f"{name}^{{commit}}")
+    return found.decode().strip() if found else None
+
+
 def last_content(path: Path) -> bytes | None:
     """Return the last content of a deleted file, whether or not its deletion is committed."""
     last = (_git(path.parent, "rev-list", "-1", "HEAD", "--", path.name) or b"").decode().strip()

@@ -7,7 +7,6 @@ content.
 
 import os
 import re
-import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
@@ -28,6 +27,7 @@ from cli.configuration.state_reads import reading_blocks
 from cli.configuration.statements import Statements
 from cli.configuration.variables import Variables
 from cli.output import shorten
+from cli.planning import git
 from cli.planning.changed.receipts import find_full_plan_reason, surroundings_of
 from cli.planning.root_module import RootModule
 from cli.planning.runs import ERRORED
@@ -265,15 +265,11 @@ def _package(configuration: Configuration, module: str) -> str:
 
 
 def _is_fixed(clone: Path, ref: str) -> bool:
-    command = ["git", f"--git-dir={clone / '.git'}", "rev-parse", "--verify", "--quiet"]
-
-    def commit(name: str) -> str:
-        done = subprocess.run([*command, name], capture_output=True, text=True, check=False)
-        return done.stdout.strip()
-
-    head, tag = commit("HEAD"), f"refs/tags/{ref.removeprefix('refs/').removeprefix('tags/')}"
-    is_commit = len(ref) >= 7 and head.startswith(ref.lower())
-    return bool(head) and (is_commit or commit(f"{tag}^{{commit}}") == head)
+    head = git.commit_in(clone, "HEAD")
+    if head is None:
+        return False
+    tag = f"refs/tags/{ref.removeprefix('refs/').removeprefix('tags/')}"
+    return (len(ref) >= 7 and head.startswith(ref.lower())) or git.commit_in(clone, tag) == head
 
 
 @cache

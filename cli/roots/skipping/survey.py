@@ -1,22 +1,13 @@
 """Decide for all root modules at once which of them `-changed` need not plan."""
 
 from collections.abc import Sequence
-from functools import cache
-from pathlib import Path
-from typing import Final
 
 from cli.roots.finding.repository import Repository
 from cli.roots.finding.servers import recorded_path
 from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping import inputs as skipping
-from cli.terraform.binary import TerraformBinary, find_binary
+from cli.terraform.binary import find_binary
 from pyengine.errors import KilolockError
-
-# A version manager selects the release for each directory from these files.
-_VERSION_FILES: Final = (
-    *(".terraform-version", ".opentofu-version", ".tool-versions", ".tfswitchrc"),
-    *("mise.toml", ".mise.toml"),
-)
 
 
 class Survey:
@@ -25,8 +16,6 @@ class Survey:
     def __init__(self, repository: Repository, *, changed: bool) -> None:
         """A root whose inputs cannot be read gets an error."""
         self._repository = repository
-        self._releases: dict[object, str] = {}
-        self._version_files = cache(self._read_version_files)
         self.inputs: dict[DiscoveredRoot, skipping.Inputs] = {}
         self.reasons: dict[DiscoveredRoot, str | None] = dict.fromkeys(
             repository.roots, "-changed is not given"
@@ -36,9 +25,7 @@ class Survey:
             try:
                 if root.checkout and not root.error:
                     settings = repository.servers.settings(root)
-                    binary = self._with_release(
-                        find_binary(root.directory, root.directory, settings)
-                    )
+                    binary = find_binary(root.directory, root.directory, settings)
                     self.inputs[root] = skipping.read_inputs(
                         root, root.checkout, root.checkout.variables, binary, settings
                     )
@@ -71,16 +58,3 @@ class Survey:
             self.reasons[root] = None if found[-1] else skipping.REASONS[found.index(False)]
             if found[-1] and relies:
                 self.relying.add(root)
-
-    def _with_release(self, binary: TerraformBinary) -> TerraformBinary:
-        """Run `terraform version` once, and not for each root."""
-        key = (binary.path, self._version_files(binary.directory))
-        if key not in self._releases:
-            self._releases[key] = binary.release
-        vars(binary)["release"] = self._releases[key]
-        return binary
-
-    def _read_version_files(self, directory: Path) -> tuple[bytes, ...]:
-        above = self._version_files(directory.parent) if directory != directory.parent else ()
-        files = (directory / name for name in _VERSION_FILES)
-        return (*above, *(file.read_bytes() for file in files if file.is_file()))
