@@ -9,7 +9,7 @@ from cli.configuration.graph import Configuration
 from cli.configuration.readers import Readers
 from cli.configuration.remote_states import outputs_read, remote_states
 from cli.configuration.variables import Variables
-from cli.roots.address import Address
+from pyengine.state_url import StateUrl
 
 
 @dataclass(frozen=True)
@@ -26,9 +26,9 @@ class StateRead:
     config: Value = UNKNOWN
 
     @cached_property
-    def address(self) -> Address | None:
+    def address(self) -> StateUrl | None:
         """Return the state, if it is known and in Kilolock."""
-        return Address.parse(self.url)
+        return StateUrl.parse(self.url)
 
 
 def reading_blocks(configuration: Configuration) -> list[Node]:

@@ -10,8 +10,8 @@ from cli.configuration.addresses import Node
 from cli.configuration.checkout import Checkout
 from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.state_reads import StateRead, find_reads
-from cli.roots.address import Address
 from pyengine.backend_block import initialized_backend
+from pyengine.state_url import StateUrl
 
 ADDRESS_ARGUMENTS: Final = ("address", "lock_address", "unlock_address")
 
@@ -34,7 +34,7 @@ class DiscoveredRoot:
     overrides: dict[str, str] = field(default_factory=dict, repr=False)
     after: list[Path] = field(default_factory=list)
     checkout: Checkout | None = None
-    address: Address | None = None
+    address: StateUrl | None = None
     error: str | None = None
 
     @property
@@ -63,7 +63,7 @@ class DiscoveredRoot:
         for name in ADDRESS_ARGUMENTS:
             found = record.get(name)
             if found != self.backend.get(name, found) or (
-                found and Address.of_lock(found) != Address.parse(self.url)
+                found and StateUrl.of_lock(found) != StateUrl.parse(self.url)
             ):
                 return None
         return record

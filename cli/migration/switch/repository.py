@@ -24,7 +24,6 @@ from cli.migration.switch.backends import OldRoot
 from cli.migration.switch.files import Files, TextFile, configuration_files
 from cli.migration.switch.imports import Imports, LeftError
 from cli.migration.switch.readers import RemoteStateBlock
-from cli.roots.address import Address
 from cli.roots.finding.discovery import configuration_directories
 from pyengine.settings.project_file import (
     PROJECT_FILE,
@@ -32,6 +31,7 @@ from pyengine.settings.project_file import (
     find_project_file,
     read_declared_roots,
 )
+from pyengine.state_url import StateUrl
 
 _BLOCK: Final = ": data.terraform_remote_state."
 
@@ -172,8 +172,8 @@ class Switch:
     def _origins_of(self, checkout: Checkout, written: object) -> Iterator[str]:
         """Note the states of a root module on this server, and yield their old locations."""
         urls = [table.address or written for table in self._declared[checkout.directory]]
-        here = Address.parse(state_url(self._imports.server, "any"))
-        for address in filter(None, map(Address.parse, urls or [written])):
+        here = StateUrl.parse(state_url(self._imports.server, "any"))
+        for address in filter(None, map(StateUrl.parse, urls or [written])):
             if here and address.server == here.server:
                 self._owners[self._origin(address.state)] = checkout
                 status = self._imports.statuses.get(address.state)

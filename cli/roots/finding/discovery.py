@@ -12,10 +12,10 @@ from cli.configuration.checkout import Checkout, Directories
 from cli.configuration.data_files import repository_of
 from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.expressions import CONFIGURATION
-from cli.roots.address import Address
 from cli.roots.root import ADDRESS_ARGUMENTS, DiscoveredRoot
 from pyengine.errors import KilolockError
 from pyengine.settings.project_file import PROJECT_FILE, DeclaredRoot, read_declared_roots
+from pyengine.state_url import StateUrl
 
 _BACKEND: Final = re.compile(rb'\b(?:backend|cloud)\b"?\s*(?:["{:/]|http\b)')
 _PROVIDER: Final = re.compile(rb'(?m)^\s*"?provider"?\s*(?:"[\w-]+"\s*\{|:\s*[{[])')
@@ -168,7 +168,7 @@ def _set_addresses(
             f"its address is unknown; set address in the backend block, or in a [[root]] table of"
             f" {PROJECT_FILE}. TF_HTTP_ADDRESS is ignored, because all root modules would share it"
         )
-    root.address = Address.parse(url)
+    root.address = StateUrl.parse(url)
     if root.address is None:
         return "its address is invalid; use http(s)://HOST/v1/states/NAME"
     # TF_HTTP_LOCK_ADDRESS is not passed on, but the user wants locks.
@@ -180,7 +180,7 @@ def _set_addresses(
                 root.overrides[name] = _lock_address(url, str(model))
     root.backend = {k: v for k, v in written.items() if v is not UNKNOWN and v} | root.overrides
     for name in ADDRESS_ARGUMENTS[1:]:
-        if name in root.backend and Address.of_lock(root.backend[name]) != root.address:
+        if name in root.backend and StateUrl.of_lock(root.backend[name]) != root.address:
             return f"its {name} names a different server, state or slice than its address"
     return None
 

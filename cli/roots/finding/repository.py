@@ -10,12 +10,12 @@ from pathlib import Path, PurePosixPath
 from msgspec.structs import replace
 
 from cli.output import shorten
-from cli.roots.address import Address
 from cli.roots.finding.discovery import discover
 from cli.roots.finding.servers import Servers, StateHead, Wanted, recorded_path
 from cli.roots.root import DiscoveredRoot
 from pyengine.errors import KilolockError
 from pyengine.settings.trust import same_server
+from pyengine.state_url import StateUrl
 
 
 class Repository:
@@ -50,7 +50,7 @@ class Repository:
         self._all = [root for root in found.roots if not _matches(root.name, exclude)]
         self.roots = [root for root in self._all if not only or _matches(root.name, only)]
         self.heads: dict[DiscoveredRoot, StateHead] = {}
-        self.upstream: dict[Address, StateHead] = {}
+        self.upstream: dict[StateUrl, StateHead] = {}
         self._names: dict[tuple[str, str], str] = {}  # as the server calls each state
         self._on_server: dict[str, DiscoveredRoot] = {}
         self._read_heads()
@@ -70,13 +70,13 @@ class Repository:
         self.id, recorded = servers.siblings(self.heads)
         self.warnings += self._lost(recorded, found.roots)
 
-    def canonical(self, address: Address) -> Address:
+    def canonical(self, address: StateUrl) -> StateUrl:
         """Return an address with the shortest name of its state."""
         return replace(
             address, state=self._names.get((address.server, address.state), address.state)
         )
 
-    def writers(self, address: Address | None) -> list[DiscoveredRoot]:
+    def writers(self, address: StateUrl | None) -> list[DiscoveredRoot]:
         """Return the selected roots that write the outputs at an address.
 
         A server that no backend names may be another name of one that does, so it matches all.
@@ -102,7 +102,7 @@ class Repository:
                     found[address] = other
         return [(root, address) for address, root in found.items()]
 
-    def _client_for(self, reader: DiscoveredRoot, address: Address) -> DiscoveredRoot | None:
+    def _client_for(self, reader: DiscoveredRoot, address: StateUrl) -> DiscoveredRoot | None:
         """Return a root whose credentials are for the server of an address."""
         is_own = reader.address and reader.address.server == address.server
         return reader if is_own else self._on_server.get(address.server)
@@ -191,7 +191,7 @@ class Repository:
         self.roots.sort(key=lambda root: (root in self.late, depth[root]))
 
     def _lost(
-        self, recorded: dict[Address, str], discovered: Sequence[DiscoveredRoot]
+        self, recorded: dict[StateUrl, str], discovered: Sequence[DiscoveredRoot]
     ) -> list[str]:
         """Return a warning for each state that was planned below `top`, and has no root now."""
         present = {self.canonical(root.address) for root in discovered if root.address}

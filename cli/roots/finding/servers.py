@@ -5,8 +5,6 @@ import uuid
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
-from operator import methodcaller
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import parse_qsl, urlsplit
@@ -14,18 +12,17 @@ from urllib.parse import parse_qsl, urlsplit
 import msgspec
 from msgspec import Struct
 
-from cli import client
+from cli.client import call_server
 from cli.configuration.data_files import repository_of
-from cli.http_client import HttpClient, open_http
-from cli.roots.address import Address
 from cli.roots.root import ADDRESS_ARGUMENTS, DiscoveredRoot
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, split_state_url
 from pyengine.settings.project_file import find_project_file
 from pyengine.settings.trust import is_vouched_for, same_server
+from pyengine.state_url import StateUrl
 
 # A root, whose credentials are used, and the state that it needs.
-Wanted = tuple[DiscoveredRoot, Address]
+Wanted = tuple[DiscoveredRoot, StateUrl]
 
 _BATCH: Final = 500
 # These errors concern only one of the states in a request.
@@ -104,22 +101,21 @@ class Servers:
         )
         return [row is True for row in rows]
 
-    def siblings(self, roots: Iterable[DiscoveredRoot]) -> tuple[str, dict[Address, str]]:
+    def siblings(self, roots: Iterable[DiscoveredRoot]) -> tuple[str, dict[StateUrl, str]]:
         """Return the repository's ID, and the recorded directory of each of its states."""
         wanted = [(root, root.address) for root in roots if root.address]
-        repositories, found = Counter[str](), dict[Address, str]()
+        repositories, found = Counter[str](), dict[StateUrl, str]()
         for numbers in self._groups(wanted):
             root, first = wanted[numbers[0]]
             states = [wanted[number][1].state for number in numbers]
             try:
-                call = methodcaller("call", "sibling_roots", {"states": states})
-                rows = client.decode(self._use(root, call))
+                rows = call_server(self.settings(root), "sibling_roots", states=states)
             except KilolockError as exc:
                 if exc.code != "forbidden":  # a token for a slice sees no other state
                     raise
                 continue
             repositories.update(row["repository"] for row in rows)
-            found |= {Address(first.server, r["name"], r["slice"]): r["directory"] for r in rows}
+            found |= {StateUrl(first.server, r["name"], r["slice"]): r["directory"] for r in rows}
         return next((name for name, _ in repositories.most_common(1)), str(uuid.uuid4())), found
 
     def _call_batched(
@@ -131,25 +127,21 @@ class Servers:
         """Return one element or error for each state. A rejected request is bisected."""
         results: dict[int, Any] = {}
 
-        async def send(server: HttpClient, numbers: Sequence[int]) -> list[Any]:
+        def send(numbers: Sequence[int]) -> list[Any]:
             if len(numbers) <= _BATCH:
                 given = {"states": [wanted[n][1].state for n in numbers]} | arguments(numbers)
                 try:
-                    return list(client.decode(await server.call(function, given)))
+                    return list(
+                        call_server(self.settings(wanted[numbers[0]][0]), function, **given)
+                    )
                 except KilolockError as exc:
-                    if exc.code not in _OF_ONE:
-                        raise
-                    if len(numbers) == 1:
-                        return [exc]
+                    if exc.code not in _OF_ONE or len(numbers) == 1:
+                        return [exc] * len(numbers)
             half = len(numbers) // 2
-            return await send(server, numbers[:half]) + await send(server, numbers[half:])
+            return send(numbers[:half]) + send(numbers[half:])
 
         for group in self._groups(wanted):
-            try:
-                rows = self._use(wanted[group[0]][0], partial(send, numbers=group))
-            except KilolockError as exc:
-                rows = [exc] * len(group)
-            results |= zip(group, rows, strict=True)
+            results |= zip(group, send(group), strict=True)
         return [results[number] for number in range(len(wanted))]
 
     def _groups(self, wanted: Sequence[Wanted]) -> list[list[int]]:
@@ -158,13 +150,6 @@ class Servers:
         for number, (root, address) in enumerate(wanted):
             groups[self._key(root), address.environment].append(number)
         return list(groups.values())
-
-    def _use(self, root: DiscoveredRoot, work: Callable[[HttpClient], Any]) -> Any:  # noqa: ANN401
-        async def connected() -> Any:  # noqa: ANN401
-            async with open_http(self.settings(root)) as server:
-                return await work(server)
-
-        return client.run(connected)
 
 
 def recorded_path(directory: Path, top: Path) -> str:

@@ -5,12 +5,12 @@ from dataclasses import replace
 
 from cli.output import shorten
 from cli.planning.request import Request
-from cli.roots.address import Address
 from cli.roots.finding.repository import Repository
 from cli.roots.root import DiscoveredRoot, RootOutcome, Status
 from cli.roots.running.jobs import Work
 from cli.roots.running.work import Job, PreviewSource
 from cli.roots.skipping.survey import Survey
+from pyengine.state_url import StateUrl
 
 
 class Planning:
@@ -72,7 +72,7 @@ class Planning:
         self, root: DiscoveredRoot, position: dict[DiscoveredRoot, int]
     ) -> Iterator[DiscoveredRoot]:
         for _, url in self.outcomes[root].urls:
-            for other in self.repository.writers(Address.parse(url)):
+            for other in self.repository.writers(StateUrl.parse(url)):
                 has_new = bool(self.outcomes[other].outputs) and other is not root
                 if has_new and position[other] >= self._ended_before[root]:
                     yield other
@@ -80,7 +80,7 @@ class Planning:
     def _unaccounted(self, root: DiscoveredRoot) -> Iterator[DiscoveredRoot]:
         yield from (o for o in self._upstream(root) if self.outcomes[o].status.is_unfinished)
         for url in root.unexpected(self.outcomes[root].urls):
-            for other in self.repository.writers(Address.parse(url)):
+            for other in self.repository.writers(StateUrl.parse(url)):
                 found = self.outcomes[other]
                 if other is not root and (found.outputs or found.status.is_unfinished):
                     yield other
@@ -105,7 +105,7 @@ class Planning:
         return found
 
     def _source(self, root: DiscoveredRoot, url: str, *, is_certain: bool) -> PreviewSource:
-        address = Address.parse(url)
+        address = StateUrl.parse(url)
         assert address is not None
         writers = [
             w for w in self.repository.writers(address) if w is not root and w in self.outcomes

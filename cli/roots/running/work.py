@@ -21,7 +21,6 @@ from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Round
 from cli.planning.state_reads import planned_urls
-from cli.roots.address import Address
 from cli.roots.finding.repository import Repository
 from cli.roots.finding.servers import recorded_path
 from cli.roots.reviewing.masking import without_secrets
@@ -33,6 +32,7 @@ from cli.roots.running.opening import open_root
 from cli.roots.skipping import inputs as skipping
 from cli.roots.skipping.survey import Survey
 from pyengine.errors import KilolockError
+from pyengine.state_url import StateUrl
 from pyengine.wording import count
 
 
@@ -40,7 +40,7 @@ from pyengine.wording import count
 class PreviewSource:
     """A state with planned outputs. is_certain: the reader's address is known to be this one."""
 
-    address: Address
+    address: StateUrl
     writers: list[DiscoveredRoot]
     is_certain: bool
 
@@ -137,7 +137,7 @@ class Job:
         return [
             other.name
             for _, url in sorted(planned_urls(module.configuration, last.plan))
-            for other in self.repository.writers(Address.parse(url))
+            for other in self.repository.writers(StateUrl.parse(url))
             if other in self.outcomes and self.outcomes[other].status.is_unfinished
         ]
 

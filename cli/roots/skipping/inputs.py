@@ -31,13 +31,13 @@ from cli.planning import git
 from cli.planning.changed.receipts import find_full_plan_reason, surroundings_of
 from cli.planning.root_module import RootModule
 from cli.planning.runs import ERRORED
-from cli.roots.address import Address
 from cli.roots.finding.servers import StateHead
 from cli.roots.root import DiscoveredRoot
 from cli.terraform.binary import TerraformBinary
 from cli.terraform.plan_file import Plan
 from pyengine.provider.lockfile import read_lock_file
 from pyengine.settings import Settings
+from pyengine.state_url import StateUrl
 
 # Data source types that read local files, run programs, or read the state of another backend.
 _NEVER_ASSUMED: Final = (
@@ -147,7 +147,7 @@ def find_unusable_state(head: StateHead) -> str | None:
     return None
 
 
-def find_unseen_read(root: DiscoveredRoot, upstream: Mapping[Address, StateHead]) -> str | None:
+def find_unseen_read(root: DiscoveredRoot, upstream: Mapping[StateUrl, StateHead]) -> str | None:
     """Return why kl cannot determine whether the outputs that a root reads have changed."""
     for read in root.reads:
         head = upstream.get(read.address) if read.address else None
@@ -165,7 +165,7 @@ def digests(
     place: str,
     inputs: Inputs,
     head: StateHead,
-    upstream: Mapping[Address, StateHead],
+    upstream: Mapping[StateUrl, StateHead],
 ) -> list[str]:
     """Return the digests of a root's receipts. Each covers more than the one before.
 
