@@ -24,6 +24,12 @@ _MOST_SHOWN: Final = 10  # in a sentence
 encode_json: Final = msgspec.json.Encoder(decimal_format="number").encode
 
 
+class RoutineNotice(str):
+    """A notice that says how kl worked. Unlike other notices, it needs no attention."""
+
+    __slots__ = ()
+
+
 def shorten(names: Sequence[str], most: int = _MOST_SHOWN) -> str:
     """Return `listed` with a higher default limit, for the addresses in a notice."""
     return listed(names, most)

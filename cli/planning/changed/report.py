@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from cli.configuration.addresses import Node, addresses, is_root_output, show
-from cli.output import print_notice, shorten
+from cli.output import RoutineNotice, print_notice, shorten
 from cli.planning import git
 from cli.planning.changed.reasons import Cause, Reason
 from cli.planning.hints import names
@@ -23,15 +23,17 @@ def notices(changed: "ChangedScope", last: Round, *, explain: bool) -> Iterator[
     objects = root.configuration.objects
     planned = sum(node.is_object for node in last.cut.keep) if last.cut else len(objects)
     if explain and last.cut:
-        yield from _explain(changed, last.cut.keep)
-    yield (
+        yield from map(RoutineNotice, _explain(changed, last.cut.keep))
+    yield RoutineNotice(
         f"{root.binary.name} planned {planned + len(deleted)} of {len(objects) + len(deleted)}"
         f" blocks ({last.lane})"
     )
     if last.cut and (checks := root.configuration.nodes("check")):
         yield f"check blocks were not evaluated: {names(checks)}"
     if not changed.outline.may_write:
-        yield "this token cannot write, so the plan took no lock and stored no receipts"
+        yield RoutineNotice(
+            "this token cannot write, so the plan took no lock and stored no receipts"
+        )
     if gone := changed.outline.deleted:
         accept = root.command("refresh", "-accept-deletions")
         yield (

@@ -15,7 +15,6 @@ from pyengine.wording import count
 
 _MOST_BYTES: Final = 31_500  # a comment on Bitbucket takes 32,000 characters
 _QUIET: Final = (Status.UNCHANGED, Status.SKIPPED)
-_ROUTINE: Final = (" ", "this token cannot write")  # the lines of -explain are indented
 
 
 def print_outcomes(
@@ -55,8 +54,7 @@ def notes(
     warned = defaultdict(list)  # a root without changes has no section for its notices
     for root in (root for root in repository.roots if not outcomes[root].rows):
         for notice in outcomes[root].notices:
-            if not notice.startswith(_ROUTINE):
-                warned[notice].append(root.name)
+            warned[notice].append(root.name)
     found = [f"{shorten(names)}: {notice}" for notice, names in warned.items()]
     found += repository.warnings
     if unknown := [r.name for r in repository.roots if r.has_unknown_reads and not r.error]:

@@ -10,7 +10,7 @@ from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.items import FallbackError
 from cli.configuration.state_reads import reading_blocks
 from cli.configuration.variables import Variables
-from cli.output import print_notice, print_output, shorten
+from cli.output import RoutineNotice, print_notice, print_output, shorten
 from cli.planning import summary
 from cli.planning.changed.strategy import ChangedScope
 from cli.planning.entry import Planned, plan_request
@@ -193,9 +193,7 @@ class Job:
     def _conclude(self, module: RootModule, planned: Planned) -> RootOutcome:
         """Return the outcome of a real plan, and store the receipts if the plan is empty."""
         root, outcome = self.root, _outcome(module, planned.last)
-        outcome.notices = [
-            n for n in planned.notices if not n.startswith(f"{module.binary.name} planned ")
-        ]
+        outcome.notices = [n for n in planned.notices if not isinstance(n, RoutineNotice)]
         assert isinstance(planned.strategy, ChangedScope)
         may_write = planned.strategy.outline.may_write and not module.state.has_slice_token
         if may_write:
