@@ -94,8 +94,8 @@ def run_recursive(
 ) -> int:
     """Plan or apply all root modules. approve: prompts the user; None for -auto-approve."""
     from cli.planning.request import Request
+    from cli.roots.outcome import Status
     from cli.roots.reviewing import report
-    from cli.roots.root import Status
     from cli.roots.running.jobs import Jobs
     from cli.roots.running.planning import Planning
     from cli.roots.running.scheduler import run_roots
@@ -120,7 +120,7 @@ def run_recursive(
             (print_json if is_json else report.print_list)(rows)
             for warning in repository.warnings:
                 print_notice(warning)
-            return EXIT_FAILED if any(root.error for root in repository.roots) else 0
+            return EXIT_FAILED if any(row["action"] == "error" for row in rows) else 0
         outcomes = planning.outcomes
         jobs = Jobs(approve or bool, sys.stdout.buffer)
         run_roots(

@@ -1,7 +1,6 @@
-"""One root module of a repository, and the outcome of its run."""
+"""One root module of a repository, as its files describe it."""
 
 from dataclasses import dataclass, field
-from enum import Enum
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
@@ -16,14 +15,14 @@ from pyengine.state_url import StateUrl
 ADDRESS_ARGUMENTS: Final = ("address", "lock_address", "unlock_address")
 
 
-@dataclass(eq=False)
+@dataclass(frozen=True, eq=False)
 class DiscoveredRoot:
     """A directory with one state.
 
     name: its path, with ":NAME" if it is declared. data: its TF_DATA_DIR, relative to it. flags:
     its declared variables. backend: the arguments that it must be initialized with; `overrides` are
     those that its backend block lacks. after: the paths that it is declared to follow.
-    error: why it cannot be planned.
+    error: why its files cannot be planned.
     """
 
     name: str
@@ -73,50 +72,3 @@ class DiscoveredRoot:
         _, colon, name = self.name.rpartition(":")
         own = [Path(f"{self.directory}:{name}"), self.directory / f".:{name}"] if colon else []
         return [*own, self.directory, *self.directory.parents]
-
-
-class Status(Enum):
-    """The result of a root, in the order of the final table."""
-
-    CHANGED = "changes"
-    APPLIED = "applied"
-    FAILED = "failed"
-    WAITING = "waiting"
-    NOT_RUN = "not run"
-    UNCHANGED = "unchanged"
-    SKIPPED = "skipped"
-
-    @property
-    def is_unfinished(self) -> bool:
-        """Return whether readers cannot know what the root's outputs will be."""
-        return self in (Status.FAILED, Status.WAITING, Status.NOT_RUN)
-
-
-@dataclass(frozen=True)
-class Output:
-    """The planned value of an output, as the plan file has it: its type in JSON, and its value.
-
-    typed: None if the output is removed or null, and an extension of msgpack if nothing is known.
-    """
-
-    typed: Any = field(repr=False)
-    is_sensitive: bool
-
-
-@dataclass
-class RootOutcome:
-    """The result of one root. Only `outputs` has values.
-
-    rows: the changes in Markdown. outputs: those that change; None stands for a value that kl
-    cannot read. urls: the stored states that Terraform has read, each with its data source.
-    could_skip: only data sources keep it from being skipped. refreshed: the row of `kl refresh`.
-    """
-
-    status: Status
-    detail: str = ""
-    rows: list[str] = field(default_factory=list)
-    notices: list[str] = field(default_factory=list)
-    outputs: dict[str, Output | None] = field(default_factory=dict)
-    urls: set[tuple[Node, str]] = field(default_factory=set, repr=False)
-    could_skip: bool = False
-    refreshed: Any = None

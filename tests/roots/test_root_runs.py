@@ -7,8 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from cli.roots.outcome import RootOutcome, Status
 from cli.roots.reviewing import report
-from cli.roots.root import DiscoveredRoot, RootOutcome, Status
+from cli.roots.root import DiscoveredRoot
 from tests.support.network_mirror import network_mirror
 from tests.support.waiting import wait_for
 

@@ -4,7 +4,7 @@ import os
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -20,6 +20,10 @@ from pyengine.state_url import StateUrl
 _BACKEND: Final = re.compile(rb'\b(?:backend|cloud)\b"?\s*(?:["{:/]|http\b)')
 _PROVIDER: Final = re.compile(rb'(?m)^\s*"?provider"?\s*(?:"[\w-]+"\s*\{|:\s*[{[])')
 _LOCAL_SOURCE: Final = re.compile(rb'\bsource"?\s*[=:]\s*"(\.\.?/[^"\0]*)"')
+
+
+class _NotCoveredError(Exception):
+    """A directory's state is not in Kilolock."""
 
 
 @dataclass
@@ -63,25 +67,30 @@ def discover(top: Path, flags: Sequence[str] = ()) -> Discovery:
         elif tables or _BACKEND.search(text):
             for table in list[DeclaredRoot | None](tables) or [None]:
                 root = _new_root(name, directory, table, is_alone=len(tables) < 2)
-                if reason := _read_backend(root, table, flags, shared):
-                    found.uncovered[name] = reason
-                else:
-                    found.roots.append(root)
+                try:
+                    found.roots.append(_read_backend(root, table, flags, shared))
+                except _NotCoveredError as reason:
+                    found.uncovered[name] = str(reason)
         elif text and (_PROVIDER.search(text) or "modules" not in name.split("/")):
             found.uncovered[name] = "no backend"
-    _refuse_shared_data(found.roots)
+    found.roots = _refuse_shared_data(found.roots)
     modules = {name for name in called if found.uncovered.get(name) == "no backend"}
     found.uncovered = {name: why for name, why in found.uncovered.items() if name not in modules}
     return found
 
 
-def _refuse_shared_data(roots: Sequence[DiscoveredRoot]) -> None:
+def _refuse_shared_data(roots: Sequence[DiscoveredRoot]) -> list[DiscoveredRoot]:
     """Through a link, one root's `init` would give another its backend address."""
     first: dict[str, DiscoveredRoot] = {}
+    errors = {}
     for root in roots:
         other = first.setdefault(os.path.realpath(root.directory / root.data), root)
-        for one, two in ((root, other), (other, root)) if other is not root else ():
-            one.error = f"it shares its data directory {one.data} with {two.name}; remove the link"
+        if other is not root:
+            for one, two in ((root, other), (other, root)):
+                errors[one] = (
+                    f"it shares its data directory {one.data} with {two.name}; remove the link"
+                )
+    return [replace(root, error=errors.get(root, root.error)) for root in roots]
 
 
 def _declarations(
@@ -132,57 +141,60 @@ def _new_root(
 
 def _read_backend(
     root: DiscoveredRoot, table: DeclaredRoot | None, flags: Sequence[str], shared: Directories
-) -> str | None:
-    """Fill in the address or the error. Return the reason if the directory is not covered."""
+) -> DiscoveredRoot:
+    """Return the root with its address, or with an error. Raises _NotCoveredError."""
     try:
-        root.checkout = checkout = Checkout(root.directory, [*root.flags, *flags], shared)
+        checkout = Checkout(root.directory, [*root.flags, *flags], shared)
         kind, written = checkout.backend() or (None, {})
     except OSError as exc:
-        root.error = f"cannot read {exc.filename}: {exc.strerror}"
-        return None
-    own = checkout.module("")
-    broken = [f for f in own.files if f.bad_line and _BACKEND.search(own.sources[f.name])]
-    url = written.get("address")
-    if broken:
-        root.error = (
-            f"{broken[0].name}:{broken[0].bad_line} cannot be read, so its backend is unknown"
+        return replace(root, error=f"cannot read {exc.filename}: {exc.strerror}")
+    root, own = replace(root, checkout=checkout), checkout.module("")
+    for file in own.files:
+        if file.bad_line and _BACKEND.search(own.sources[file.name]):
+            place = f"{file.name}:{file.bad_line}"
+            return replace(root, error=f"{place} cannot be read, so its backend is unknown")
+    if table and kind != "http":
+        return replace(
+            root, error=f'{PROJECT_FILE} declares it, but it has no backend "http" block'
         )
-    elif table and kind != "http":
-        root.error = f'{PROJECT_FILE} declares it, but it has no backend "http" block'
-    elif kind != "http":
-        return f"backend {kind}" if kind else "no backend"
-    elif not table and isinstance(url, str) and url and "/v1/states/" not in url:
-        return "an http backend that is not Kilolock"
-    else:
-        root.error = _set_addresses(root, written, table.address if table else None)
-    return None
+    if kind != "http":
+        raise _NotCoveredError(f"backend {kind}" if kind else "no backend")
+    url = written.get("address")
+    if not table and isinstance(url, str) and url and "/v1/states/" not in url:
+        raise _NotCoveredError("an http backend that is not Kilolock")
+    return _with_addresses(root, written, table.address if table else None)
 
 
-def _set_addresses(
+def _with_addresses(
     root: DiscoveredRoot, written: Mapping[str, Any], declared: str | None
-) -> str | None:
-    """Set the backend's arguments, and return an error message if they are invalid."""
+) -> DiscoveredRoot:
+    """Return the root with the backend's arguments, and with an error if they are invalid."""
     url = declared or written.get("address")
     if not url or not isinstance(url, str):
-        return (
-            f"its address is unknown; set address in the backend block, or in a [[root]] table of"
-            f" {PROJECT_FILE}. TF_HTTP_ADDRESS is ignored, because all root modules would share it"
+        return replace(
+            root,
+            error="its address is unknown; set address in the backend block, or in a [[root]] table"
+            f" of {PROJECT_FILE}. TF_HTTP_ADDRESS is ignored, because all root modules would share"
+            " it",
         )
-    root.address = StateUrl.parse(url)
-    if root.address is None:
-        return "its address is invalid; use http(s)://HOST/v1/states/NAME"
+    address = StateUrl.parse(url)
+    if address is None:
+        return replace(root, error="its address is invalid; use http(s)://HOST/v1/states/NAME")
+    overrides = {"address": url} if declared else {}
     # TF_HTTP_LOCK_ADDRESS is not passed on, but the user wants locks.
-    if declared or os.environ.get("TF_HTTP_LOCK_ADDRESS"):
-        root.overrides = {"address": url} if declared else {}
-        for name in ADDRESS_ARGUMENTS[1:]:
-            if declared or not written.get(name):
-                model = written.get(name) or os.environ.get(f"TF_HTTP_{name.upper()}")
-                root.overrides[name] = _lock_address(url, str(model))
-    root.backend = {k: v for k, v in written.items() if v is not UNKNOWN and v} | root.overrides
+    wants_locks = bool(os.environ.get("TF_HTTP_LOCK_ADDRESS"))
     for name in ADDRESS_ARGUMENTS[1:]:
-        if name in root.backend and StateUrl.of_lock(root.backend[name]) != root.address:
-            return f"its {name} names a different server, state or slice than its address"
-    return None
+        if declared or (wants_locks and not written.get(name)):
+            model = written.get(name) or os.environ.get(f"TF_HTTP_{name.upper()}")
+            overrides[name] = _lock_address(url, str(model))
+    backend = {k: v for k, v in written.items() if v is not UNKNOWN and v} | overrides
+    root = replace(root, address=address, backend=backend, overrides=overrides)
+    for name in ADDRESS_ARGUMENTS[1:]:
+        if name in backend and StateUrl.of_lock(backend[name]) != address:
+            return replace(
+                root, error=f"its {name} names a different server, state or slice than its address"
+            )
+    return root
 
 
 def _lock_address(url: str, model: str) -> str:

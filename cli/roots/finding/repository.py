@@ -19,7 +19,7 @@ from pyengine.state_url import StateUrl
 
 
 class Repository:
-    """`roots` is in dependency order. A root with an `error` is never planned.
+    """`roots` is in dependency order. A root in `errors` is never planned.
 
     heads: the state of each root. upstream: the outputs of each state that a root reads, where the
     token may see them. follows: the roots that must come first. late: the roots whose order is
@@ -49,6 +49,7 @@ class Repository:
         _require_matches("-exclude", exclude, [*names, *found.uncovered])
         self._all = [root for root in found.roots if not _matches(root.name, exclude)]
         self.roots = [root for root in self._all if not only or _matches(root.name, only)]
+        self.errors = {root: root.error for root in self._all if root.error}
         self.heads: dict[DiscoveredRoot, StateHead] = {}
         self.upstream: dict[StateUrl, StateHead] = {}
         self._names: dict[tuple[str, str], str] = {}  # as the server calls each state
@@ -131,9 +132,11 @@ class Repository:
     def _read_heads(self) -> None:
         named = self.servers.named
         for root in self.roots:
-            if named and not root.error and not same_server(root.url, named):
-                root.error = "its backend is not on the server in KL_STATE_URL or -state-url"
-        wanted = [(root, root.address) for root in self.roots if root.address and not root.error]
+            if named and root not in self.errors and not same_server(root.url, named):
+                self.errors[root] = "its backend is not on the server in KL_STATE_URL or -state-url"
+        wanted = [
+            (root, root.address) for root in self.roots if root.address and root not in self.errors
+        ]
         heads = self.servers.heads(wanted, outputs=False)
         for (root, address), head in zip(wanted, heads, strict=True):
             self._on_server.setdefault(address.server, root)
@@ -141,9 +144,9 @@ class Repository:
                 self.heads[root] = head
                 self._names[address.server, address.state] = head.name
             elif head.code == "forbidden":  # with outputs:read, Terraform would see no resources
-                root.error = f"the token lacks state:read for {address}: {head.message}"
+                self.errors[root] = f"the token lacks state:read for {address}: {head.message}"
             else:
-                root.error = head.message
+                self.errors[root] = head.message
         self.read_upstream(self.heads)
 
     def _refuse_shared_states(self) -> None:
@@ -152,7 +155,7 @@ class Repository:
             for root, own in addresses.items():
                 others = [o.name for o in addresses if o is not root and own.overlaps(addresses[o])]
                 if others:
-                    root.error = (
+                    self.errors[root] = (
                         f"it shares the state {own.state} with {shorten(others)}; give each root"
                         " module its own state or slice"
                     )
@@ -165,7 +168,7 @@ class Repository:
             named = by_path.get(path, [])
             if not named and (path.is_relative_to(self.top) or not _exists(path)):
                 name = os.path.relpath(path, self.top)
-                root.error = f'"after" in .kl.toml names {name}, which has no root module'
+                self.errors[root] = f'"after" in .kl.toml names {name}, which has no root module'
             found += filter(self._selected.__contains__, named)
         return [other for other in dict.fromkeys(found) if other is not root]
 
@@ -178,7 +181,7 @@ class Repository:
                 cycle: list[DiscoveredRoot] = exc.args[1]
                 for root in cycle:
                     self.follows[root] = []
-                    root.error = (
+                    self.errors[root] = (
                         f"it is in a cycle: {' -> '.join(each.name for each in cycle)}; remove a"
                         " dependency, or leave out one root module with -exclude"
                     )

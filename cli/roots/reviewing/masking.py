@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from cli.roots.root import Output
+from cli.roots.outcome import Output
 
 # Terraform prints these parts of a string as they are, also in a heredoc or in `jsonencode`.
 _PART: Final = re.compile(r'[^\s"\\{]{6,}')

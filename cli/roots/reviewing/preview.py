@@ -28,7 +28,7 @@ from cli.planning.relaying import texts_of_plan
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Round, Workplace
 from cli.planning.runs import Runs
-from cli.roots.root import Output
+from cli.roots.outcome import Output
 from cli.terraform.backend import RECORD
 
 Json = Any

@@ -9,7 +9,8 @@ import click
 from cli.output import print_table, shorten
 from cli.planning.summary import HEADER, code
 from cli.roots.finding.repository import Repository
-from cli.roots.root import DiscoveredRoot, RootOutcome, Status
+from cli.roots.outcome import RootOutcome, Status
+from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping.survey import Survey
 from pyengine.wording import count
 
@@ -57,7 +58,9 @@ def notes(
             warned[notice].append(root.name)
     found = [f"{shorten(names)}: {notice}" for notice, names in warned.items()]
     found += repository.warnings
-    if unknown := [r.name for r in repository.roots if r.has_unknown_reads and not r.error]:
+    if unknown := [
+        r.name for r in repository.roots if r.has_unknown_reads and r not in repository.errors
+    ]:
         found.append(
             f"the order is unknown for {shorten(unknown)}: kl cannot determine which states their"
             " terraform_remote_state blocks read"
@@ -126,7 +129,7 @@ def describe(repository: Repository, survey: Survey) -> list[dict[str, Any]]:
     known = 0  # the number of levels with roots whose order is known
     for root in repository.roots:
         follows, reason = repository.follows[root], survey.reasons[root]
-        action = "error" if root.error else "plan" if reason else "skip"
+        action = "error" if root in repository.errors else "plan" if reason else "skip"
         active = [other.name for other in follows if found[other]["action"] != "skip"]
         if action == "skip" and active:
             action, reason = "maybe", f"it depends on {shorten(active)}, which may change"
@@ -144,7 +147,7 @@ def describe(repository: Repository, survey: Survey) -> list[dict[str, Any]]:
             "level": level,
             "order_known": not root.has_unknown_reads,
             "action": action,
-            "reason": root.error
+            "reason": repository.errors.get(root)
             or reason
             or "unchanged" + ", by assume_unchanged" * (root in survey.relying),
         }

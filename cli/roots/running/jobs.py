@@ -18,7 +18,8 @@ from typing import IO, Final, NoReturn
 import click
 
 from cli.output import escaped, print_notice
-from cli.roots.root import DiscoveredRoot, RootOutcome, Status
+from cli.roots.outcome import RootOutcome, Status
+from cli.roots.root import DiscoveredRoot
 from pyengine.errors import KilolockError
 
 # Prompts the user whether to apply the plan that was just printed.

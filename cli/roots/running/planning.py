@@ -6,7 +6,8 @@ from dataclasses import replace
 from cli.output import shorten
 from cli.planning.request import Request
 from cli.roots.finding.repository import Repository
-from cli.roots.root import DiscoveredRoot, RootOutcome, Status
+from cli.roots.outcome import RootOutcome, Status
+from cli.roots.root import DiscoveredRoot
 from cli.roots.running.jobs import Work
 from cli.roots.running.work import Job, PreviewSource
 from cli.roots.skipping.survey import Survey

@@ -6,7 +6,8 @@ from pathlib import Path
 from cli.output import print_notice
 from cli.refreshing import refresh_root_module
 from cli.roots.finding.repository import Repository
-from cli.roots.root import DiscoveredRoot, RootOutcome, Status
+from cli.roots.outcome import RootOutcome, Status
+from cli.roots.root import DiscoveredRoot
 from cli.roots.running.jobs import Jobs, Work
 from cli.roots.running.opening import open_root
 from cli.roots.running.scheduler import run_roots

@@ -5,7 +5,8 @@ from collections.abc import Callable
 from graphlib import TopologicalSorter
 
 from cli.roots.finding.repository import Repository
-from cli.roots.root import DiscoveredRoot, RootOutcome, Status
+from cli.roots.outcome import RootOutcome, Status
+from cli.roots.root import DiscoveredRoot
 from cli.roots.running.jobs import Jobs, Work
 
 # Returns the outcome of a root that needs no process, or else the work for one.
@@ -31,7 +32,7 @@ def run_roots(
     sorter = TopologicalSorter(graph)
     sorter.prepare()
     ready: deque[tuple[DiscoveredRoot, Work]] = deque()
-    has_failed = any(root.error for root in repository.roots)
+    has_failed = any(root in repository.errors for root in repository.roots)
 
     def end(root: DiscoveredRoot, outcome: RootOutcome) -> None:
         nonlocal has_failed
@@ -46,7 +47,8 @@ def run_roots(
                 if root is None:
                     sorter.done(None)
                     continue
-                step = RootOutcome(Status.FAILED, root.error) if root.error else decide(root)
+                error = repository.errors.get(root)
+                step = RootOutcome(Status.FAILED, error) if error else decide(root)
                 if isinstance(step, RootOutcome):
                     end(root, step)
                 else:

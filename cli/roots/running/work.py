@@ -23,9 +23,10 @@ from cli.planning.rounds import PlanFailedError, Round
 from cli.planning.state_reads import planned_urls
 from cli.roots.finding.repository import Repository
 from cli.roots.finding.servers import recorded_path
+from cli.roots.outcome import RootOutcome, Status
 from cli.roots.reviewing.masking import without_secrets
 from cli.roots.reviewing.preview import PlannedState, UnknownValueError, changed_outputs, preview
-from cli.roots.root import DiscoveredRoot, RootOutcome, Status
+from cli.roots.root import DiscoveredRoot
 from cli.roots.running import initialization
 from cli.roots.running.jobs import Confirm
 from cli.roots.running.opening import open_root

@@ -23,14 +23,14 @@ class Survey:
         self.relying: set[DiscoveredRoot] = set()
         for root in repository.roots if changed else ():
             try:
-                if root.checkout and not root.error:
+                if root.checkout and root not in repository.errors:
                     settings = repository.servers.settings(root)
                     binary = find_binary(root.directory, root.directory, settings)
                     self.inputs[root] = skipping.read_inputs(
                         root, root.checkout, root.checkout.variables, binary, settings
                     )
             except (KilolockError, OSError) as exc:
-                root.error = str(exc)
+                repository.errors[root] = str(exc)
         self._judge(list(self.inputs))
 
     def judge_again(self, root: DiscoveredRoot) -> None:
