@@ -5,24 +5,23 @@ module has its own if it has a block with arguments. Otherwise an entry of the c
 applies, then an empty block, and for a default configuration finally that of the parent module.
 """
 
-import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, Self
 
 from msgspec import Struct
 
 from cli.configuration.addresses import Node, node_of, parent, show
+from pyengine.provider.address import parse_config_address, parse_source
+from pyengine.provider.errors import ProviderError
 
 if TYPE_CHECKING:
     from cli.configuration.graph import Configuration
 
 _BUILT_IN: Final = "terraform.io/builtin/terraform"
-_DEFAULT_HOSTS: Final = re.compile(r"^registry\.(?:terraform\.io|opentofu\.org)/")
-_ADDRESS: Final = re.compile(r'(?:(module\..*)\.)?provider\["([^"]+)"\](?:\.([^[]+).*)?')
 
 
 class ProviderAddress(Struct, frozen=True, gc=False):
-    """A provider configuration. source: without a default registry."""
+    """A `ConfigAddress` in the terms of the graph. source: without a default registry."""
 
     module: str
     source: str
@@ -31,10 +30,12 @@ class ProviderAddress(Struct, frozen=True, gc=False):
     @classmethod
     def parse(cls, text: str) -> Self | None:
         """Read an address from a state or a plan, without OpenTofu's key. None: a legacy form."""
-        found = _ADDRESS.fullmatch(text)
-        if found is None:
+        try:
+            found = parse_config_address(text)
+        except ProviderError:
             return None
-        return cls(node_of(found[1] or "").module, without_default_host(found[2]), found[3] or "")
+        module = node_of(found.module.removesuffix(".")).module
+        return cls(module, found.source.short, (found.alias or "").removesuffix(found.key))
 
     def __str__(self) -> str:
         parts = (show(Node(self.module)), f'provider["{self.source}"]', self.alias)
@@ -119,9 +120,7 @@ class ProviderGraph:
             source = (
                 self._configuration.fact(Node(module, f"required.{local}"), "source") or default
             )
-            self._sources[module, local] = without_default_host(
-                source if "/" in source else f"hashicorp/{source}"
-            )
+            self._sources[module, local] = without_default_host(source)
         return self._sources[module, local]
 
     def source_of(self, node: Node) -> str:
@@ -152,4 +151,7 @@ class ProviderGraph:
 
 def without_default_host(source: str) -> str:
     """Return a provider's source. The registries of both binaries count as one."""
-    return _DEFAULT_HOSTS.sub("", source)
+    try:
+        return parse_source(source).short
+    except ProviderError:  # Terraform reports it
+        return source

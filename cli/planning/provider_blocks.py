@@ -34,7 +34,7 @@ from cli.terraform import flags as terraform_flags
 from cli.terraform.plan_file import marked
 from pyengine.codec import ProviderConfig
 from pyengine.errors import KilolockError
-from pyengine.provider.address import REGISTRIES, parse_config_address
+from pyengine.provider.address import REGISTRIES, parse_config_address, parse_source
 from pyengine.provider.discovery import SearchPath
 from pyengine.provider.lockfile import read_lock_file
 from pyengine.refresh.providers import Providers, RequiredProvider, Session
@@ -75,8 +75,8 @@ def evaluate_blocks(
     for each in _evaluate(root, sorted(set(nodes.values())), flags):
         config = None if each.problem else msgspec.json.encode(each.values)
         for provider, node in nodes.items():
-            _, bracket, key = provider.partition('"]')[2].partition("[")
-            if node == each.node and (each.key == bracket + key or (each.problem and not each.key)):
+            key = parse_config_address(provider).key
+            if node == each.node and (each.key == key or (each.problem and not each.key)):
                 found[provider] = Block(config, each.problem, each.defaults)
     return found
 
@@ -98,7 +98,10 @@ def store_blocks(
     async def store(client: ServerClient) -> dict[str, str | None]:
         session = Session(client)
         required = await session.call(list[RequiredProvider], "required_providers", state=state)
-        sources = [source for item in required for source in item.provider.split('"')[1:2]]
+        sources = []
+        for item in required:
+            with suppress(KilolockError):  # a legacy address names no source
+                sources.append(str(parse_config_address(item.provider).source))
         sources += read_lock_file(root.directory) or ()
         providers = Providers(session, search, os.environ)
         schemas: dict[str, ProviderConfig] = {}
@@ -188,7 +191,7 @@ def _readable(root: RootModule) -> Configuration:
 def _address(root: RootModule, block: _Evaluated, sources: Sequence[str]) -> str:
     """Return the provider address of a block. sources: as state and lock file name them."""
     source = root.configuration.providers.source_of(block.node)
-    full = source if source.count("/") > 1 else f"{REGISTRIES[root.binary.is_tofu]}/{source}"
+    full = str(parse_source(source, REGISTRIES[root.binary.is_tofu]))
     full = next((each for each in sources if without_default_host(each) == source), full)
     alias = ".".join(block.node.key.split(".")[2:])
     return f"{ProviderAddress(block.node.module, full, alias)}{block.key}"

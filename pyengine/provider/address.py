@@ -28,6 +28,11 @@ class SourceAddress(Struct, frozen=True):
         return f"{self.host}/{self.namespace}/{self.type}"
 
     @property
+    def short(self) -> str:
+        """Return the address without a public registry. Both registries count as one."""
+        return f"{self.namespace}/{self.type}" if self.host in REGISTRIES else str(self)
+
+    @property
     def is_builtin(self) -> bool:
         """Return whether the provider is part of Terraform and has no plugin."""
         return (self.host, self.namespace) == ("terraform.io", "builtin")
@@ -54,19 +59,25 @@ class ConfigAddress(Struct, frozen=True):
         """Return whether this is a default configuration, which needs no provider block."""
         return not self.module and self.alias is None
 
+    @property
+    def key(self) -> str:
+        """Return OpenTofu's key in its brackets, or ""."""
+        _, bracket, rest = (self.alias or "").partition("[")
+        return bracket + rest
+
     def __str__(self) -> str:
         alias = f".{self.alias}" if self.alias else ""
         return f'{self.module}provider["{self.source}"]{alias}'
 
 
-def parse_source(source: str) -> SourceAddress:
+def parse_source(source: str, default_host: str = REGISTRIES[0]) -> SourceAddress:
     """Parse `TYPE`, `NAMESPACE/TYPE` or `HOST/NAMESPACE/TYPE`."""
     parts = source.split("/")
     if len(parts) > 3 or not all(map(_PART.fullmatch, parts)):
         raise ProviderError(
             "invalid_request", f"invalid provider source {source!r}: use [HOST/]NAMESPACE/TYPE"
         )
-    host, namespace, type_ = [*[REGISTRIES[0], "hashicorp"][: 3 - len(parts)], *parts]
+    host, namespace, type_ = [*[default_host, "hashicorp"][: 3 - len(parts)], *parts]
     return SourceAddress(host, namespace, type_)
 
 
