@@ -3,13 +3,15 @@
 import asyncio
 import os
 import sys
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import click
 import msgspec
 
-from cli.client import ServerClient, use
+from cli.client import ServerClient, use, use_server
 from cli.commands.recursive import is_recursive, opened_repository, selection_options
 from cli.commands.refresh_report import print_report, progress_bar
 from cli.commands.terraform_options import TerraformCommand, flags_of, variable_flags
@@ -168,7 +170,7 @@ def _refresh_roots(
     jobs: int,
     webhook: str | None,
 ) -> int:
-    from cli.commands.refresh_all import RefreshSummary, report
+    from cli.commands.refresh_all import RefreshSummary, report, summarize
     from cli.roots.running.jobs import Jobs
     from cli.roots.running.refreshing import refresh_roots
 
@@ -179,13 +181,16 @@ def _refresh_roots(
         print_notice(warning)
     outcomes = []
     for root, result in found.items():
-        name = str(root.address or root.name)
-        outcome = (
-            RefreshSummary(name, error=str(result))
-            if isinstance(result, str)
-            else RefreshSummary.of(result)
-        )
-        outcomes.append(msgspec.structs.replace(outcome, state=name))
+        summary = RefreshSummary(root.name, error=str(result))
+        if root.address and not root.error:
+            settings = repository.servers.settings(root)
+            if isinstance(result, str):  # the server may be the cause
+                settings = replace(settings, retry_max=0)
+            state, slice_name = root.address.state, root.address.slice
+            work = partial(summarize, outcome=result, state=state, slice_name=slice_name)
+            summary = use_server(settings, work)
+        summary.state = str(root.address or root.name)
+        outcomes.append(summary)
     return report(ctx, outcomes, dry_run=options.dry_run, webhook=webhook)
 
 

@@ -6,7 +6,7 @@ import os
 import re
 import time
 from collections.abc import Sequence
-from typing import Final, Self
+from typing import Final
 
 import click
 import httpx
@@ -20,7 +20,7 @@ from cli.output import escaped, print_json, print_notice, print_table
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.providers import Session
-from pyengine.refresh.result import Options, Result
+from pyengine.refresh.result import Change, Options, Result
 from pyengine.refresh.run import refresh
 from pyengine.wording import count, listed
 
@@ -36,8 +36,9 @@ class _Stale(Struct):
 
 
 class RefreshSummary(Struct):
-    """The summary of one state's refresh. `drift` lists the addresses that need review.
+    """The summary of one state's refresh.
 
+    drift: the addresses that this refresh found. open_drift: all addresses that need review.
     warnings: only kl's own, since a provider's may contain secrets.
     """
 
@@ -46,20 +47,42 @@ class RefreshSummary(Struct):
     drift: Sequence[str] = ()
     error: str | None = None
     warnings: Sequence[str] = ()
+    open_drift: Sequence[str] = ()
 
-    @classmethod
-    def of(cls, result: Result) -> Self:
-        """Summarize the result of a refresh."""
-        drift = [
-            f"{one} (not confirmed)" if one.is_kept else str(one)
-            for one in result.changes
-            if one.is_drift
-        ]
-        failures = [f"{one.address or one.provider}: {one.message}" for one in result.failures]
-        has_failed = result.status != "succeeded"
-        error = listed(failures, 1) or result.error_summary if has_failed else None
-        warnings = merged(one for one in result.warnings if one.code != "warning")
-        return cls(result.state, result.resources_checked, drift, error, warnings)
+
+async def summarize(
+    client: ServerClient, outcome: Result | str, state: str, slice_name: str = ""
+) -> RefreshSummary:
+    """Summarize the result or the error of a refresh, and add the drift that was open before."""
+    summary, changes = RefreshSummary(state), []
+    if isinstance(outcome, str):
+        summary.error = outcome
+    else:
+        changes = outcome.changes
+        summary.checked = outcome.resources_checked
+        summary.warnings = merged(one for one in outcome.warnings if one.code != "warning")
+        if outcome.status != "succeeded":
+            failures = [f"{one.address or one.provider}: {one.message}" for one in outcome.failures]
+            summary.error = listed(failures, 1) or outcome.error_summary
+    stored = []
+    try:
+        stored = await Session(client).call(
+            list[Change], "open_drift", state=state, slice=slice_name
+        )
+    except KilolockError as exc:
+        if not summary.error:
+            summary.warnings = [*summary.warnings, f"cannot list earlier drift: {exc.message}"]
+    # A dry run and a failed refresh store nothing, so their changes replace the stored drift here.
+    replaced = {str(one) for one in changes if one.is_drift or one.kind == "settled"}
+    summary.drift = _addresses(changes)
+    summary.open_drift = _addresses([*changes, *(d for d in stored if str(d) not in replaced)])
+    return summary
+
+
+def _addresses(changes: Sequence[Change]) -> list[str]:
+    return [
+        f"{one} (not confirmed)" if one.is_kept else str(one) for one in changes if one.is_drift
+    ]
 
 
 def refresh_all(
@@ -75,12 +98,11 @@ def refresh_all(
     slots = asyncio.Semaphore(jobs)
 
     async def work(client: ServerClient) -> list[RefreshSummary]:
-        session = Session(client)
-        stale = await session.call(list[_Stale], "stale_states", older_than=older_than)
+        stale = await Session(client).call(list[_Stale], "stale_states", older_than=older_than)
 
         async def one(state: str) -> RefreshSummary:
             async with slots:
-                return await _refresh(session, state, options, search)
+                return await _refresh(client, state, options, search)
 
         return await asyncio.gather(*(one(item.name) for item in stale))
 
@@ -90,13 +112,16 @@ def refresh_all(
 def report(
     ctx: click.Context, outcomes: Sequence[RefreshSummary], *, dry_run: bool, webhook: str | None
 ) -> int:
-    """Print the outcomes, post drift and failures to the webhook, and return the exit status."""
+    """Print the outcomes, post new drift and failures to the webhook. Return the exit status."""
     if format_of(ctx) == "json":
         print_json(outcomes)
     else:
         print_table(
             ("state", "objects", "drift", "error"),
-            [(one.state, one.checked, listed(one.drift, 3) or None, one.error) for one in outcomes],
+            [
+                (one.state, one.checked, listed(one.open_drift, 3) or None, one.error)
+                for one in outcomes
+            ],
         )
         if dry_run:
             click.echo("dry run: nothing is saved")
@@ -109,11 +134,12 @@ def report(
 
 
 async def _refresh(
-    session: Session, state: str, options: Options, search: SearchPath
+    client: ServerClient, state: str, options: Options, search: SearchPath
 ) -> RefreshSummary:
+    outcome: Result | str
     try:
-        result = await refresh(
-            session,
+        outcome = await refresh(
+            Session(client),
             state,
             options,
             search,
@@ -122,8 +148,8 @@ async def _refresh(
             on_stall=print_notice,
         )
     except KilolockError as exc:
-        return RefreshSummary(state, error=exc.message)
-    return RefreshSummary.of(result)
+        outcome = exc.message
+    return await summarize(client, outcome, state)
 
 
 def _summary(outcomes: Sequence[RefreshSummary]) -> str:

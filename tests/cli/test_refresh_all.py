@@ -83,7 +83,10 @@ def test_all_states_that_were_not_refreshed_lately(
 
     states["web"].provider()
     again = kl("refresh", "-all", "-older-than", "24h", "-json").json
-    assert again == [{"state": "broken", "checked": 1, "drift": [], "error": None, "warnings": []}]
+    quiet = {"drift": [], "error": None, "warnings": [], "open_drift": []}
+    assert again == [{"state": "broken", "checked": 1, **quiet}]
+    later = kl("refresh", "-all")
+    assert (later.exit_code, b"widget_thing.w" in later.out) == (0, True)
     assert len(texts) == 1
 
     monkeypatch.setattr(refresh_all, "PAUSES", (0, 0))

@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from tests.support.documents import encoded
+from tests.support.documents import state as state_document
 from tests.support.scoped_plans import install_providers
 
 
@@ -43,3 +45,28 @@ def test_the_summary_has_the_warnings_of_unchanged_roots(repository):
     _, totals, note = filter(None, (repository.top / "s.md").read_text().splitlines())
     assert totals == "**1 root: 1 unchanged**"
     assert "a: a refresh did not find local_file.f" in note
+
+
+@pytest.mark.slow
+def test_the_table_has_the_open_drift_of_each_slice(repository):
+    install_providers(repository.terraform, "local")
+    address, state = repository.address("s"), f"{repository.prefix}/s"
+    (repository.top / "empty.json").write_bytes(encoded(state_document(1)))
+    repository.kl(f"state push empty.json -state-url {address}")
+    for name in "ab":
+        repository.kl(f"slice create -name {name} local_file.{name} -state-url {address}")
+        body = 'count = 2\nfilename = "f${count.index}"\ncontent = ""'
+        text = f'resource "local_file" "{name}" {{\n{body}\n}}'
+        repository.root(name, text, f"{address}?slice={name}")
+    repository.apply()
+    (repository.top / "a/f1").unlink()
+    repository.kl("refresh -recursive -only a")
+    (repository.top / "a/f0").unlink()
+    rows = json.loads(repository.kl("refresh -recursive -dry-run -json").out)
+    new = "local_file.a[0] (not confirmed)"
+    assert {row["state"]: (row["drift"], row["open_drift"]) for row in rows} == {
+        f"{state}?slice=a": ([new], [new, "local_file.a[1]"]),
+        f"{state}?slice=b": ([], []),
+    }
+    (repository.top / "a/f0").touch()
+    assert "local_file.a[1]" in repository.kl("refresh -recursive -only a").out
