@@ -1,5 +1,6 @@
 """The state of a root module on its Kilolock server."""
 
+from collections.abc import Sequence
 from functools import cached_property
 from typing import Any
 
@@ -54,6 +55,14 @@ class RemoteState:
         client.use_server(
             self._settings, lambda http: http.write_state(self.name, document, options)
         )
+
+    def create_slice(self, name: str, **addresses: Sequence[str]) -> None:
+        """Create a temporary slice. The name is unique, so only a repeated request can find it."""
+        try:
+            self.call("create_slice", slice=name, permanent=False, **addresses)
+        except KilolockError as exc:
+            if (exc.code, exc.details) != ("invalid_request", {"slice": name}):
+                raise
 
     def delete_slice(self, name: str) -> None:
         """Delete a slice with its locks, if it is still there."""

@@ -61,10 +61,8 @@ class Runs:
         """Make a directory, and the slice for a cut. Both last until `end` or `close`."""
         name = f"run-{uuid.uuid4()}"
         if cut is not None:
-            self._state.call(
-                "create_slice",
-                slice=name,
-                permanent=False,
+            self._state.create_slice(
+                name,
                 writes=addresses(cut.writes) or [f"output.{name}"],  # it needs an address
                 reads=addresses(cut.reads),
                 seen=addresses(cut.seen),

@@ -5,6 +5,8 @@ import base64
 import json
 import os
 import ssl
+import subprocess
+import sys
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -334,3 +336,50 @@ def test_all_proxy_is_the_fallback(name):
         proxy_for(httpx.URL(u), env) for u in ("http://a.test", "https://a.test", "http://b.test")
     ]
     assert found == ["socks5://all:1", "http://p:1", None]
+
+
+_FORKING = """
+import os, sys, click
+from cli.client import call_server
+from pyengine.errors import KilolockError
+from pyengine.settings import load
+
+with click.Context(click.Command("kl")):
+    call_server(load({"state_url": sys.argv[1] + "/v1/states/a"}), "list_states")
+    print("reached", flush=True)
+    input()
+    if os.fork() == 0:
+        try:
+            call_server(load({"state_url": sys.argv[1] + "/v1/states/b"}), "list_states")
+        except KilolockError:
+            os._exit(0)
+    os.wait()
+"""
+
+
+def test_a_forked_process_knows_that_the_server_has_responded(service, tmp_path):
+    with running_gateway(service.url) as front:
+        process = subprocess.Popen(
+            [sys.executable, "-c", _FORKING, front.url],
+            env=os.environ | {"TF_HTTP_RETRY_MAX": "1"},
+            cwd=tmp_path,
+            text=True,
+            **dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE),
+        )
+        assert process.stdout.readline() == "reached\n"
+    assert process.communicate("\n")[1] == "kl: the server is unavailable; retrying in 1 s\n"
+
+
+@pytest.mark.parametrize("place", ["KL_STATE_URL", "TF_HTTP_ADDRESS", ".kl.toml", "backend"])
+def test_a_space_after_the_address_selects_no_state(kl, backend, monkeypatch, place):
+    address = f"{backend.address} "
+    if place == "backend":
+        _backend(address)
+    elif place == ".kl.toml":
+        Path(place).write_text(f'state_url = "{address}"')
+    else:
+        _backend("")
+        monkeypatch.setenv(place, address)
+    Path("s.json").write_bytes(encoded(state(1)))
+    done = kl("state", "push", "s.json")
+    assert (done.exit_code, "white space" in done.err) == (2, True)
