@@ -1,12 +1,12 @@
 """Read a root module's backend: as `terraform init` recorded it, or else from its files."""
 
-import json
 import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
 from pyengine.errors import KilolockError
+from pyengine.module_directory import configuration_files, data_directory, init_record
 from pyengine.textfile import read_text
 
 _CONNECTION: Final = {
@@ -47,19 +47,19 @@ def connection_settings(found: Mapping[str, Any], env: Mapping[str, str]) -> dic
 
 def initialized_backend(cwd: Path, env: Mapping[str, str]) -> dict[str, Any] | None:
     """Return the arguments of the HTTP backend that `terraform init` recorded, if any."""
-    path = cwd / (env.get("TF_DATA_DIR") or ".terraform") / "terraform.tfstate"
-    try:
-        backend = json.loads(path.read_bytes(), parse_float=str)["backend"]
-        if backend["type"] != "http":
-            return None
-        return {k: v for k, v in backend["config"].items() if isinstance(v, str | int | dict)}
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+    record = init_record(data_directory(cwd, env))
+    if record is None:
         return None
+    return {k: v for k, v in record["backend"]["config"].items() if isinstance(v, str | int | dict)}
 
 
 def written_backend(cwd: Path) -> dict[str, Any] | None:
     """Return the literal arguments of the configuration's backend, if it is an HTTP backend."""
-    for path in _configuration_files(cwd):
+    try:
+        files = configuration_files(cwd, tofu=True)
+    except OSError:
+        return None
+    for path in reversed(files):  # the last override wins
         try:
             text = read_text(path)
             if "terraform" not in text or not re.search(r"\bbackend\b", text):
@@ -72,12 +72,3 @@ def written_backend(cwd: Path) -> dict[str, Any] | None:
         for backend in backends:
             return next((block.literals() for block in backend.blocks("http")), None)
     return None
-
-
-def _configuration_files(cwd: Path) -> list[Path]:
-    """Return the files that may have a backend. The last override file wins, so it comes first."""
-    files: dict[tuple[bool, str, str], Path] = {}
-    for path in sorted(cwd.glob("*.t*")):  # NAME.tofu replaces NAME.tf
-        if match := re.fullmatch(r"([^.].*)\.(?:tf|tofu)(\.json|)", path.name):
-            files[f"_{match[1]}".endswith("_override"), match[1], match[2]] = path
-    return [files[key] for key in sorted(files, reverse=True)]

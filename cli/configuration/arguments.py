@@ -3,18 +3,22 @@
 A value cannot have `dynamic` blocks, so each becomes a `for` expression with the same result.
 """
 
-import re
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
 from cli.configuration.json_syntax import JsonElement
+from cli.configuration.quoting import quoted_template
 from cli.configuration.syntax import NativeElement
 
 Json = Any
 
-_TEMPLATE_PIECE: Final = re.compile(r"\$\$\{|%%\{|[$%]\{|.", re.DOTALL)
+
+@dataclass(frozen=True)
+class _Native:
+    expression: str
 
 
 @dataclass(frozen=True)
@@ -33,11 +37,33 @@ def read_arguments(block: NativeElement | JsonElement) -> dict[str, Json]:
     return {name: _expand(value) for name, value in body.items()}
 
 
+def to_native(value: Json, quote: Callable[[str], str] = quoted_template) -> str:
+    """Return a JSON value in native syntax. quote: `quoted` where a string is not a template."""
+    match value:
+        case _Native(expression):
+            return f"({expression}\n)"
+        case _Dynamic(iterator, for_each, content):
+            element = "[{key = kl_key, value = kl_value}]"
+            body = f"[for {iterator} in {element} : {to_native(content)}][0]"
+            return f"[for kl_key, kl_value in {to_native(for_each)} : {body}]"
+        case list() if any(isinstance(inner, _Dynamic) for inner in value):
+            parts = (inner if isinstance(inner, _Dynamic) else [inner] for inner in value)
+            return f"concat([], {', '.join(map(to_native, parts))})"
+        case list():
+            return f"[{', '.join(to_native(inner, quote) for inner in value)}]"
+        case dict():
+            members = (f"{quote(key)} = {to_native(inner, quote)}" for key, inner in value.items())
+            return f"{{{', '.join(members)}}}"
+        case str():
+            return quote(value)
+    return msgspec.json.encode(value).decode()
+
+
 def _read_native(block: NativeElement) -> dict[str, Json]:
     found: dict[str, Json] = {}
     for member in block.members():
-        if not member.is_block:  # the end of a heredoc needs a line of its own
-            found[member.name] = f"${{{member.expression}\n}}"
+        if not member.is_block:
+            found[member.name] = _Native(member.expression)
             continue
         name, body = member.name, _read_native(member)
         is_dynamic = name == "dynamic" and member.labels and _is_dynamic(body)
@@ -73,8 +99,9 @@ def _is_dynamic(body: Json) -> bool:
 
 
 def _dynamic(label: str, body: dict[str, Json]) -> _Dynamic:
-    iterator = str(body.get("iterator", label)).strip("${}\n ")
-    return _Dynamic(iterator, body["for_each"], _listed(body["content"])[0])
+    iterator = body.get("iterator", label)
+    name = iterator.expression if isinstance(iterator, _Native) else str(iterator)
+    return _Dynamic(name.strip("${}\n "), body["for_each"], _listed(body["content"])[0])
 
 
 def _add(body: dict[str, Json], name: str, block: Json) -> None:
@@ -86,45 +113,12 @@ def _listed(value: Json) -> list[Json]:
 
 
 def _expand(value: Json) -> Json:
+    if isinstance(value, _Native):  # the end of a heredoc needs a line of its own
+        return f"${{{value.expression}\n}}"
     if isinstance(value, dict):
         return {name: _expand(inner) for name, inner in value.items()}
     if not isinstance(value, list):
         return value
     if any(isinstance(inner, _Dynamic) for inner in value):
-        return f"${{{_expression(value)}\n}}"
+        return _expand(_Native(to_native(value)))
     return list(map(_expand, value))
-
-
-def _expression(value: Json) -> str:
-    """Return a value in native syntax."""
-    match value:
-        case _Dynamic(iterator, for_each, content):
-            element = "[{key = kl_key, value = kl_value}]"
-            body = f"[for {iterator} in {element} : {_expression(content)}][0]"
-            return f"[for kl_key, kl_value in {_expression(for_each)} : {body}]"
-        case list():
-            parts = (
-                _expression(inner) if isinstance(inner, _Dynamic) else f"[{_expression(inner)}]"
-                for inner in value
-            )
-            return f"concat([], {', '.join(parts)})" if value else "[]"
-        case dict():
-            members = (f"({_template(k)}) = {_expression(inner)}" for k, inner in value.items())
-            return f"{{{', '.join(members)}}}"
-        case str() if value.startswith("${") and value.endswith("\n}"):
-            return f"({value[2:-1]})"
-        case str():
-            return _template(value)
-    return msgspec.json.encode(value).decode()
-
-
-def _template(text: str) -> str:
-    """Quote a template of a JSON file. Only text outside its interpolations takes escapes."""
-    pieces, depth = [], 0
-    for piece in _TEMPLATE_PIECE.findall(text):
-        if depth or piece in ("${", "%{"):
-            depth += piece.endswith("{") - (piece == "}")
-            pieces.append(piece)
-        else:
-            pieces.append(msgspec.json.encode(piece).decode()[1:-1])
-    return f'"{"".join(pieces)}"'

@@ -13,6 +13,7 @@ from cli.configuration.directory import ModuleDirectory
 from cli.configuration.evaluation import UNKNOWN, Value, Values
 from cli.configuration.graph import Configuration, InstalledModule
 from cli.configuration.variables import Variables
+from pyengine.module_directory import uses_tofu
 
 Directories = dict[tuple[Path, bool], ModuleDirectory]
 
@@ -29,7 +30,8 @@ class Checkout(Configuration):
         self, directory: Path, flags: Sequence[str] = (), shared: Directories | None = None
     ) -> None:
         """Read the files. flags: -var and -var-file. shared: directories already parsed."""
-        super().__init__(directory, Path(os.devnull), tofu=_reads_tofu_files(directory))
+        # A plan checks the guess of the binary before it stores a receipt.
+        super().__init__(directory, Path(os.devnull), tofu=uses_tofu(directory))
         self._flags, self._shared = flags, {} if shared is None else shared
         self.remote: set[str] = set()
         self.problem: str | None = None
@@ -87,10 +89,3 @@ class Checkout(Configuration):
         if (path, self._tofu) not in self._shared:
             self._shared[path, self._tofu] = ModuleDirectory(path, cache, tofu=self._tofu)
         return self._shared[path, self._tofu]
-
-
-def _reads_tofu_files(directory: Path) -> bool:
-    """Guess without running the binary. A plan checks the guess before it stores a receipt."""
-    if name := os.environ.get("KL_IAC_BIN"):
-        return "terraform" not in Path(name).name
-    return any(path.name.endswith((".tofu", ".tofu.json")) for path in directory.iterdir())

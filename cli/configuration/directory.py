@@ -6,7 +6,6 @@ maps each item to its file. Only the requested items are decoded.
 
 import hashlib
 import os
-import re
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
@@ -18,15 +17,14 @@ import msgspec
 from msgspec import Struct
 
 from cli.configuration.blocks import items_of
-from cli.configuration.expressions import CONFIGURATION
 from cli.configuration.items import Item, UnreadableError, kind_of
 from cli.configuration.json_syntax import JsonFile
 from cli.configuration.language import find_unknown
 from cli.configuration.syntax import NativeFile, PathUse
+from pyengine.module_directory import configuration_files
 
 _FORMAT: Final = 6  # of the cache
 _ITEMS: Final = msgspec.msgpack.Decoder(list[Item])
-_OVERRIDE: Final = re.compile(r"(?:.*_)?override\.(?:tf|tofu)(?:\.json)?")
 
 
 class File(Struct, frozen=True, array_like=True):
@@ -124,8 +122,7 @@ class ModuleDirectory:
         return self._stamps != self._read_stamps()
 
     def _read_stamps(self) -> dict[str, object]:
-        names = {entry.name for entry in os.scandir(self.path) if not entry.is_dir()}
-        return {name: stamp(self.path / name) for name in _configuration_files(names, self._tofu)}
+        return {path.name: stamp(path) for path in configuration_files(self.path, tofu=self._tofu)}
 
 
 def stamp(path: Path) -> object:
@@ -168,18 +165,6 @@ def read_file(name: str, source: bytes) -> File:
         [(item.key, pattern) for item in items for _, pattern in item.files],
         [(source.count(b"\n", 0, offset) + 1, found) for offset, found in unknown[:1]],
     )
-
-
-def _configuration_files(names: set[str], tofu: bool) -> list[str]:
-    """Return the files that the binary reads, in its order. For OpenTofu, a.tofu hides a.tf."""
-    endings = CONFIGURATION if tofu else CONFIGURATION[:2]
-    found = {name for name in names if name.endswith(endings) and not name.startswith(".")}
-    hidden = {
-        re.sub(r"\.tofu(\.json)?$", r".tf\1", name)
-        for name in found
-        if name.endswith(CONFIGURATION[2:])
-    }
-    return sorted(found - hidden, key=lambda name: (bool(_OVERRIDE.fullmatch(name)), name))
 
 
 def _index(sources: dict[str, bytes], cache: Path | None) -> list[File]:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from cli.configuration.addresses import parent
+from cli.configuration.arguments import to_native
 from cli.configuration.directory import ModuleDirectory
 from cli.configuration.graph import Configuration
 from cli.configuration.syntax import NativeElement, NativeFile
@@ -43,7 +44,7 @@ def arguments(directory: ModuleDirectory, key: str) -> dict[str, str]:
             is_local = key.startswith("local.")
             if file.is_json:
                 body = _json_value(text)
-                found |= {"value": _native(body)} if is_local else _json_arguments(body)
+                found |= {"value": to_native(body)} if is_local else _json_arguments(body)
             else:
                 element = NativeFile(text + b"\n").elements()[0]
                 found |= {"value": element.expression} if is_local else _arguments(element)
@@ -301,19 +302,4 @@ def _json_body(value: Value) -> dict[str, Value]:
 
 
 def _json_arguments(body: Value) -> dict[str, str]:
-    return {name: _native(value) for name, value in _json_body(body).items()}
-
-
-def _native(value: Value) -> str:
-    """Return a JSON expression in native syntax."""
-    if isinstance(value, dict):
-        pairs = (f"{_native(key)} = {_native(inner)}" for key, inner in value.items())
-        return f"{{{', '.join(pairs)}}}"
-    if isinstance(value, list):
-        return f"[{', '.join(map(_native, value))}]"
-    if not isinstance(value, str):
-        return msgspec.json.encode(value).decode()
-    # Quotes are escaped only outside of interpolations.
-    pieces = re.split(r"((?<![$%])[$%]\{(?:[^{}]|\{(?:[^{}]|\{[^{}]*\})*\})*\})", value)
-    pieces[::2] = [msgspec.json.encode(piece).decode()[1:-1] for piece in pieces[::2]]
-    return f'"{"".join(pieces)}"'
+    return {name: to_native(value) for name, value in _json_body(body).items()}

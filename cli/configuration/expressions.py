@@ -5,8 +5,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from cli.configuration.items import Reference
+from pyengine import module_directory
 
-CONFIGURATION: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
+CONFIGURATION: Final = module_directory.CONFIGURATION
 # In a path pattern: any text, and the directory of the module.
 ANY: Final = "\0"
 MODULE: Final = "\1"

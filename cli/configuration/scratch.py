@@ -20,6 +20,7 @@ from cli.configuration.graph import Configuration
 from cli.configuration.items import FallbackError
 from cli.configuration.json_syntax import JsonFile
 from cli.configuration.mirror import Mirror
+from cli.configuration.quoting import quoted
 from cli.configuration.syntax import Edit, blank, edited
 
 _OVERRIDE: Final = "~kl_override.tf"  # the last one in Terraform's order
@@ -102,17 +103,17 @@ class Scratch:
 
     def _path_edits(self, module: str, file: File) -> Iterator[Edit]:
         """Yield the edits that give paths the same meaning as in the real directory."""
-        real = _quoted(str(self._configuration.directory).replace("$", "$$") + "/$0")
+        real = quoted(str(self._configuration.directory).replace("$", "$$") + "/$0").encode()
         # In file(abspath(x)) both end at the same byte, and abspath closes first.
         for kind, start, end in sorted(file.path_uses):
             if kind != "module":
                 yield start, start, b"replace("
             if kind == "abspath":
-                yield end, end, b', %s, "")' % _quoted(str(self.mirror.top))
+                yield end, end, b', %s, "")' % quoted(str(self.mirror.top)).encode()
             elif kind == "file":  # a computed path may name a file that was cut
                 yield end, end, b", %s, %s)" % (_RELATIVE_CONFIGURATION, real)
             elif module:
-                text = _quoted(self._configuration.module_path(module))
+                text = quoted(self._configuration.module_path(module)).encode()
                 yield start, end, msgspec.json.encode(text.decode())[1:-1] if file.is_json else text
 
     def _write_overrides(self, create_first: AbstractSet[Node], held: AbstractSet[Node]) -> None:
@@ -123,7 +124,7 @@ class Scratch:
             lines += ["ignore_changes = all"] if node in held else []
             lines = ["lifecycle {", *lines, "}"]
             if node in self.redirected:
-                lines = [f"working_dir = {_quoted(str(configuration.directory)).decode()}"]
+                lines = [f"working_dir = {quoted(str(configuration.directory))}"]
             block = [f'{node.kind} "{node.type}" "{node.name}" {{', *lines, "}"]
             texts.setdefault((node.module, _OVERRIDE), []).extend(block)
         # A module that is cut away still limits which release may write the state.
@@ -179,7 +180,3 @@ class Scratch:
         if installed:
             manifest = msgspec.json.encode({"Modules": installed})
             (self.data / "modules" / "modules.json").write_bytes(manifest)
-
-
-def _quoted(text: str) -> bytes:
-    return msgspec.json.encode(text).replace(b"${", b"$${").replace(b"%{", b"%%{")

@@ -14,15 +14,10 @@ from cli.configuration.graph import Configuration
 from cli.configuration.items import UnreadableError
 from cli.migration.directory import Directory
 from cli.migration.store import STATE_FILE
-from cli.migration.switch.files import (
-    ConfigurationFile,
-    Element,
-    Files,
-    backend_lines,
-    configuration_files,
-)
+from cli.migration.switch.files import ConfigurationFile, Element, Files, backend_lines
 from cli.migration.switch.imports import ARGUMENTS, Imports, LeftError, SourceState
 from pyengine import hcl, textfile
+from pyengine.module_directory import configuration_files, data_directory
 from pyengine.settings.project_file import DeclaredRoot
 from pyengine.settings.values import invalid
 
@@ -141,8 +136,7 @@ class OldRoot:
         modules = [checkout.module(module) for module in checkout.modules]
         # In the default workspace, the value stays the same, and users cannot edit these modules.
         if checkout.remote and self.has_workspaces:
-            data = self.directory / (os.environ.get("TF_DATA_DIR") or ".terraform")
-            installed = Configuration(self.directory, data, tofu=True)
+            installed = Configuration(self.directory, data_directory(self.directory), tofu=True)
             if checkout.remote - installed.installed.keys():
                 raise LeftError(
                     "its remote modules may use terraform.workspace; run terraform init first"

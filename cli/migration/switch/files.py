@@ -11,7 +11,6 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 from cli.configuration.evaluation import Values
-from cli.configuration.expressions import CONFIGURATION
 from cli.configuration.json_syntax import JsonElement, JsonFile
 from cli.configuration.syntax import Edit, NativeElement, NativeFile, edited
 from pyengine import textfile
@@ -187,20 +186,9 @@ class Files(dict[Path, TextFile]):
         return self.setdefault(path.resolve(), TextFile(path.resolve()))
 
 
-def configuration_files(directory: Path) -> list[Path]:
-    """Return the files that Terraform or OpenTofu reads. A repository may be used with both."""
-    paths = sorted(directory.iterdir())
-    return [p for p in paths if p.name.endswith(CONFIGURATION) and p.name[0] != "." and p.is_file()]
-
-
 def backend_lines(url: str | None) -> list[str]:
     """Return the arguments of an http backend, aligned as by `terraform fmt`."""
     return [f'{name:<14} = "{url}"' for name in _ADDRESSES] if url else []
-
-
-def quoted(text: str) -> str:
-    """Return a string literal in HCL."""
-    return re.sub(r"([$%])\{", r"\1\1{", json.dumps(text, ensure_ascii=False))
 
 
 def _content(path: Path) -> bytes:

@@ -17,14 +17,14 @@ from msgspec import Struct
 from cli.configuration.addresses import node_of
 from cli.configuration.checkout import Checkout, Directories
 from cli.configuration.data_files import repository_of
-from cli.configuration.expressions import CONFIGURATION
 from cli.configuration.items import UnreadableError
 from cli.migration.store import state_url
 from cli.migration.switch.backends import OldRoot
-from cli.migration.switch.files import Files, TextFile, configuration_files
+from cli.migration.switch.files import Files, TextFile
 from cli.migration.switch.imports import Imports, LeftError
 from cli.migration.switch.readers import RemoteStateBlock
 from cli.roots.finding.discovery import configuration_directories
+from pyengine.module_directory import configuration_files
 from pyengine.settings.project_file import (
     PROJECT_FILE,
     DeclaredRoot,
@@ -115,8 +115,8 @@ class Switch:
                     self._declared[table.directory].append(table)
         return {
             directory: Checkout(directory, (), self._shared)
-            for directory, names in sorted(places.items())
-            if any(name.endswith(CONFIGURATION) and name[0] != "." for name in names)
+            for directory in sorted(places)
+            if configuration_files(directory)
         }
 
     def _switch_roots(self, backend_config: Sequence[str]) -> set[str]:
