@@ -62,13 +62,15 @@ def written_backend(cwd: Path) -> dict[str, Any] | None:
     for path in reversed(files):  # the last override wins
         try:
             text = read_text(path)
-            if "terraform" not in text or not re.search(r"\bbackend\b", text):
+            if "terraform" not in text or not re.search(r"\bbackend\b|\bcloud\"?\s*[{:]", text):
                 continue  # parsing every file would slow down each command
             from pyengine import hcl
 
-            backends = hcl.parse(text, path.name, recover=True).blocks("terraform", "backend")
+            file = hcl.parse(text, path.name, recover=True)
         except (OSError, KilolockError):
             continue  # Terraform reports it
-        for backend in backends:
+        if file.blocks("terraform", "cloud"):
+            return None
+        for backend in file.blocks("terraform", "backend"):
             return next((block.literals() for block in backend.blocks("http")), None)
     return None

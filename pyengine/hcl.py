@@ -5,7 +5,6 @@ Blocks, their labels and objects all become nested bodies, as in HCL's JSON synt
 
 import json
 import re
-import textwrap
 from dataclasses import dataclass
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
@@ -145,8 +144,12 @@ def _string(node: "Node") -> str | None:
     text = re.sub(r"([$%])\1\{", r"\1{", _text(node))
     if node.type != "heredoc_template":
         return _ESCAPE.sub(lambda escape: escape[0].encode().decode("unicode_escape"), text[1:-1])
-    lines = text[text.index("\n") + 1 : text.rindex("\n") + 1]
-    return textwrap.dedent(lines) if text.startswith("<<-") else lines
+    lines = re.findall(r".*\n", text)[1:]
+    if not text.startswith("<<-"):
+        return "".join(lines)
+    # A tab counts as one space, and a blank line stays as it is.
+    indent = min((len(line) - len(line.lstrip()) for line in lines if line.strip()), default=0)
+    return "".join(line[indent:] if line.strip() else line for line in lines)
 
 
 def _name(node: "Node") -> str:

@@ -1,20 +1,31 @@
 """Evaluate the few kinds of expressions from which addresses are built. All others are UNKNOWN.
 
-The values decide only the order of root modules, and which ones are previewed. Terraform evaluates
-the same expressions in each plan, and kl compares the results.
+A known value is exactly Terraform's, unless Terraform rejects the configuration. `conversion` has
+the rules for values. This module walks the syntax, and finds variables and local values.
 """
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from cli.configuration.addresses import parent
 from cli.configuration.arguments import to_native
+from cli.configuration.conversion import (
+    UNKNOWN,
+    Type,
+    Value,
+    call,
+    choose,
+    concatenate,
+    convert,
+    element,
+)
 from cli.configuration.directory import ModuleDirectory
 from cli.configuration.graph import Configuration
+from cli.configuration.quoting import quoted, quoted_template
 from cli.configuration.syntax import NativeElement, NativeFile
 from cli.configuration.variables import Variables
 from pyengine import hcl
@@ -22,17 +33,13 @@ from pyengine import hcl
 if TYPE_CHECKING:
     from tree_sitter import Node as Syntax
 
-Value = Any
+__all__ = ["UNKNOWN", "Value", "Values", "arguments", "constant"]
 
-
-class _Unknown:
-    def __repr__(self) -> str:
-        return "UNKNOWN"
-
-
-UNKNOWN: Final = _Unknown()
 _MOST_INSTANCES: Final = 1000
 _PLAIN: Final = re.compile(r'"[^"\\$%\n]*"')
+_decode: Final = msgspec.json.Decoder(float_hook=msgspec.Raw).decode  # a number keeps its text
+_KEYWORDS: Final = {"true": True, "false": False, "null": None}
+_TYPES: Final = {name: name for name in ("string", "number", "bool", "any")}
 
 
 def arguments(directory: ModuleDirectory, key: str) -> dict[str, str]:
@@ -43,11 +50,12 @@ def arguments(directory: ModuleDirectory, key: str) -> dict[str, str]:
             text = directory.sources[file.name][item.start : item.end]
             is_local = key.startswith("local.")
             if file.is_json:
-                body = _json_value(text)
-                found |= {"value": to_native(body)} if is_local else _json_arguments(body)
+                body = {"value": _json_value(text)} if is_local else _json_value(text)
+                # The strings of a variable block are not templates.
+                found |= _json_arguments(body, is_literal=key.startswith("var."))
             else:
-                element = NativeFile(text + b"\n").elements()[0]
-                found |= {"value": element.expression} if is_local else _arguments(element)
+                parsed = NativeFile(text + b"\n").elements()[0]
+                found |= {"value": parsed.expression} if is_local else _arguments(parsed)
     return found
 
 
@@ -70,7 +78,7 @@ class Values:
     def of(self, text: str) -> Value:
         """Return the value of an expression. A collection can have UNKNOWN inside."""
         if _PLAIN.fullmatch(text):
-            return text[1:-1]
+            return _literal(text)
         root = hcl.parser().parse(f"x = {text}\n".encode()).root_node
         if root.has_error:
             return UNKNOWN
@@ -81,12 +89,13 @@ class Values:
         bindings: list[dict[str, Value]] = [{}]
         if "for_each" in given:
             keys = self.of(given["for_each"])
-            if isinstance(keys, dict | list):
-                pairs = keys.items() if isinstance(keys, dict) else zip(keys, keys, strict=True)
-                bindings = [{"each": {"key": key, "value": value}} for key, value in pairs]
+            if isinstance(keys, frozenset) or keys == []:  # a conditional makes `[]` a set
+                keys = {key: key for key in sorted(keys)}
+            if isinstance(keys, dict):
+                bindings = [{"each": {"key": key, "value": value}} for key, value in keys.items()]
         elif "count" in given:
-            count = self.of(given["count"])
-            if type(count) is int and count <= _MOST_INSTANCES:
+            count = convert(self.of(given["count"]), "number")
+            if type(count) is int and 0 <= count <= _MOST_INSTANCES:
                 bindings = [{"count": {"index": index}} for index in range(count)]
         return (replace(self, bound=bound) for bound in bindings)
 
@@ -99,9 +108,9 @@ class Values:
             yield self
             return
         assert self.configuration is not None
-        call = parent(module)
-        given = arguments(self.configuration.module(call.module), call.key)
-        for outer in self.in_module(call.module, with_disabled=with_disabled):
+        block = parent(module)
+        given = arguments(self.configuration.module(block.module), block.key)
+        for outer in self.in_module(block.module, with_disabled=with_disabled):
             for caller in list(outer.instances(given)) or [outer] * with_disabled:
                 yield Values(self.configuration, self.variables, module, caller)
 
@@ -111,9 +120,9 @@ class Values:
         `self` must be the root module's values. A call without a version has "".
         """
         assert self.configuration is not None
-        call = parent(module)
-        given = arguments(self.configuration.module(call.module), call.key)
-        values = self._before_expansion(call.module)
+        block = parent(module)
+        given = arguments(self.configuration.module(block.module), block.key)
+        values = self._before_expansion(block.module)
         source, version = (values.of(given.get(name, "null")) for name in ("source", "version"))
         version = "" if version is None else version
         return (
@@ -148,28 +157,38 @@ class Values:
             case "heredoc_template":
                 return _literal(_text(node))
             case "numeric_lit" | "bool_lit" | "null_lit":
-                text = _text(node)
-                keywords = {"true": True, "false": False, "null": None}
-                return int(text) if text.isdecimal() else keywords.get(text, UNKNOWN)
+                return _KEYWORDS.get(_text(node), convert(_text(node), "number"))
             case "tuple":
                 return [self._value(part) for part in parts if part.type == "expression"]
             case "object":
                 return self._object(parts)
-        return self._compute(node, parts)
-
-    def _compute(self, node: "Syntax", parts: Sequence["Syntax"]) -> Value:
-        if node.type == "conditional":
-            condition = self._value(parts[0])
-            return self._value(parts[2 - condition]) if isinstance(condition, bool) else UNKNOWN
-        if node.type == "function_call" and "..." not in _text(node) and len(parts) == 2:
-            return _call(_text(parts[0]), [self._value(part) for part in _parts(parts[1])])
+            case "conditional":
+                return self._conditional(parts)
+            case "function_call" if len(parts) == 2:
+                given = _parts(parts[1])
+                if all(part.type == "expression" for part in given):  # and none is `...`
+                    return self._call(_text(parts[0]), [self._value(part) for part in given])
         return UNKNOWN
+
+    def _call(self, function: str, values: Sequence[Value]) -> Value:
+        return call(function, values)
+
+    def _conditional(self, parts: Sequence["Syntax"]) -> Value:
+        # The grammar reads `a ? b : c ? d : e` as `(a ? b : c) ? d : e`. HCL groups from the right.
+        while (first := _parts(parts[0])[0]).type == "conditional":
+            parts = [*_parts(first), *parts[1:]]
+        *rest, result = map(self._value, parts)
+        while rest:
+            *rest, condition, if_true = rest
+            result = choose(condition, if_true, result)
+        return result
 
     def _object(self, parts: Sequence["Syntax"]) -> Value:
         found = {}
         for key, value in (_parts(part) for part in parts if part.type == "object_elem"):
-            name = _text(key) if re.fullmatch(r"[\w-]+", _text(key)) else self._value(key)
-            if not isinstance(name, str):
+            is_name = re.fullmatch(r"[^\W\d][\w-]*", _text(key))
+            name = concatenate([_text(key) if is_name else self._value(key)])
+            if name is UNKNOWN:
                 return UNKNOWN
             found[name] = self._value(value)
         return found
@@ -187,12 +206,7 @@ class Values:
         else:
             value = self.bound.get(_text(first), UNKNOWN)
         for step in steps:
-            if isinstance(value, dict) and type(step) in (str, int):
-                value = value.get(str(step), UNKNOWN)
-            elif isinstance(value, list) and type(step) is int and step < len(value):
-                value = value[step]
-            else:
-                return UNKNOWN
+            value = element(value, step)
         return value
 
     def _step(self, node: "Syntax") -> Value:
@@ -209,71 +223,78 @@ class Values:
                 return UNKNOWN
             if inside:
                 before = source[position : part.start_byte - node.start_byte].decode()
+                if before.endswith("$"):  # HCL reads `$$${` as text, unlike the grammar
+                    return UNKNOWN
                 pieces += [_literal(f'"{before}"'), self._value(inside[0])]
                 position = part.end_byte - node.start_byte
         pieces.append(_literal(f'"{source[position:-1].decode()}"'))
-        return pieces[1] if pieces[::2] == ["", ""] else _joined(pieces)
+        return pieces[1] if pieces[::2] == ["", ""] else concatenate(pieces)
 
     def _named(self, key: str) -> Value:
         """Return a variable or a local value."""
         if key not in self.known and self.configuration:
             self.known[key] = UNKNOWN  # for a cycle
-            given = arguments(self.configuration.module(self.module), key)
-            plain = replace(self, bound={})
-            is_local = key.startswith("local.")
-            self.known[key] = (
-                plain.of(given.get("value", "?")) if is_local else self._input(key, given)
-            )
+            directory = self.configuration.module(self.module)
+            given = arguments(directory, key)
+            if key.startswith("local."):
+                self.known[key] = replace(self, bound={}).of(given.get("value", "?"))
+            # Terraform converts a default once more for each override of its type.
+            elif len(directory.files_of(key)) == 1 or (given and "type" not in given):
+                self.known[key] = self._variable(key.removeprefix("var."), given)
         return self.known.get(key, UNKNOWN)
 
-    def _input(self, key: str, declaration: Mapping[str, str]) -> Value:
+    def _variable(self, name: str, declaration: Mapping[str, str]) -> Value:
+        kind = _type(declaration.get("type", "any"))
+        default = constant(declaration.get("default", "?"))
+        is_text = "type" not in declaration or kind in ("string", "number", "bool")
+        value = self._assigned(name, default, is_text=is_text)
+        if value is None:
+            is_nullable = convert(constant(declaration.get("nullable", "true")), "bool")
+            value = {True: None, False: default}.get(is_nullable, UNKNOWN)
+        return convert(value, kind)
+
+    def _assigned(self, name: str, default: Value, *, is_text: bool) -> Value:
+        """Return a variable before its conversion. is_text: -var and TF_VAR_ are not parsed."""
         assert self.configuration is not None
         assert self.variables is not None
-        name = key.removeprefix("var.")
         if self.caller:
-            call = parent(self.module)
-            given = arguments(self.configuration.module(call.module), call.key)
-            if name in given:
-                return self.caller.of(given[name])
-        elif self.variables.unreadable:
+            block = parent(self.module)
+            directory = self.configuration.module(block.module)
+            if f"{block.key}({name})" not in directory:
+                return default
+            return self.caller.of(arguments(directory, block.key).get(name, "?"))
+        if self.variables.unreadable:
             return UNKNOWN
-        elif name in self.variables.texts:
-            text = self.variables.texts[name][-1].decode(errors="replace")
-            if text.startswith('raw "'):
-                kind = declaration.get("type", "string").strip('"')
-                return text[5:-1] if kind == "string" else constant(text[5:-1])
-            if text.startswith("json "):
-                return msgspec.json.decode(text[5:])
-            return constant(text.partition("=")[2].strip())
-        return constant(declaration.get("default", "?"))
+        if name not in self.variables.texts:
+            return default
+        text = self.variables.texts[name][-1].decode(errors="replace")
+        if text.startswith('raw "'):
+            return concatenate([text[5:-1]]) if is_text else constant(text[5:-1])
+        if text.startswith("json "):
+            return constant(to_native(_decode(text[5:]), quoted))
+        return constant(text.partition("=")[2].strip())
 
 
-def _call(function: str, values: list[Value]) -> Value:
-    first, *rest = values
-    if function in ("toset", "tomap", "tolist", "sensitive", "nonsensitive"):
-        return first
-    if function == "merge" and all(isinstance(value, dict) for value in values):
-        return {key: inner for value in values for key, inner in value.items()}
-    if function == "coalesce":
-        return next((value for value in values if value not in (None, "")), UNKNOWN)
-    if function == "join" and len(rest) == 1 and isinstance(rest[0], list):
-        return _joined([piece for item in rest[0] for piece in (first, item)][1:])
-    if function == "format" and isinstance(first, str):
-        texts = re.split(r"%[sdv]", first)
-        if len(texts) == len(values) and "%" not in "".join(texts):
-            return _joined([p for pair in zip(texts, [*rest, ""], strict=True) for p in pair])
-    return UNKNOWN
+class _Types(Values):
+    """Reads a type constraint, in which a call such as `list(string)` builds a type."""
+
+    def _call(self, function: str, values: Sequence[Value]) -> Value:
+        return function, *values
 
 
-def _joined(pieces: Sequence[Value]) -> Value:
-    is_text = all(type(piece) in (str, int) for piece in pieces)
-    return "".join(map(str, pieces)) if is_text else UNKNOWN
+def _type(text: str) -> Type:
+    written = constant(text)  # a string in a JSON file
+    names = _TYPES | {"list": ("list", "any"), "map": ("map", "any")}
+    return _Types(None, None, bound=names).of(written if isinstance(written, str) else text)
 
 
 def _literal(text: str) -> Value:
+    """Return a quoted string or a heredoc without interpolations."""
     if _PLAIN.fullmatch(text):
-        return text[1:-1]
-    return hcl.parse(f"x = {text}", "a string", recover=True).literals().get("x", UNKNOWN)
+        return concatenate([text[1:-1]])
+    if "\r" in text:  # `hcl.parse` would drop it
+        return UNKNOWN
+    return concatenate([hcl.parse(f"x = {text}", "a string", recover=True).literals().get("x")])
 
 
 def _parts(node: "Syntax") -> list["Syntax"]:
@@ -290,8 +311,7 @@ def _arguments(block: NativeElement) -> dict[str, str]:
 
 def _json_value(text: bytes) -> Value:
     """Return the value of an item in JSON syntax, whose text may begin with its key."""
-    decode = msgspec.json.Decoder(float_hook=str).decode
-    return next(iter(decode(b"{%s}" % text).values())) if text[:1] == b'"' else decode(text)
+    return next(iter(_decode(b"{%s}" % text).values())) if text[:1] == b'"' else _decode(text)
 
 
 def _json_body(value: Value) -> dict[str, Value]:
@@ -301,5 +321,6 @@ def _json_body(value: Value) -> dict[str, Value]:
     return {key: inner for key, inner in found.items() if key != "//"}
 
 
-def _json_arguments(body: Value) -> dict[str, str]:
-    return {name: to_native(value) for name, value in _json_body(body).items()}
+def _json_arguments(body: Value, *, is_literal: bool = False) -> dict[str, str]:
+    quote = quoted if is_literal else quoted_template
+    return {name: to_native(value, quote) for name, value in _json_body(body).items()}

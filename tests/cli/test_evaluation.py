@@ -1,0 +1,147 @@
+"""Values that are easy to get wrong, and those that kl must know for the order of root modules."""
+
+import json
+
+import pytest
+
+from cli.configuration.checkout import Checkout
+from cli.configuration.evaluation import UNKNOWN, Values, constant
+from cli.configuration.quoting import quoted
+from pyengine.backend_block import written_backend
+from pyengine.module_directory import configuration_files, uses_tofu
+
+
+def values_in(top, files, flags=()):
+    for name, text in files.items():
+        (top / name).parent.mkdir(exist_ok=True)
+        (top / name).write_text(text)
+    checkout = Checkout(top, flags)
+    return Values(checkout, checkout.variables)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ('tolist(toset(["prod", "dev"]))[0]', "dev"),
+        ('join("-", toset(["b", "a", "b"]))', "a-b"),
+        ('toset(["a"])[0]', UNKNOWN),
+        ('tolist(toset(["b", var.x]))[0]', UNKNOWN),
+        ('tomap({a = 1, b = "x"}).a', "1"),
+        ('true ? "a" : false ? "b" : "c"', "a"),
+        ('(true ? false : true) ? "b" : "c"', "c"),
+        ('true ? "a" : var.x', "a"),
+        ("true ? 1 : var.x", UNKNOWN),
+        ('(true ? ["b", "a"] : var.x)[0]', UNKNOWN),
+        ('coalesce(null, "", 1, "a")', "1"),
+        ('coalesce(["a"]...)', UNKNOWN),
+        ('format("%d%%", "007")', "7%"),
+        ('format("%v", 1000000)', UNKNOWN),
+        ('lookup({a = "x"}, "a", var.x)', "x"),
+        ('lookup({a = "x"}, "b", "y")', "y"),
+        ('lookup({a = "x"}, "b")', UNKNOWN),
+        ('lookup({a = "x"}, var.x, "y")', UNKNOWN),
+        ('lookup(tomap({a = 1}), "b", "02")', UNKNOWN),
+        ('merge(null, {01 = "x"})', {"1": "x"}),
+        ('["a", "b"]["1"]', "b"),
+        ('["a", "b"]["-1"]', UNKNOWN),
+        ('"e${"\\u0301"}${true}"', "étrue"),
+        ('"$$${"a"}"', UNKNOWN),
+        ("<<-E\n  a\n   \n\tb\n  E", " a\n   \nb\n"),
+    ],
+)
+def test_expressions(text, expected):
+    assert repr(constant(text)) == repr(expected)
+
+
+@pytest.mark.parametrize(
+    ("declaration", "given", "expected"),
+    [
+        ("", '["a"]', '["a"]'),
+        ("type = any", '["a"]', ["a"]),
+        ("type = number", "007", 7),
+        ("type = list(string)", "[01, true]", ["1", "true"]),
+        ("type = set(string)", '["b", "a", "b"]', frozenset("ab")),
+        ('type = object({a = optional(string, "x")})', "{b = 1}", {"a": "x"}),
+        ('type = any\nnullable = false\ndefault = "x"', "null", "x"),
+    ],
+)
+def test_a_flag_is_converted_to_the_variables_type(tmp_path, declaration, given, expected):
+    files = {"main.tf": f'variable "v" {{\n{declaration}\n}}'}
+    assert values_in(tmp_path, files, [f"-var=v={given}"]).of("var.v") == expected
+
+
+def test_an_argument_is_converted_to_the_variables_type(tmp_path):
+    files = {
+        "main.tf": 'module "m" {\n source = "./m"\n a = ["b", "a"]\n b = null\n _ { c = "y" }\n}',
+        "m/main.tf": 'variable "a" { type = set(string) }\nvariable "c" { default = "x" }\n'
+        'variable "b" {\n nullable = false\n default = "x"\n}',
+    }
+    (inside,) = values_in(tmp_path, files).in_module("m")
+    assert inside.of("[tolist(var.a), var.b, var.c]") == [["a", "b"], "x", UNKNOWN]
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        ({"for_each": 'toset(["b", "a", "b"])'}, ["a", "b"]),
+        ({"for_each": 'true ? toset(["a"]) : []'}, ["a"]),
+        ({"for_each": 'false ? toset(["a"]) : []'}, []),
+        ({"for_each": '["a", "b"]'}, [UNKNOWN]),
+        ({"for_each": 'toset(["a", var.x])'}, [UNKNOWN]),
+        ({"count": '"0"'}, []),
+    ],
+)
+def test_instances(given, expected):
+    assert [each.of("each.key") for each in Values(None, None).instances(given)] == expected
+
+
+@pytest.mark.parametrize(
+    ("template", "expected"),
+    [
+        ('${"}"}"${"{"}"', '}"{"'),
+        ('${{a = {b = {c = {d = "\\"}"}}}}.a.b.c.d}"', '"}"'),
+        ('${ /* } " */ "a"}"', 'a"'),
+        ('$${"a"}\b\\', '${"a"}\b\\'),
+        (1.50, UNKNOWN),
+    ],
+)
+def test_templates_in_json(tmp_path, template, expected):
+    files = {"main.tf.json": json.dumps({"locals": {"v": template}})}
+    assert values_in(tmp_path, files).of("local.v") == expected
+
+
+@pytest.mark.parametrize("text", ['"\\\n\b\f\0', "${a}%{b}", "$"])
+def test_a_quoted_string_has_its_text(text):
+    assert constant(quoted(text)) == text
+
+
+def test_the_files_of_each_binary(tmp_path):
+    for name in ("a.tf", "a.tofu", "a_override.tf", "b.tf.json", ".c.tf", "d.tfvars"):
+        (tmp_path / name).touch()
+    found = {
+        tofu: " ".join(path.name for path in configuration_files(tmp_path, tofu=tofu))
+        for tofu in (False, True, None)
+    }
+    assert found == {
+        False: "a.tf b.tf.json a_override.tf",
+        True: "a.tofu b.tf.json a_override.tf",
+        None: "a.tf a.tofu b.tf.json a_override.tf",
+    }
+
+
+def test_a_lock_file_of_opentofu_selects_the_tofu_files_of_a_module(tmp_path, monkeypatch):
+    monkeypatch.delenv("KL_IAC_BIN", raising=False)
+    assert not uses_tofu(tmp_path)
+    files = {
+        ".terraform.lock.hcl": 'provider "registry.opentofu.org/a/b" {}',
+        "main.tf": 'module "m" { source = "./m" }',
+        "m/main.tofu": 'locals { v = "tofu" }',
+    }
+    (inside,) = values_in(tmp_path, files).in_module("m")
+    assert inside.of("local.v") == "tofu"
+
+
+def test_a_cloud_block_overrides_the_backend(tmp_path):
+    (tmp_path / "main.tf").write_text('terraform {\n backend "http" { address = "a" }\n}')
+    (tmp_path / "override.tf").write_text("terraform {\n cloud {}\n}")
+    assert written_backend(tmp_path) is None
