@@ -10,8 +10,8 @@ from typing import Any
 import msgspec
 
 from cli.configuration.json_syntax import JsonElement
-from cli.configuration.quoting import quoted_template
 from cli.configuration.syntax import NativeElement
+from pyengine.quoting import quoted_template
 
 Json = Any
 

@@ -25,10 +25,10 @@ from cli.configuration.conversion import (
 )
 from cli.configuration.directory import ModuleDirectory
 from cli.configuration.graph import Configuration
-from cli.configuration.quoting import quoted, quoted_template
 from cli.configuration.syntax import NativeElement, NativeFile
 from cli.configuration.variables import Variables
 from pyengine import hcl
+from pyengine.quoting import quoted, quoted_template
 
 if TYPE_CHECKING:
     from tree_sitter import Node as Syntax

@@ -20,8 +20,8 @@ from cli.configuration.graph import Configuration
 from cli.configuration.items import FallbackError
 from cli.configuration.json_syntax import JsonFile
 from cli.configuration.mirror import Mirror
-from cli.configuration.quoting import quoted
 from cli.configuration.syntax import Edit, blank, edited
+from pyengine.quoting import quoted
 
 _OVERRIDE: Final = "~kl_override.tf"  # the last one in Terraform's order
 _VERSIONS: Final = "~kl_versions.tf"

@@ -13,7 +13,7 @@ import pytest
 from cli.configuration.arguments import to_native
 from cli.configuration.checkout import Checkout
 from cli.configuration.evaluation import UNKNOWN, Values
-from cli.configuration.quoting import quoted
+from pyengine.quoting import quoted
 from tests.support.expressions import Expressions
 
 

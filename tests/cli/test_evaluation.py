@@ -6,9 +6,9 @@ import pytest
 
 from cli.configuration.checkout import Checkout
 from cli.configuration.evaluation import UNKNOWN, Values, constant
-from cli.configuration.quoting import quoted
 from pyengine.backend_block import written_backend
 from pyengine.module_directory import configuration_files, uses_tofu
+from pyengine.quoting import quoted
 
 
 def values_in(top, files, flags=()):

@@ -1,10 +1,10 @@
 """The source of a module call can be computed from local values and variables."""
 
 import pytest
-from cli.roots.finding.reads import find_reads
 
 from cli.configuration.checkout import Checkout
 from cli.configuration.evaluation import UNKNOWN
+from cli.configuration.state_reads import find_reads
 
 READER = """data "terraform_remote_state" "x" {
   backend = "http"

@@ -13,11 +13,11 @@ from typing import Final
 from cli.configuration.addresses import Node
 from cli.configuration.checkout import Checkout
 from cli.configuration.evaluation import UNKNOWN, Values, arguments
-from cli.configuration.quoting import quoted
 from cli.configuration.syntax import NativeElement
 from cli.migration.store import STATE_FILE, state_url
 from cli.migration.switch.files import ConfigurationFile
 from cli.migration.switch.imports import ARGUMENTS, Imports, LeftError, SourceState
+from pyengine.quoting import quoted
 
 # A quoted template: the text before its first interpolation, the rest, and the text after the last.
 _TEMPLATE: Final = re.compile(r'"([^"\\$%]*)((?:[^"\\$%]*\$\{[^{}~"]*\})+)([^"\\$%]*)"')
