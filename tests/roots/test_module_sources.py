@@ -31,7 +31,7 @@ def test_reads_behind_a_computed_source_count(tmp_path, main):
     inner = 'variable "below" {}\nmodule "n" { source = var.below }'
     found = checkout(tmp_path, main, ["-var=name=reader"], inner)
     assert (found.problem, found.remote) == (None, set())
-    assert [read.url for read in find_reads(found)] == ["net"]
+    assert [read.url for read in find_reads(found, found.variables)] == ["net"]
 
 
 def test_an_unknown_source_is_a_problem_and_hides_no_other_module(tmp_path):
@@ -39,7 +39,7 @@ def test_an_unknown_source_is_a_problem_and_hides_no_other_module(tmp_path):
     found = checkout(tmp_path, main)
     assert found.problem == "the source of module.a cannot be evaluated"
     assert (found.remote, found.source_of("a")) == (set(), (UNKNOWN, ""))
-    assert [read.url for read in find_reads(found)] == ["net"]
+    assert [read.url for read in find_reads(found, found.variables)] == ["net"]
 
 
 @pytest.mark.parametrize(("version", "expected"), [("local.v", "1.2.3"), ("f(1)", UNKNOWN)])
