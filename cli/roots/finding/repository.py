@@ -3,11 +3,10 @@
 import os
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from fnmatch import fnmatchcase
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path, PurePosixPath
-
-from msgspec.structs import replace
 
 from cli.output import shorten
 from cli.roots.finding.discovery import discover
