@@ -188,11 +188,6 @@ class HttpClient:
         return KilolockError(error.code, f"{error.message}; {advice}")
 
 
-def open_http(settings: Settings) -> "aclosing[HttpClient]":
-    """Open a client that no other call shares. Commands use `cli.client.use_server`."""
-    return aclosing(HttpClient(settings, set()))
-
-
 def _route(settings: Settings) -> tuple[str, dict[str, str]]:
     """Return the server, and the address's other parameters: a proxy may need them."""
     assert settings.state_url is not None

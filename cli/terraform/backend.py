@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
-from pyengine.state_url import StateUrl, with_slice
+from pyengine.state_url import with_slice
 
 RECORD: Final = "terraform.tfstate"  # in the directory `.terraform`
 # Terraform then waits for over four minutes while the server is unreachable.
@@ -54,8 +54,3 @@ def is_recorded_by_tofu(data: Path) -> bool:
         return bool(backend["type"] == "http" and "headers" in backend["config"])
     except (OSError, ValueError, LookupError, TypeError):
         return False
-
-
-def slice_in(address: str) -> str:
-    """Return the slice that a backend address names, or "" for the whole state."""
-    return StateUrl.read(address).slice

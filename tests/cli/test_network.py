@@ -7,7 +7,7 @@ import os
 import ssl
 import subprocess
 import sys
-from contextlib import ExitStack
+from contextlib import ExitStack, aclosing
 from pathlib import Path
 
 import httpx
@@ -139,7 +139,7 @@ def test_a_forced_upload_is_not_repeated(kl, gateway, backend, waits):
 def test_a_lost_response_is_requested_again_if_that_is_safe(service, backend, waits, tmp_path):
     async def run(proxy):
         settings = load({"state_url": proxy.url}, env={}, cwd=tmp_path)
-        async with http_client.open_http(settings) as client:
+        async with aclosing(http_client.HttpClient(settings, set())) as client:
             await client.call("check_health", {})
             proxy.lose += ["POST"]
             await client.call("state_history", {"state": backend.name})
@@ -294,7 +294,7 @@ def test_a_function_or_argument_that_the_server_lacks(service, tmp_path):
     async def code(function, **arguments):
         settings = load({"state_url": service.url}, env={}, cwd=tmp_path)
         with pytest.raises(KilolockError) as caught:
-            async with http_client.open_http(settings) as client:
+            async with aclosing(http_client.HttpClient(settings, set())) as client:
                 await client.call(function, arguments)
         return caught.value.code
 
@@ -320,7 +320,7 @@ def test_a_command_outlives_a_restart_of_the_server(service, tmp_path, monkeypat
 
         async def run():
             settings = load({"state_url": url}, env={"KL_TOKEN": token}, cwd=tmp_path)
-            async with http_client.open_http(settings) as client:
+            async with aclosing(http_client.HttpClient(settings, set())) as client:
                 await client.call("check_health", {})
                 stack.close()
                 assert isinstance(json.loads(await client.call("list_states", {})), list)
