@@ -116,7 +116,10 @@ class Places:
         if conninfo not in self._others:
             whole = make_conninfo(self.main.conninfo, **conninfo_to_dict(conninfo))
             self._others[conninfo] = Database(
-                whole, max_size=self._max_size, timeout=_TIMEOUT_SECONDS
+                whole,
+                max_size=self._max_size,
+                max_waiting=self.main.max_waiting,
+                timeout=_TIMEOUT_SECONDS,
             )
         await self._others[conninfo].open_later()
         return self._others[conninfo]

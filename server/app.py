@@ -31,6 +31,7 @@ from server.web.rendering import show_error
 
 App = Sanic[Any, Any]
 
+WAITING_SESSIONS: Final = 8  # half of each pool
 _DAY: Final = 86400
 _HEADER_SECONDS: Final = 30
 _CODES: Final = {405: "method_not_allowed", 408: "request_timeout", 413: "payload_too_large"}
@@ -67,7 +68,9 @@ def create_app(settings: Settings) -> App:
     # With --auth database, SQL refuses a missing token.
     auth_setting = f"kl.auth={settings.auth}"
     app.ctx.database = db.Database(
-        with_release(settings.database_url or "", auth_setting), application_name="kld"
+        with_release(settings.database_url or "", auth_setting),
+        max_waiting=WAITING_SESSIONS,
+        application_name="kld",
     )
     app.ctx.places = Places(app.ctx.database)
     replica = settings.read_conninfo and with_release(settings.read_conninfo, auth_setting)

@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any, Self, TypeVar
 
 import msgspec
@@ -10,6 +11,7 @@ from msgspec import Struct
 from psycopg.rows import namedtuple_row
 
 from pyengine.db import session
+from pyengine.db._lock_waits import LockWaits
 from pyengine.db.errors import connection_failed, naming_host, translate, translated
 from pyengine.db.retry import retried
 from pyengine.db.session import Connection, apply_settings, connect
@@ -95,13 +97,20 @@ async def fetch_row(conn: Connection, kind: type[T], query: str, values: Sequenc
 
 
 class Database:
-    """A pool of autocommit sessions; open it with `async with`."""
+    """A pool of autocommit sessions; open it with `async with`.
+
+    max_waiting: the number of sessions in which `run` may wait for locks. None: all.
+    """
+
+    max_waiting: int | None = None
+    _lock_waits: LockWaits | None = None
 
     def __init__(
         self,
         conninfo: str,
         *,
         max_size: int = 16,
+        max_waiting: int | None = None,
         timeout: float = 10.0,
         application_name: str = "kilolock",
     ) -> None:
@@ -112,6 +121,8 @@ class Database:
         self._timeout = timeout
         self._is_opening = False
         self.conninfo = conninfo
+        self.max_waiting = max_waiting
+        self._lock_waits = LockWaits(max_waiting) if max_waiting else None
         self._pool: AsyncConnectionPool[Connection] = AsyncConnectionPool(
             url,
             min_size=1,
@@ -225,11 +236,15 @@ class Database:
     ) -> T:
         """Run `work` in a transaction, and again after a deadlock or a serialization failure."""
 
-        async def attempt() -> T:
+        async def attempt(settings: Mapping[str, str]) -> T:
             async with self.transaction(caller, read_only=read_only) as conn:
+                if settings:
+                    await apply_settings(conn, settings)
                 return await work(conn)
 
-        return await retried(attempt)
+        if read_only or self._lock_waits is None:
+            return await retried(partial(attempt, {}))
+        return await retried(partial(self._lock_waits.run, attempt))
 
 
 class SingleSession(Database):

@@ -10,6 +10,7 @@ import psycopg
 
 from pyengine.errors import BY_SQLSTATE, KilolockError
 
+LOCK_TIMEOUT = "55P03"
 _FORBIDDEN = "42501"
 _INVALID_TEXT = ("22021", "22P05")  # not UTF-8; a NUL in JSON
 _TOO_DEEP = "54001"
@@ -46,6 +47,12 @@ def translate(exc: psycopg.Error) -> KilolockError:
             "database_unavailable",
             "the database cannot be reached, has no free connection, or ended the connection;"
             " try again",
+            sqlstate=sqlstate,
+        )
+    if sqlstate == LOCK_TIMEOUT:
+        return KilolockError(
+            "database_unavailable",
+            "timed out waiting for a lock in the database; try again",
             sqlstate=sqlstate,
         )
     if sqlstate in _INVALID_TEXT or (sqlstate is None and isinstance(exc, psycopg.DataError)):

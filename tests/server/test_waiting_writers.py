@@ -1,0 +1,111 @@
+"""Writers that wait for a state leave sessions for the requests of other states."""
+
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+
+import pytest
+from click.testing import CliRunner
+
+from server import commands
+from server.app import WAITING_SESSIONS
+from tests.support.documents import lock_info, resource, state
+from tests.support.service import running_server
+from tests.support.waiting import wait_for
+
+WRITERS = 24  # more than the pool has sessions
+_WAITING = """
+    select a.pid, a.xact_start from pg_stat_activity as a
+    where a.datname = %(name)s and a.wait_event_type = 'Lock'
+"""
+
+
+@pytest.fixture(scope="module", params=["main", pytest.param("placed", marks=pytest.mark.slow)])
+def setup(request, newest_cluster):
+    """A server, and the database that has its states."""
+    with ExitStack() as stack:
+        main = database = stack.enter_context(newest_cluster.clone())
+        if request.param == "placed":
+            database = stack.enter_context(newest_cluster.empty_database())
+            url = database.conninfo("postgres")
+            words = ["environment", "place", "default/default", "--database-url", url]
+            env = {"KL_DATABASE_URL": main.conninfo("postgres")}
+            assert CliRunner().invoke(commands.kld, words, env=env).exit_code == 0
+        yield stack.enter_context(running_server(main)), database
+
+
+@contextmanager
+def row_locks(database, backends):
+    with database.connect("postgres") as conn, conn.transaction():
+        names = [backend.name for backend in backends]
+        conn.execute("select from kl_internal.states where name = any (%s) for update", [names])
+        yield
+
+
+def written(server):
+    backend = server.backend()
+    backend.post(state(1, resource("a"))).raise_for_status()
+    return backend
+
+
+def wait_for_attempts(server, database, count):
+    """Wait until that many different transactions have been seen to wait for a lock."""
+    seen = set()
+    wait_for(lambda: seen.update(server.rows(_WAITING, name=database.name)) or len(seen) >= count)
+
+
+def upload(backend, _number):
+    return backend.post(state(2, resource("b")))
+
+
+def lock(backend, number):
+    return backend.lock(lock_info(f"plan-{number}") | {"Operation": "OperationTypePlan"})
+
+
+def call(backend, number):
+    arguments = {"state": backend.name, "slice": f"s{number}", "writes": [f"module.m{number}"]}
+    return backend.server.client.post("/v1/call/create_slice", json=arguments)
+
+
+def reserve(backend, number):
+    body = {
+        "state": backend.name,
+        "apply_id": str(uuid.uuid4()),
+        "holder": "ann",
+        "want": [{"address_glob": f"module.m{number}", "mode": "write"}],
+    }
+    return backend.server.client.post("/v1/state-engine/reservations/acquire", json=body)
+
+
+@pytest.mark.parametrize(
+    ("write", "states"), [(upload, WRITERS), (upload, 1), (lock, 1), (call, 1), (reserve, 1)]
+)
+def test_another_state_works_and_every_writer_succeeds(setup, write, states):
+    server, database = setup
+    other, blocked = written(server), [written(server) for _ in range(states)]
+    with ThreadPoolExecutor(WRITERS) as threads, row_locks(database, blocked):
+        writers = [threads.submit(write, blocked[n % states], n) for n in range(WRITERS)]
+        wait_for_attempts(server, database, 2 * WAITING_SESSIONS)
+        assert other.lock(lock_info("a")).status_code == 200
+        assert other.post(state(2, resource("b")), "a").status_code == 200
+        assert other.unlock(lock_info("a")).status_code == 200
+        assert other.get().json()["serial"] == 2
+        assert blocked[0].get().json()["serial"] == 1
+        assert not any(writer.done() for writer in writers)
+    assert [writer.result().status_code for writer in writers] == [200] * WRITERS
+    if write is upload:
+        assert [backend.get().json()["serial"] for backend in blocked] == [2] * states
+
+
+def test_a_short_wait_ends_while_long_waits_have_every_slot(setup):
+    server, database = setup
+    slow, quick = written(server), written(server)
+    with ThreadPoolExecutor(WRITERS) as threads, row_locks(database, [slow]):
+        writers = [threads.submit(upload, slow, n) for n in range(WAITING_SESSIONS)]
+        wait_for_attempts(server, database, WAITING_SESSIONS)
+        with row_locks(database, [quick]):
+            writer = threads.submit(upload, quick, 0)
+            wait_for_attempts(server, database, WAITING_SESSIONS + 2)
+        assert writer.result().status_code == 200
+        assert not any(each.done() for each in writers)
+    assert quick.get().json()["serial"] == 2
