@@ -17,7 +17,6 @@ from sanic import Blueprint, HTTPResponse, Request
 
 from pyengine.errors import KilolockError
 from server.api import backend, query
-from server.auth import require_access
 from server.bodies import drain
 from server.readers import call_function
 
@@ -154,10 +153,9 @@ async def _import_state(request: Request) -> HTTPResponse:
 
 
 async def _export_state(request: Request) -> None:
-    state = _arguments(request, ("name",), ("version",))["state"]
-    # With outputs:read alone, the backend would return a document without resources.
-    await require_access(request, state, "state:read")
-    await backend.read_state(request, quote(state))
+    given = _arguments(request, ("name",), ("version",))
+    request.args["version"] = [given.get("version", "current")]  # this makes it an export
+    await backend.read_state(request, quote(given["state"]))
 
 
 async def _verify_state(request: Request) -> HTTPResponse:

@@ -41,17 +41,15 @@ def blueprint() -> Blueprint:
 
 async def read_state(request: Request, name: str) -> None:
     """Stream a state, or a slice of it. 404: there is no state yet."""
+    places: Places = request.app.ctx.places
+    caller, state, slice_name = caller_of(request), decode(name), _slice(request)
+    if "version" in request.args:
+        # An export, as by `kl state pull`, must never be the document with only the outputs.
+        await places.call(caller, "slice_access", read_only=True, state=state, slice=slice_name)
     version = request.args.get("version", "current")
     await send_document(
         request,
-        states.read_state(
-            request.app.ctx.places,
-            caller_of(request),
-            decode(name),
-            version,
-            _slice(request),
-            request.app.ctx.replica,
-        ),
+        states.read_state(places, caller, state, version, slice_name, request.app.ctx.replica),
     )
 
 

@@ -7,8 +7,20 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_place record := kl_internal.find_place(p_state, 'state:read', p_slice);
+    v_place  record;
+    v_detail jsonb;
 begin
+    begin
+        v_place := kl_internal.find_place(p_state, 'state:read', p_slice);
+    exception when sqlstate 'KL102' then
+        get stacked diagnostics v_detail = pg_exception_detail;
+        if v_detail ? 'permission' then
+            raise;
+        end if;
+        raise exception using
+            errcode = 'KL102', detail = v_detail || '{"permission": "state:read"}',
+            message = sqlerrm || '; the permission state:read is needed to read its resources';
+    end;
     return json_build_object(
         'limited', exists (
             select
@@ -39,7 +51,8 @@ $$;
 comment on function kl.slice_access(text, text) is
 'Show whether the caller''s token is limited to a slice, and the active locks of that slice.
 
-Such a token cannot call kl.state_status.
+Such a token cannot call kl.state_status. The caller needs state:read for exactly this slice, or for
+the whole state if p_slice is "".
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl_internal.refuse_slice_token(p_principal text, p_slice text)

@@ -16,12 +16,25 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state   kl_internal.states%rowtype := kl_internal.find_state(
-        p_state, 'outputs:read', p_slice
+    v_place    record := kl_internal.find_place(p_state, 'outputs:read', p_slice);
+    v_may_read boolean := kl_internal.may(
+        'state:read', v_place.environment_id, v_place.name, p_slice
     );
-    v_version kl_internal.state_versions%rowtype;
-    v_paths   kl_internal.paths := kl_internal.readable_paths(v_state.id, p_slice);
+    v_state    kl_internal.states%rowtype;
+    v_version  kl_internal.state_versions%rowtype;
+    v_paths    kl_internal.paths;
 begin
+    -- Terraform would see no resources, create them all again, and overwrite the state.
+    if not v_may_read
+        and kl_internal.may('state:write', v_place.environment_id, v_place.name, p_slice)
+    then
+        raise exception using
+            errcode = 'KL102', detail = '{"permission": "state:read"}',
+            message = 'a token that may write this state needs the permission state:read for its '
+                'document; the outputs alone are at /v1/outputs';
+    end if;
+    v_state := kl_internal.find_state(p_state, 'outputs:read', p_slice);
+    v_paths := kl_internal.readable_paths(v_state.id, p_slice);
     select v.* into v_version
     from kl_internal.state_versions as v
     where v.state_id = v_state.id and v.version_no = kl_internal.find_version(v_state, p_version);
@@ -39,6 +52,9 @@ begin
     encrypted := coalesce(v_version.encrypted, false);
     select h.serial, h.lineage into serial, lineage
     from kl_internal.slice_head(v_state.id, read_state.version_no, p_slice) as h;
+    if not v_may_read then
+        serial := 0;  -- so a plan or a copy that is based on the outputs alone is stale
+    end if;
     if not encrypted then
         head := kl_internal.document_start(v_version, serial, lineage, v_paths, p_slice);
     end if;
@@ -51,7 +67,8 @@ comment on function kl.read_state(text, text, text) is
 
 The resources come from kl.read_state_page, and "]}" ends the document. encrypted: if true, the
 bytes come from kl.read_encrypted_page instead. With the permission outputs:read alone, the document
-has only outputs, and only the current version can be read.
+has only outputs and the serial 0, and only the current version can be read. A caller that may write
+the state or slice needs state:read.
 Raises: KL001, KL101, KL102, KL201, KL202, KL205, KL206.';
 
 create or replace function kl.read_state_page(
