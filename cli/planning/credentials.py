@@ -1,0 +1,149 @@
+"""Check where Terraform will send the user's token, and what it will see with its own password.
+
+Terraform uses TF_HTTP_PASSWORD for every `http` backend without a password, including those of
+`terraform_remote_state`. Readers of our own states need that, so the variable cannot be avoided.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from subprocess import Popen
+from typing import TYPE_CHECKING, Any, Final
+
+from cli.configuration.addresses import Node, show
+from cli.configuration.evaluation import UNKNOWN, Value, Values, arguments
+from cli.configuration.graph import Configuration
+from cli.configuration.remote_states import remote_states
+from cli.configuration.syntax import NativeFile
+from cli.configuration.variables import Variables
+from cli.output import print_notice, shorten
+from cli.planning.remote_state import RemoteState
+from cli.terraform import flags
+from cli.terraform.binary import TerraformBinary
+from pyengine.backend_block import backend_settings, initialized_backend
+from pyengine.errors import KilolockError
+from pyengine.settings.trust import is_vouched_for, same_server
+
+if TYPE_CHECKING:
+    from cli.planning.root_module import RootModule
+
+_ARGUMENTS: Final = ("backend", "config")
+
+
+@dataclass(frozen=True)
+class CheckedBinary(TerraformBinary):
+    """A binary that runs pending checks, with the command's arguments, before a plan or apply."""
+
+    checks: list[Callable[[Sequence[str]], None]] = field(default_factory=list, repr=False)
+
+    def run(
+        self,
+        args: Sequence[str],
+        directory: Path | None = None,
+        variables: Mapping[str, str | None] | None = None,
+        watch: Callable[[Popen[bytes]], None] | None = None,
+        **options: Any,  # noqa: ANN401 - those of Popen
+    ) -> int:
+        """Run a command. A check that has passed is not repeated."""
+        while self.checks and args[0] in ("plan", "apply"):
+            self.checks[0](args)
+            del self.checks[0]
+        return super().run(args, directory, variables, watch, **options)
+
+
+def check_credentials(root: "RootModule", args: Sequence[str]) -> None:
+    """Raise if a plan or apply would leak the user's token, or see a state without resources."""
+    if root.binary.variables.get("TF_HTTP_PASSWORD"):
+        _check_readers(root, Values(root.configuration, _variables(root, args)))
+    _require_resources(root)
+
+
+def _require_resources(root: "RootModule") -> None:
+    """Ask the server with Terraform's credentials, which may differ from those of kl."""
+    env, settings = root.binary.environment(), root.settings
+    backend = backend_settings(initialized_backend(root.directory, env), env)
+    if not (backend.get("token") or settings.headers or "@" in str(settings.state_url)):
+        return
+    state = root.state
+    if backend.get("token") != settings.token:
+        state = RemoteState(replace(settings, token=backend.get("token")))
+    try:
+        state.call("slice_access", slice=state.slice_name)
+    except KilolockError as exc:
+        if exc.details.get("permission") == "state:read":  # Terraform reports other problems
+            raise
+
+
+def _variables(root: "RootModule", args: Sequence[str]) -> Variables:
+    variables = Variables(root.directory, [*flags.from_environment(args[0]), *args[1:]])
+    for name, value in root.binary.variables.items():
+        if name.startswith("TF_VAR_") and value is not None:  # kl has prompted for it
+            variables.assign(name.removeprefix("TF_VAR_"), value)
+    if len(args) > 1 and not args[-1].startswith("-"):  # a saved plan has its own values
+        variables.unreadable[Path(args[-1])] = args[-1]
+    return variables
+
+
+def _check_readers(root: "RootModule", values: Values) -> None:
+    try:
+        unknown = list(root.configuration.unreadable)
+    except KilolockError:  # a module is not installed, so Terraform stops before it reads anything
+        return
+    for node, url in _addresses_without_password(root.configuration, values):
+        if not isinstance(url, str):
+            unknown.append(show(node))
+        elif not _is_trusted(root, url):
+            raise KilolockError(
+                "forbidden",
+                f"{root.binary.name} would send your token to the untrusted server that"
+                f" {show(node)} reads; set a password in its config, or, for a Kilolock server"
+                " that you trust, run: kl login URL",
+            )
+    if unknown:
+        print_notice(
+            f"cannot tell which server is read in {shorten(sorted(set(unknown)))};"
+            f" {root.binary.name} sends your token to an http backend that has no password"
+        )
+
+
+def _is_trusted(root: "RootModule", url: str) -> bool:
+    with suppress(KilolockError):  # not the URL of a Kilolock state
+        env = root.binary.environment()
+        return same_server(url, root.settings.state_url) or is_vouched_for(url, env)
+    return False
+
+
+def _addresses_without_password(
+    configuration: Configuration, root_values: Values
+) -> Iterator[tuple[Node, Value]]:
+    """Yield the address, or UNKNOWN, of each instance that may use TF_HTTP_PASSWORD."""
+    for node in remote_states(configuration):
+        given = _arguments(configuration, node)
+        for module in root_values.in_module(node.module):
+            for values in module.instances(given):
+                backend, config = (values.of(given.get(name, "?")) for name in _ARGUMENTS)
+                if backend not in ("http", UNKNOWN):
+                    continue
+                if not isinstance(config, dict):
+                    yield node, UNKNOWN
+                # Without an address, Terraform uses the user's own TF_HTTP_ADDRESS.
+                elif config.get("address") and not config.get("password"):
+                    yield node, config["address"]
+
+
+def _arguments(configuration: Configuration, node: Node) -> dict[str, str]:
+    """Return the expressions of a data source, which may be inside a `check` block."""
+    directory = configuration.module(node.module)
+    for key in directory.keys("check"):
+        if configuration.fact(Node(node.module, key), "data") != node.key:
+            continue
+        if data := arguments(directory, key).get("data"):  # in JSON syntax, it is an object
+            return {name: f"{data}{node.key.removeprefix('data')}.{name}" for name in _ARGUMENTS}
+        source, item = directory.sources[directory.files_of(key)[0].name], directory.items(key)[0]
+        (check,) = NativeFile(source[item.start : item.end] + b"\n").elements()
+        inside = (
+            each for block in check.members() if block.name == "data" for each in block.members()
+        )
+        return {each.name: each.expression.strip() for each in inside}
+    return arguments(directory, node.key)
