@@ -23,7 +23,7 @@ _READS: Final = """
             unnest(array[s.state, s.short_name]) as url_name
         from kl.states as s
         where %(source)s in ('', s.short_name) and s.state_name = any (array(
-            select regexp_replace(u.reads_state, '^ws_[^/]+/env_[^/]+/', '') from urls as u
+            select kl.unqualified_name(u.reads_state) from urls as u
         ))
     ),
     reads as materialized (

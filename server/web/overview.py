@@ -49,7 +49,7 @@ _READERS: Final = """
 _READS: Final = """
     select distinct coalesce(t.name, r.reads_state) as name, t.name is not null as known
     from kl.remote_state_sources as r
-    cross join lateral regexp_replace(r.reads_state, '^ws_[^/]+/env_[^/]+/', '') as n (name)
+    cross join lateral kl.unqualified_name(r.reads_state) as n (name)
     left join lateral (
         select s.short_name as name
         from kl.states as s

@@ -17,7 +17,10 @@ STATE, MINE, RUN = "walk/app", "terraform_data.mine", str(uuid.uuid4())
 SECRET, THEIRS = "planted-secret", "theirs"
 
 # They describe the caller or their own arguments.
-HARMLESS = {"address_path", "capabilities", "check_health", "checked_caller", "touch_token"}
+HARMLESS = {
+    "address_path", "capabilities", "check_health", "checked_caller", "touch_token",
+    "unqualified_name",
+}  # fmt: skip
 # They read through views, which check the caller only once there is a row.
 FILTERED = {"find_resources", "output_consumers", "search_resources", "list_drift"}
 VIEW = {

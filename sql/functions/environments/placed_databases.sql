@@ -8,7 +8,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_grants constant kl_internal.access_grant[] := kl_internal.caller_grants();
-    v_prefix constant text := substring(p_state from '^ws_[^/]+/env_[^/]+/');
+    v_name   constant text := kl.unqualified_name(p_state);
 begin
     return query
     select distinct e.database, v_grants::text
@@ -16,8 +16,8 @@ begin
     join kl_internal.workspaces as w on w.id = e.workspace_id
     where case
         when p_state is null then true
-        when v_prefix is null then e.is_default
-        else w.public_id || '/' || e.public_id || '/' = v_prefix
+        when v_name = p_state then e.is_default
+        else w.public_id || '/' || e.public_id || '/' || v_name = p_state
     end;
 end;
 $$;

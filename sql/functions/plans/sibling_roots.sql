@@ -20,8 +20,7 @@ begin
         select g.repository
         from found as g
         where g.state_name in (
-            select regexp_replace(n.state, '^ws_[^/]+/env_[^/]+/', '')
-            from unnest(p_states) as n (state)
+            select kl.unqualified_name(n.state) from unnest(p_states) as n (state)
         )
     ) and f.size > 0 and (f.slice = '' or exists (
         select from kl_internal.slices as c where c.state_id = f.state_id and c.name = f.slice

@@ -108,10 +108,10 @@ declare
         when p_permission = 'outputs:read' and kl_internal.is_expired() then 'finish'
         else p_permission
     end, p_slice => p_slice, p_any_slice => p_any_slice);
-    v_parts    text[] := regexp_match(p_state, '^(ws_[^/]+)/(env_[^/]+)/(.+)$');
+    v_parts    text[] := string_to_array(p_state, '/');
     v_database text;
 begin
-    name := coalesce(v_parts[3], p_state);
+    name := kl.unqualified_name(p_state);
     if coalesce(length(name), 0) not between 1 and 512 or name ~ '[\x01-\x1f\x7f]'
         or '/' || name || '/' ~ '/(\.{0,2})/'
     then
@@ -135,7 +135,7 @@ begin
     from kl_internal.environments as e
     join kl_internal.workspaces as w on w.id = e.workspace_id
     where case
-        when v_parts is null then e.is_default
+        when find_place.name = p_state then e.is_default
         else e.public_id = v_parts[2] and w.public_id = v_parts[1]
     end;
     if not found and kl_internal.is_sent_here() then

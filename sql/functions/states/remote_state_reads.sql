@@ -96,7 +96,7 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_name  constant text := regexp_replace(p_state, '^ws_[^/]+/env_[^/]+/', '');
+    v_name  constant text := kl.unqualified_name(p_state);
     v_state kl.states;
 begin
     select s.* into v_state

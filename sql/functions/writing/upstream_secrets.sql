@@ -45,10 +45,10 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     insert into kl_internal.upstreams (state_id, place, name)
-    select p_state_id, coalesce(p.parts[1], ''), p.parts[2]
+    select p_state_id, left(n.name, -length(u.name)), u.name
     from unnest(p_names) as n (name)
-    cross join lateral regexp_match(n.name, '^(ws_[^/]+/env_[^/]+/)?(.+)$') as p (parts)
-    where p.parts is not null and octet_length(n.name) <= 2500  -- no state has a longer name
+    cross join lateral kl.unqualified_name(n.name) as u (name)
+    where u.name <> '' and octet_length(n.name) <= 2500  -- no state has a longer name
     on conflict do nothing;
     if found then
         perform kl_internal.mark_secrets(p_state_id, kl_internal.upstream_secrets(p_state_id));
