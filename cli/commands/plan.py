@@ -1,6 +1,7 @@
 """kl plan and kl show: run the real terraform or tofu for a scope of a configuration."""
 
 import sys
+import tempfile
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -31,6 +32,7 @@ from cli.planning.rounds import CHANGES, PlanFailedError, Round
 from cli.planning.state_reads import run_observed
 from cli.planning.summary import as_markdown
 from cli.terraform import flags
+from cli.terraform.plan_file import read_plan
 from pyengine.errors import EXIT_FAILED, KilolockError
 
 _SWITCHES: Final = {
@@ -222,8 +224,30 @@ def _run_relayed(ctx: click.Context, args: Sequence[str]) -> int:
         return binary_of(ctx).run(args)
     if args[0] == "show":
         return run_whole(root, args)
-    run = root.binary.run if args[0] == "apply" else partial(run_whole, root)
+    run = root.binary.run if args[0] == "apply" else partial(_plan_whole, root)
     return run_observed(root, args, run)
+
+
+def _plan_whole(root: RootModule, args: Sequence[str]) -> int:
+    """Run Terraform's own plan. A wrapper may turn the exit code 2 into 0, so check the plan."""
+    binary, given = root.binary, [*flags.from_environment("plan"), *args[1:]]
+    if not flags.is_on(given, "-detailed-exitcode"):
+        return run_whole(root, args)
+    with tempfile.TemporaryDirectory(prefix="kl-") as place:
+        saved = flags.values(given, "-out")
+        path = root.directory / saved[-1] if saved else Path(place, "plan")
+        if not saved:
+            binary.variables["TF_IN_AUTOMATION"] = "1"  # without hints about the file
+        code = run_whole(root, args if saved else [*args, f"-out={path}"])
+        if code or not path.is_file():
+            return code
+        shown = ["show", *flags.of_show(given, tofu=binary.is_tofu), str(path)]
+        run = partial(binary.output, shown, variables={"TF_CLI_ARGS": None})
+        plan = read_plan(path, run, tofu=binary.is_tofu)
+    if plan.is_errored:
+        return EXIT_FAILED
+    is_refreshed = plan.has_drift and flags.is_on(given, "-refresh-only")
+    return CHANGES if plan.has_changes or is_refreshed else 0
 
 
 @click.command(cls=TerraformCommand)

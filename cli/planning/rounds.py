@@ -6,7 +6,7 @@ import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -16,13 +16,14 @@ from cli.configuration.graph import Configuration
 from cli.configuration.items import FallbackError
 from cli.configuration.provider_graph import ProviderAddress
 from cli.configuration.scratch import CUT_PROVIDER, Scratch
+from cli.output import print_notice
 from cli.planning import scratch_checks
 from cli.planning.relaying import Attempt, Texts, run_relayed, texts_of_file, texts_of_plan
 from cli.planning.root_module import RootModule
 from cli.planning.runs import Run
 from cli.terraform import flags as terraform_flags
 from cli.terraform.backend import RECORD
-from cli.terraform.plan_file import Plan, read_plan
+from cli.terraform.plan_file import Plan, read_plan, shown_json
 from pyengine.errors import KilolockError
 
 NATIVE: Final = "native-slice"
@@ -36,6 +37,15 @@ _PROGRESS: Final = re.compile(
     rb": (?:Refreshing state|Reading|Still reading|Preparing import|Opening|Closing)\.\.\."
     rb"|: (?:Read|Opening|Closing) complete after|Acquiring state lock\."
     rb'|"type":"(?:version|(?:refresh|apply|ephemeral_op)_\w+|state_lock_acquire)"'
+)
+_ERROR: Final = re.compile(
+    '(?m)^(?:╷\n│ )?Error: |^{"@level":"error".*"type":"diagnostic"'.encode()
+)
+# Terraform applies despite errors in its CLI configuration. A warning that follows the plan may
+# have a provider's or a user's text, which without colors can look like an error.
+_HARMLESS: Final = re.compile(
+    rb"(?ms)^There are some problems with the CLI configuration:.*?may not behave as intended"
+    rb"|^(?:Plan: |No changes\. |Changes to Outputs:).*?^Warning: .*"
 )
 
 
@@ -78,10 +88,9 @@ def plan_directory(
 ) -> Round:
     """Plan the real directory against its own backend address. Raises PlanFailedError."""
     workplace = Workplace(root, root.runs.new(), flags, relayed=relayed)
-    output, has_changes = workplace.plan(progress)
-    plan = workplace.read()
-    rebound = _find_rebound(root, plan, root.state.slice_name)
-    return Round(workplace.run, output, has_changes, plan, rebound)
+    workplace.plan(progress)
+    last = workplace.read()
+    return replace(last, rebound=_find_rebound(root, last.plan, root.state.slice_name))
 
 
 def plan_cut(
@@ -94,7 +103,7 @@ def plan_cut(
         # A program in the real directory and Terraform in the mirror must see each other's files.
         for _ in range(2):
             try:
-                output, has_changes = workplace.plan(progress)
+                workplace.plan(progress)
             except PlanFailedError as exc:
                 if CUT_PROVIDER.encode() in exc.output:
                     scratch.mirror.synchronize()
@@ -107,10 +116,10 @@ def plan_cut(
                     raise
             else:
                 if not (scratch.mirror.synchronize() and scratch.redirected):
-                    plan = workplace.read()
-                    scratch_checks.after_plan(root.configuration, cut, scratch, plan)
-                    rebound = _find_rebound(root, plan, workplace.run.name)
-                    return Round(workplace.run, output, has_changes, plan, rebound, cut)
+                    last = workplace.read()
+                    scratch_checks.after_plan(root.configuration, cut, scratch, last.plan)
+                    rebound = _find_rebound(root, last.plan, workplace.run.name)
+                    return replace(last, rebound=rebound, cut=cut)
         raise FallbackError("an external program creates new files in every plan")
 
 
@@ -162,9 +171,11 @@ class Workplace:
         self._variables = {"TF_IN_AUTOMATION": "1"}  # without hints about the plan file
         if scratch:
             self._variables["TF_DATA_DIR"] = str(scratch.data)
+        self._code: int | None = None
+        self._output = b""
 
-    def plan(self, progress: Progress = None) -> tuple[bytes, bool]:
-        """Run `terraform plan`. Return its output, and whether there are changes."""
+    def plan(self, progress: Progress = None) -> None:
+        """Run `terraform plan`. Raises PlanFailedError."""
         args = [
             "plan",
             f"-out={self.run.plan}",
@@ -172,17 +183,14 @@ class Workplace:
             "-input=false",
             "-detailed-exitcode",
         ]
-        code, output = None, b""
 
         def attempt(attach: Mapping[str, str]) -> bytes:
-            nonlocal code, output
-            code, output = self._run_plan(args, attach, progress)
-            return output if code is None else b""
+            self._code, self._output = self._run_plan(args, attach, progress)
+            return self._output if self._code is None else b""
 
         self._run(attempt, self._texts)
-        if code is None:
-            raise PlanFailedError(output)
-        return output, code == CHANGES
+        if self._code is None:
+            raise PlanFailedError(self._output)
 
     def _run_plan(
         self, args: Sequence[str], attach: Mapping[str, str], progress: Progress
@@ -206,18 +214,25 @@ class Workplace:
                 self._scratch.with_real_paths(unread.read()) if self._scratch else unread.read()
             )
         has_planned = code in (0, CHANGES) and self.run.plan.exists()  # a crash exits with 2, too
+        if has_planned and reports_error(printed.read_bytes()):
+            print_notice(f"{self._root.binary.name} reported an error, so kl discards its plan")
+            has_planned = False
         return code if has_planned else None, output
 
-    def read(self) -> Plan:
-        """Return the changes of the plan."""
-        return read_plan(self.run.plan, self.show, tofu=self._root.binary.is_tofu)
+    def read(self) -> Round:
+        """Return the finished plan. Raises PlanFailedError."""
+        plan = read_plan(self.run.plan, self.show, tofu=self._root.binary.is_tofu)
+        if plan.is_errored:
+            raise PlanFailedError(self._output)
+        # A wrapper may change the exit code, so it counts only where kl may overlook a change.
+        has_changes = plan.has_changes or (self._code == CHANGES and not plan.is_tested)
+        return Round(self.run, self._output, has_changes, plan, set())
 
     def show(self) -> bytes:
         """Return the plan as `terraform show -json` describes it."""
         binary = self._root.binary
-        # OpenTofu reads the configuration once more, and Terraform refuses variables here.
-        variables = [flag for flag in self._flags if binary.is_tofu and flag.startswith("-var")]
-        args = ["show", "-json", *variables, str(self.run.plan)]
+        flags = terraform_flags.of_show(self._flags, tofu=binary.is_tofu)
+        args = ["show", *flags, str(self.run.plan)]
         shown = b""
 
         def attempt(attach: Mapping[str, str]) -> bytes:
@@ -230,7 +245,7 @@ class Workplace:
         self._run(attempt, lambda: texts_of_file(self.run.plan))
         if not shown:
             raise KilolockError("terraform_failed", f"{binary.name} show failed")
-        return shown
+        return shown_json(shown)
 
     def _run(self, attempt: Attempt, texts: Texts) -> None:
         if self._relayed:
@@ -246,6 +261,15 @@ class Workplace:
         return texts_of_plan(root, copy, self.run.name)
 
 
+def reports_error(output: bytes) -> bool:
+    """Return whether `plan` has printed an error, whatever its exit code.
+
+    Early releases of Terraform 1.15 report an unreadable variable file, and then plan without it.
+    """
+    plain = re.sub(rb"\x1b\[[0-9;]*m|\r", b"", output)
+    return _ERROR.search(_HARMLESS.sub(b"", plain)) is not None
+
+
 def pass_progress(unread: BinaryIO, progress: Callable[[bytes], None]) -> None:
     """Pass on the output up to the last progress line. The rest may be a provisional plan."""
     start, text = unread.tell(), unread.read(1 << 22)
@@ -253,6 +277,8 @@ def pass_progress(unread: BinaryIO, progress: Callable[[bytes], None]) -> None:
     for line in text.splitlines(keepends=True):
         length += len(line)
         if re.search(rb"perform the following actions|Changes to Outputs|planned_change", line):
+            break
+        if line.startswith(b'{"@level":"error"'):  # the caller must see it
             break
         if line.endswith(b"\n") and _PROGRESS.search(line):
             passed = length

@@ -8,7 +8,9 @@ from typing import Final
 from pyengine.errors import KilolockError
 
 VARIABLES: Final = ("TF_CLI_ARGS", "TF_CLI_ARGS_plan", "TF_CLI_ARGS_apply")
-_WITH_VALUE: Final = ("-var", "-var-file", "-replace", "-lock-timeout", "-parallelism")
+_WITH_VALUE: Final = (
+    *("-var", "-var-file", "-replace", "-lock-timeout", "-parallelism", "-backend-config"),
+)
 _OF_APPLY: Final = (
     *("-lock", "-lock-timeout", "-input", "-parallelism", "-compact-warnings", "-no-color"),
     *("-json", "-concise", "-show-sensitive", "-consolidate-warnings", "-consolidate-errors"),
@@ -34,6 +36,8 @@ def collect(command: str, given: Sequence[str]) -> list[str]:
                 raise KilolockError(
                     "invalid_request", f"to use -f, -target or -changed, remove {name} from {place}"
                 )
+            if flag in ("-var-file=/dev/stdin", "-var-file=/dev/fd/0"):  # Terraform's is empty
+                raise KilolockError("invalid_request", f"cannot use {flag} here; name a file")
             found.append(flag)
     return found
 
@@ -41,6 +45,16 @@ def collect(command: str, given: Sequence[str]) -> list[str]:
 def from_environment(command: str) -> list[str]:
     """Return the flags that Terraform adds to a command from TF_CLI_ARGS."""
     return [*_read(f"TF_CLI_ARGS_{command}"), *_read("TF_CLI_ARGS")]
+
+
+def of_init() -> list[str]:
+    """Return the user's flags for the `init` that kl runs, which ignores TF_CLI_ARGS."""
+    return list(_read("TF_CLI_ARGS_init"))
+
+
+def init_upgrades() -> bool:
+    """Return whether `init` is asked for newer modules and providers, so that it must run."""
+    return is_on(of_init(), "-upgrade")
 
 
 def values(flags: Sequence[str], *names: str) -> list[str]:
@@ -63,6 +77,11 @@ def of_apply(flags: Sequence[str], *, variables: bool) -> list[str]:
     """Return the flags for `terraform apply PLAN`. variables: the plan lacks some values."""
     names = (*_OF_APPLY, "-var", "-var-file") if variables else _OF_APPLY
     return [flag for flag in flags if flag.partition("=")[0] in names]
+
+
+def of_show(flags: Sequence[str], *, tofu: bool) -> list[str]:
+    """Return the flags for `show -json PLAN`. OpenTofu needs variables; Terraform refuses them."""
+    return ["-json", *(flag for flag in flags if tofu and flag.startswith("-var"))]
 
 
 def allows_input(flags: Sequence[str]) -> bool:

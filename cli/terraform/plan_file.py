@@ -5,8 +5,10 @@ millisecond, while `terraform show -json` starts every provider again. The forma
 that command reads the plan of an untested release, one with an unknown action, or an encrypted one.
 """
 
+import re
 import zipfile
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import cache, cached_property
@@ -25,8 +27,11 @@ from cli.terraform.prior_state import PriorState
 
 Json = Any
 
-# The first and the last minor release of 1.x that tests compare with `show -json`.
-_TESTED: Final = {"terraform": (5, 15), "tofu": (9, 11)}
+# The first and the last minor release of 1.x whose format is known to match tfplan.proto.
+_TESTED: Final = {"terraform": (5, 16), "tofu": (9, 12)}
+_UNREADABLE: Final = (zipfile.BadZipFile, DecodeError, LookupError, ValueError, TypeError)
+_UNKNOWN: Final = msgpack.ExtType(0, b"\0")
+_PRIMITIVES: Final = {str: "string", bool: "bool", int: "number", Decimal: "number"}
 _FORMAT: Final = 3
 _parse: Final = cache(ProviderAddress.parse)
 _ACTIONS: Final = {
@@ -45,8 +50,9 @@ _ACTIONS: Final = {
 class PlannedChange:
     """The planned change of one object or root output.
 
-    attributes: the names whose value or sensitivity changes, or ALL. after: the planned value.
-    detail: equal in two plans of one binary if they plan the same values.
+    attributes: the names whose value or sensitivity changes, or ALL. forced_by: the names that
+    force a replacement. after: the planned value; an output's is a pair of its type in JSON and its
+    value. detail: equal in two plans of one binary if they plan the same values.
     """
 
     address: str
@@ -56,6 +62,7 @@ class PlannedChange:
     is_import: bool
     is_tainted: bool
     attributes: frozenset[str]
+    forced_by: frozenset[str]
     after: Json
     detail: object
 
@@ -87,6 +94,8 @@ class Plan:
 
     changes: without no-ops. evaluated: the blocks that have an entry, no-ops included. providers:
     the configuration that Terraform chose for each of them. invocations: the addresses of actions.
+    is_applyable: Terraform's own verdict, which OpenTofu and Terraform before 1.8 do not record.
+    is_tested: the release is known, so it has no kind of change that kl overlooks.
     """
 
     changes: list[PlannedChange]
@@ -94,6 +103,17 @@ class Plan:
     state: PriorState
     providers: dict[Node, ProviderAddress | None]
     invocations: list[str]
+    is_applyable: bool
+    is_errored: bool
+    has_drift: bool
+    is_tested: bool
+
+    @property
+    def has_changes(self) -> bool:
+        """Return whether -detailed-exitcode gives 2, for a plan without -refresh-only."""
+        # OpenTofu 1.11 lists an ephemeral resource in every plan.
+        changes = [change for change in self.changes if change.actions != ("open",)]
+        return self.is_applyable or bool(changes or self.invocations)
 
     @property
     def destroyed(self) -> set[Node]:
@@ -109,17 +129,20 @@ class Plan:
 
 def read_plan(path: Path, show: Callable[[], bytes], *, tofu: bool) -> Plan:
     """Read a plan file. show: returns the output of `show -json` for it."""
-    state = None
-    try:
-        with zipfile.ZipFile(path) as parts:
-            state = PriorState.from_documents(parts.read("tfstate"), parts.read("tfstate-prev"))
-            return _read_protobuf(parts.read("tfplan"), state, "tofu" if tofu else "terraform")
-    except (zipfile.BadZipFile, DecodeError, LookupError, ValueError, TypeError):
-        return read_shown(show(), state)
+    state, plan = None, proto.Plan()
+    with suppress(*_UNREADABLE), zipfile.ZipFile(path) as parts:
+        state = PriorState.from_documents(parts.read("tfstate"), parts.read("tfstate-prev"))
+        plan = proto.Plan.FromString(parts.read("tfplan"))
+        return _read_protobuf(plan, state, "tofu" if tofu else "terraform")
+    types = {}  # `show -json` omits the type of a partly unknown output
+    for output in plan.output_changes:
+        with suppress(*_UNREADABLE):
+            kind, _ = msgpack.unpackb(output.change.values[-1].msgpack)
+            types[output.name] = msgspec.json.decode(kind)
+    return read_shown(show(), state, types)
 
 
-def _read_protobuf(data: bytes, state: PriorState, binary: str) -> Plan:
-    plan = proto.Plan.FromString(data)
+def _read_protobuf(plan: proto.Plan, state: PriorState, binary: str) -> Plan:
     major, minor, _ = map(int, plan.binary_version.split("."))
     oldest, newest = _TESTED[binary]
     if plan.format_version != _FORMAT or major != 1 or not oldest <= minor <= newest:
@@ -136,7 +159,8 @@ def _read_protobuf(data: bytes, state: PriorState, binary: str) -> Plan:
         if entry.change.action not in (proto.Change.DELETE, proto.Change.FORGET)
     }
     invocations = [each.address for each in plan.invocations] if binary == "terraform" else []
-    return Plan(changes, set(nodes), state, providers, invocations)
+    verdicts = (plan.applyable, plan.errored, bool(plan.drift))
+    return Plan(changes, set(nodes), state, providers, invocations, *verdicts, is_tested=True)
 
 
 def _read_change(entry: proto.ResourceChange) -> PlannedChange | None:
@@ -164,6 +188,7 @@ def _read_change(entry: proto.ResourceChange) -> PlannedChange | None:
         is_import,
         entry.reason == entry.TAINTED,
         frozenset(attributes),
+        frozenset(name for _, name in _marked_attributes(entry.replace_paths)),
         values[-1],
         (packed, after),
     )
@@ -177,12 +202,22 @@ def _marked_attributes(paths: Iterable[proto.Path]) -> set[tuple[bytes, str]]:
     }
 
 
-def read_shown(text: bytes, state: PriorState | None = None) -> Plan:
-    """Read the output of `show -json`."""
-    shown = msgspec.json.Decoder(float_hook=Decimal).decode(text)
+def shown_json(text: bytes) -> bytes:
+    """Return the output of `show -json` without the lines that a wrapper prints around it."""
+    found = re.search(rb'(?m)^\{"format_version":.*', text)
+    return found[0] if found else text
+
+
+def read_shown(
+    text: bytes, state: PriorState | None = None, types: Mapping[str, Json] | None = None
+) -> Plan:
+    """Read the output of `show -json`. types: of the outputs for which it has none."""
+    shown = msgspec.json.Decoder(float_hook=Decimal).decode(shown_json(text))
+    outputs = shown.get("planned_values", {}).get("outputs", {})
+    types = {**(types or {}), **{n: each["type"] for n, each in outputs.items() if "type" in each}}
     state = state or PriorState.from_shown(shown)
     entries = shown.get("resource_changes", []) + [
-        {"address": f"output.{name}", "change": change}
+        {"address": f"output.{name}", "change": change, "output_type": types.get(name)}
         for name, change in shown.get("output_changes", {}).items()
     ]
     changes = []
@@ -199,6 +234,13 @@ def read_shown(text: bytes, state: PriorState | None = None) -> Plan:
             attributes.update(str(path[0]) if path else ALL for path in marks)
             # The JSON has no types, so a list that becomes a set would look unchanged.
             attributes |= state.dynamic_attributes(node_of(entry["address"]))
+        after = change.get("after")
+        if "output_type" in entry:
+            kind, unknown = entry["output_type"], change.get("after_unknown")
+            kind, value = (
+                (kind, _with_unknown(after, unknown)) if kind else _evident(after, unknown)
+            )
+            after = [msgspec.json.encode(kind), value]
         changes.append(
             PlannedChange(
                 entry["address"],
@@ -208,7 +250,8 @@ def read_shown(text: bytes, state: PriorState | None = None) -> Plan:
                 is_import,
                 entry.get("action_reason") == "replace_because_tainted",
                 frozenset(attributes),
-                change.get("after"),
+                frozenset(path[0] if path else ALL for path in change.get("replace_paths", ())),
+                after,
                 change | {"replace_paths": None},  # their order is random
             )
         )
@@ -220,7 +263,35 @@ def read_shown(text: bytes, state: PriorState | None = None) -> Plan:
         state,
         {node: providers[node] for node in evaluated if node in providers},
         [each["address"] for each in shown.get("action_invocations", ())],
+        is_applyable=shown.get("applyable", False),
+        is_errored=shown.get("errored", False),
+        has_drift=bool(shown.get("resource_drift")),
+        is_tested=False,
     )
+
+
+def _with_unknown(value: Json, marks: Json) -> Json:
+    """Return a value of `show -json` with its unknown parts, as a plan file has them."""
+    if isinstance(marks, dict):
+        return {key: _with_unknown(value.get(key), marks.get(key)) for key in sorted(value | marks)}
+    if isinstance(marks, list):
+        return [_with_unknown(*pair) for pair in zip(value, marks, strict=True)]
+    return _UNKNOWN if marks else value
+
+
+def _evident(value: Json, marks: Json) -> tuple[Json, Json]:
+    """Return a type and a value in which each part whose type JSON does not show is unknown.
+
+    An array may be a list or a set, and a known object may be a map.
+    """
+    if isinstance(marks, dict) and list(marked(marks)):
+        kinds, values = {}, {}
+        for key in value | marks:
+            kinds[key], values[key] = _evident(value.get(key), marks.get(key))
+        return ["object", kinds], values
+    if marks or isinstance(value, dict | list):
+        return "dynamic", _UNKNOWN
+    return _PRIMITIVES.get(type(value), "dynamic"), value
 
 
 def _shown_providers(configuration: Json) -> dict[Node, ProviderAddress | None]:

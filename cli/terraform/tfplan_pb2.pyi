@@ -8,18 +8,24 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Plan(_message.Message):
-    __slots__ = ("format_version", "resource_changes", "output_changes", "binary_version", "invocations")
+    __slots__ = ("format_version", "resource_changes", "output_changes", "binary_version", "drift", "errored", "applyable", "invocations")
     FORMAT_VERSION_FIELD_NUMBER: _ClassVar[int]
     RESOURCE_CHANGES_FIELD_NUMBER: _ClassVar[int]
     OUTPUT_CHANGES_FIELD_NUMBER: _ClassVar[int]
     BINARY_VERSION_FIELD_NUMBER: _ClassVar[int]
+    DRIFT_FIELD_NUMBER: _ClassVar[int]
+    ERRORED_FIELD_NUMBER: _ClassVar[int]
+    APPLYABLE_FIELD_NUMBER: _ClassVar[int]
     INVOCATIONS_FIELD_NUMBER: _ClassVar[int]
     format_version: int
     resource_changes: _containers.RepeatedCompositeFieldContainer[ResourceChange]
     output_changes: _containers.RepeatedCompositeFieldContainer[OutputChange]
     binary_version: str
+    drift: _containers.RepeatedCompositeFieldContainer[ResourceChange]
+    errored: bool
+    applyable: bool
     invocations: _containers.RepeatedCompositeFieldContainer[Invocation]
-    def __init__(self, format_version: _Optional[int] = ..., resource_changes: _Optional[_Iterable[_Union[ResourceChange, _Mapping]]] = ..., output_changes: _Optional[_Iterable[_Union[OutputChange, _Mapping]]] = ..., binary_version: _Optional[str] = ..., invocations: _Optional[_Iterable[_Union[Invocation, _Mapping]]] = ...) -> None: ...
+    def __init__(self, format_version: _Optional[int] = ..., resource_changes: _Optional[_Iterable[_Union[ResourceChange, _Mapping]]] = ..., output_changes: _Optional[_Iterable[_Union[OutputChange, _Mapping]]] = ..., binary_version: _Optional[str] = ..., drift: _Optional[_Iterable[_Union[ResourceChange, _Mapping]]] = ..., errored: _Optional[bool] = ..., applyable: _Optional[bool] = ..., invocations: _Optional[_Iterable[_Union[Invocation, _Mapping]]] = ...) -> None: ...
 
 class Invocation(_message.Message):
     __slots__ = ("address",)
@@ -28,7 +34,7 @@ class Invocation(_message.Message):
     def __init__(self, address: _Optional[str] = ...) -> None: ...
 
 class ResourceChange(_message.Message):
-    __slots__ = ("deposed_key", "provider", "change", "reason", "address", "previous_address")
+    __slots__ = ("deposed_key", "provider", "change", "replace_paths", "reason", "address", "previous_address")
     class Reason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         NONE: _ClassVar[ResourceChange.Reason]
@@ -38,16 +44,18 @@ class ResourceChange(_message.Message):
     DEPOSED_KEY_FIELD_NUMBER: _ClassVar[int]
     PROVIDER_FIELD_NUMBER: _ClassVar[int]
     CHANGE_FIELD_NUMBER: _ClassVar[int]
+    REPLACE_PATHS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     PREVIOUS_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     deposed_key: str
     provider: str
     change: Change
+    replace_paths: _containers.RepeatedCompositeFieldContainer[Path]
     reason: ResourceChange.Reason
     address: str
     previous_address: str
-    def __init__(self, deposed_key: _Optional[str] = ..., provider: _Optional[str] = ..., change: _Optional[_Union[Change, _Mapping]] = ..., reason: _Optional[_Union[ResourceChange.Reason, str]] = ..., address: _Optional[str] = ..., previous_address: _Optional[str] = ...) -> None: ...
+    def __init__(self, deposed_key: _Optional[str] = ..., provider: _Optional[str] = ..., change: _Optional[_Union[Change, _Mapping]] = ..., replace_paths: _Optional[_Iterable[_Union[Path, _Mapping]]] = ..., reason: _Optional[_Union[ResourceChange.Reason, str]] = ..., address: _Optional[str] = ..., previous_address: _Optional[str] = ...) -> None: ...
 
 class OutputChange(_message.Message):
     __slots__ = ("name", "change")

@@ -64,6 +64,8 @@ def test_both_readers_agree(tmp_path, program):
         return (
             plan.evaluated,
             plan.providers,
+            (plan.has_changes, plan.is_errored),
+            {c.address: c.forced_by for c in plan.changes},
             {
                 c.address: (c.actions, c.moved_from, c.is_import, c.is_tainted, c.attributes)
                 for c in plan.changes
@@ -72,6 +74,10 @@ def test_both_readers_agree(tmp_path, program):
 
     assert summary(direct) == summary(shown)
     assert len(direct.changes) == 14
+    assert {c.address: c.forced_by for c in direct.changes if c.forced_by} == {
+        "terraform_data.replaced": {"triggers_replace"},
+        "terraform_data.created_first": {"triggers_replace"},
+    }
     assert {each.alias for each in direct.providers.values()} == {"", "west"}
 
 

@@ -9,6 +9,7 @@ import re
 import shutil
 import tempfile
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from decimal import Decimal
 from pathlib import Path
 from typing import Any, Final
@@ -76,11 +77,9 @@ class PlannedState:
 
 
 def changed_outputs(module: RootModule, last: Round) -> dict[str, Output | None]:
-    """Return the outputs that a plan changes. `show -json` has no types, which gives None."""
+    """Return the outputs that a plan changes."""
     return {
-        change.node.name: None
-        if isinstance(change.detail, dict)
-        else Output(
+        change.node.name: Output(
             None if change.actions == ("delete",) else change.after,
             module.configuration.fact(change.node, "sensitive") == "true",
         )
@@ -132,15 +131,15 @@ def _plan(module: RootModule, copy: Scratch, whole: Cut, flags: Sequence[str]) -
     run = module.runs.new()
     try:
         workplace = _Workplace(module, run, [*flags, "-lock=false"], copy)
-        output, has_changes = workplace.plan()
-        plan = workplace.read()
+        workplace.plan()
+        last = workplace.read()
     finally:
         module.runs.abandon(run)
         module.runs = real
     if copy.redirected and copy.mirror.synchronize():
         raise FallbackError("an external program creates files during the plan")
-    scratch_checks.after_plan(module.configuration, whole, copy, plan)
-    return Round(run, _as_written(output), has_changes, plan, set())
+    scratch_checks.after_plan(module.configuration, whole, copy, last.plan)
+    return replace(last, output=_as_written(last.output))
 
 
 def _as_written(output: bytes) -> bytes:
@@ -268,6 +267,8 @@ def _known(kind: Json, value: Json) -> Json:
     if kind == "dynamic":
         kind, value = _split(value)
         return {"value": _known(kind, value), "type": kind}
+    if isinstance(value, float) and not value.is_integer():
+        return value  # a state has its shortest form, not all digits of the binary fraction
     if isinstance(kind, str):
         return Decimal(value) if kind == "number" else value
     elements = {key: _known(inner, each) for key, inner, each in _elements(kind, value)}
