@@ -1,5 +1,6 @@
 """Read the provider locations from the CLI configuration of Terraform and OpenTofu."""
 
+import os
 import re
 from collections.abc import Mapping
 from contextlib import suppress
@@ -29,17 +30,8 @@ def read_cli_config(environ: Mapping[str, str], home: str) -> CliConfig:
 
     Raises `invalid_configuration`.
     """
-    named = environ.get("TF_CLI_CONFIG_FILE") or environ.get("TERRAFORM_CONFIG")
-    xdg = environ.get("XDG_CONFIG_HOME") or f"{home}/.config"
-    usual = (f"{home}/.tofurc", f"{home}/.terraformrc", f"{xdg}/opentofu/tofurc")
-    directories = (Path(home, ".terraform.d"), Path(xdg, "opentofu"))
-    more = [path for each in directories for path in sorted(each.glob("*.tfrc*"))]
-    paths = (named,) if named else (*usual, *map(str, filter(_is_about_providers, more)))
-    config = hcl.Body([entry for path in paths for entry in _read(Path(path)).entries])
-    caches = [
-        _VARIABLE.sub(lambda name: environ.get(name[1] or name[2], ""), path)
-        for path in config.strings("plugin_cache_dir")
-    ]
+    config = _read_files(environ, home, tofu=True)
+    caches = _caches(config, environ)
     mirrors = config.blocks("provider_installation", "filesystem_mirror")
     return CliConfig(
         (*caches, *(path for mirror in mirrors for path in mirror.strings("path"))),
@@ -50,6 +42,34 @@ def read_cli_config(environ: Mapping[str, str], home: str) -> CliConfig:
             if isinstance(directory, str)
         },
     )
+
+
+def find_plugin_cache(environ: Mapping[str, str], home: str, *, tofu: bool) -> str | None:
+    """Return the plugin cache that Terraform or OpenTofu uses. Raises `invalid_configuration`."""
+    if named := environ.get("TF_PLUGIN_CACHE_DIR"):
+        return named
+    return next(filter(None, _caches(_read_files(environ, home, tofu=tofu), environ)), None)
+
+
+def _caches(config: hcl.Body, environ: Mapping[str, str]) -> list[str]:
+    return [
+        _VARIABLE.sub(lambda name: environ.get(name[1] or name[2], ""), path)
+        for path in config.strings("plugin_cache_dir")
+    ]
+
+
+def _read_files(environ: Mapping[str, str], home: str, *, tofu: bool) -> hcl.Body:
+    """Read Terraform's files, and if `tofu` is set also OpenTofu's."""
+    if named := environ.get("TF_CLI_CONFIG_FILE") or environ.get("TERRAFORM_CONFIG"):
+        return _read(Path(named))
+    paths, directories = [Path(home, ".terraformrc")], [Path(home, ".terraform.d")]
+    if tofu:
+        xdg = Path(environ.get("XDG_CONFIG_HOME") or f"{home}/.config", "opentofu")
+        paths, directories = [Path(home, ".tofurc"), *paths, xdg / "tofurc"], [*directories, xdg]
+    for directory in filter(os.path.isdir, directories):
+        paths += filter(_is_about_providers, sorted(directory.glob("*.tfrc*")))
+    # The home directory of a container's user may be inaccessible.
+    return hcl.Body([e for path in filter(os.path.exists, paths) for e in _read(path).entries])
 
 
 def _is_about_providers(path: Path) -> bool:

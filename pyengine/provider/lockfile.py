@@ -52,19 +52,27 @@ def package_hash(folder: Path, cache: Path) -> str:
 
     Hashing a large provider takes a second. The result is kept in `cache` until a file changes.
     """
-    root = folder.resolve()
-    names = sorted(p.relative_to(root).as_posix() for p in root.rglob("*") if p.is_file())
-    stats = [(root / name).stat() for name in names]
-    # Unlike the other times, the change time of a file cannot be set.
-    key = [(s.st_size, s.st_ino, s.st_mtime_ns, s.st_ctime_ns) for s in stats]
-    kept = cache / "hashes" / hashlib.sha256(repr((root, names, key)).encode()).hexdigest()
+    kept = cache / "hashes" / package_stamp(folder)
     with suppress(OSError):
         if re.fullmatch(rb"h1:[\w+/]{43}=", cached := kept.read_bytes()):
             return cached.decode()
-    lines = "".join(f"{file_hash(root / name)}  {name}\n" for name in names)
+    lines = "".join(f"{file_hash(folder / name)}  {name}\n" for name in _file_names(folder))
     found = "h1:" + base64.b64encode(hashlib.sha256(lines.encode()).digest()).decode()
     write_cache_file(kept, found.encode(), _MOST_HASHES)
     return found
+
+
+def package_stamp(folder: Path) -> str:
+    """Return a name that changes whenever a file of an unpacked provider does. Reads no file."""
+    root, names = folder.resolve(), _file_names(folder)
+    stats = [(root / name).stat() for name in names]
+    # Unlike the other times, the change time of a file cannot be set.
+    key = [(s.st_size, s.st_ino, s.st_mtime_ns, s.st_ctime_ns) for s in stats]
+    return hashlib.sha256(repr((root, names, key)).encode()).hexdigest()
+
+
+def _file_names(folder: Path) -> list[str]:
+    return sorted(p.relative_to(folder).as_posix() for p in folder.rglob("*") if p.is_file())
 
 
 def write_cache_file(path: Path, content: bytes, most_files: int) -> None:

@@ -102,9 +102,10 @@ def test_a_provider_is_downloaded_once(repository):
         for name in "ab":  # as a user on another platform commits it
             repository.write(f"{name}/.terraform.lock.hcl", lock_file)
         done = repository.plan("-jobs=3 -only a -only b")
-        assert (len(downloads), "providers lock" in done.out) == (1, False)
+        # Only a download lets `init` add this platform's checksum to such a lock file.
+        assert (len(downloads), "providers lock" in done.out) == (2, False)
         done = repository.apply("-jobs=3")
-        assert (len(downloads), done.out.count("providers lock")) == (1, 2)
+        assert (len(downloads), done.out.count("providers lock")) == (2, 2)
         repository.write("a/.terraform.lock.hcl", lock_file)
         repository.plan("-only a")
         repository.clean()

@@ -8,9 +8,11 @@ from pathlib import Path
 from typing import Final
 
 from cli.configuration.checkout import Checkout
+from cli.configuration.variables import Variables
 from cli.output import print_notice, print_output
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.plugin_cache import plugin_cache
+from cli.terraform import flags as terraform_flags
 from cli.terraform.backend import RECORD
 from cli.terraform.binary import TerraformBinary
 from pyengine.backend_block import initialized_backend
@@ -28,7 +30,8 @@ def initialize(
     flags: -var, -var-file and -no-color. exists: the server has that state.
     """
     stamp, is_own = binary.data / _STAMP, root.recorded_backend() is not None
-    if is_own and _read(stamp) == _describe(root, binary):
+    is_current = is_own and _read(stamp) == _describe(root, binary, flags)
+    if is_current and not terraform_flags.init_upgrades():
         return
     if not is_own and not exists and _has_other_state(root, binary):
         raise KilolockError(
@@ -38,16 +41,17 @@ def initialize(
             f" {root.data} to start with an empty state",
         )
     print_notice(f"running {binary.name} init")
+    forget(root)  # a failed init may leave anything behind
     had_lock_file = (root.directory / LOCK_FILE).exists()
     anew = ["-reconfigure", *(f"-backend-config={k}={v}" for k, v in root.overrides.items())]
-    with plugin_cache(_checkout(root), binary.data) as variables:
+    with plugin_cache(_checkout(root), binary) as variables:
         # Without -reconfigure, credentials from an earlier -backend-config stay.
         code, output = _run(binary, [*flags, *([] if is_own else anew)], variables)
         if code and is_own and b"Backend configuration changed" in output:
             code, output = _run(binary, [*flags, *anew], variables)
-    if code:
-        print_output(output)
-        raise KilolockError("terraform_failed", f"{binary.name} init failed")
+        if code:
+            print_output(output)
+            raise KilolockError("terraform_failed", f"{binary.name} init failed")
     if root.recorded_backend() is None:
         raise KilolockError(
             "invalid_configuration",
@@ -60,7 +64,7 @@ def initialize(
             f" {binary.name} providers lock"
         )
     stamp.parent.mkdir(parents=True, exist_ok=True)
-    stamp.write_bytes(_describe(root, binary))
+    stamp.write_bytes(_describe(root, binary, flags))
 
 
 def forget(root: DiscoveredRoot) -> None:
@@ -90,9 +94,12 @@ def _run(
         return code, file.read()
 
 
-def _describe(root: DiscoveredRoot, binary: TerraformBinary) -> bytes:
-    """Hash the inputs of `init`, and the files that it writes."""
-    checkout, data = _checkout(root), binary.data
+def _describe(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str]) -> bytes:
+    """Hash the inputs of `init`, which may be secret, and the files that it writes."""
+    checkout, data, given = _checkout(root), binary.data, terraform_flags.of_init()
+    # A backend block or a module source can use variables.
+    variables = sorted(Variables(root.directory, [*given, *flags]).texts.items())
+    named = [root.directory / name for name in terraform_flags.values(given, "-backend-config")]
     settings = [
         item.digest
         for node in checkout.nodes("module", "required", "terraform")
@@ -101,7 +108,8 @@ def _describe(root: DiscoveredRoot, binary: TerraformBinary) -> bytes:
     files = (root.directory / LOCK_FILE, data / RECORD, data / "modules" / "modules.json")
     installed = sorted(path for path in data.glob("providers/*/*/*/*/*") if path.exists())
     facts = (binary.release, checkout.modules, settings, sorted(checkout.providers.installable))
-    return hashlib.sha256(repr((facts, [*map(_read, files)], installed)).encode()).digest()
+    contents = [_read(path) for path in (*files, *named)]
+    return hashlib.sha256(repr((facts, given, variables, contents, installed)).encode()).digest()
 
 
 def _checkout(root: DiscoveredRoot) -> Checkout:
@@ -110,4 +118,5 @@ def _checkout(root: DiscoveredRoot) -> Checkout:
 
 
 def _read(path: Path) -> bytes | None:
-    return path.read_bytes() if path.is_file() else None
+    # A KEY=VALUE of -backend-config may be too long for a file name.
+    return path.read_bytes() if os.path.isfile(path) else None  # noqa: PTH113

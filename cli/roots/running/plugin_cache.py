@@ -1,84 +1,88 @@
-"""One plugin cache for all root modules, so that each provider is downloaded once.
+"""Share the plugin cache between root modules, so that each provider is downloaded once.
 
-Terraform's cache allows one writer at a time. Terraform uses a cached package only if the lock file
-has its `h1:` checksum, and otherwise downloads it over the copy that another root may be running.
+For a package that the lock file does not list, Terraform either overwrites the cached copy, which
+another root may be running, or trusts it, although it may be incomplete. So `init` gets a private
+cache with links to the packages that are known to be intact. The shared cache only gains packages.
 """
 
 import fcntl
-import hashlib
 import os
-import re
+import shutil
+import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
 import platformdirs
 
 from cli.configuration.checkout import Checkout
+from cli.output import print_notice
+from cli.terraform.binary import TerraformBinary
+from pyengine.provider.cli_config import find_plugin_cache
 from pyengine.provider.discovery import os_arch
-from pyengine.provider.lockfile import (
-    LOCK_FILE,
-    LockedProvider,
-    package_hash,
-    read_lock_file,
-    write_cache_file,
-)
+from pyengine.provider.lockfile import package_hash, package_stamp, read_lock_file, write_cache_file
 
-_MOST_ADDITIONS: Final = 1000
+_MOST_STAMPS: Final = 1000
 
 
 @contextmanager
-def plugin_cache(checkout: Checkout, data: Path) -> Iterator[dict[str, str]]:
-    """Yield the variables for `init`, which runs inside the block."""
-    directory = checkout.directory
-    needed = checkout.providers.installable
-    if not (needed or checkout.remote or (directory / LOCK_FILE).exists()):
-        yield {}
-        return
+def plugin_cache(checkout: Checkout, binary: TerraformBinary) -> Iterator[dict[str, str]]:
+    """Yield the variables for `init`, which runs inside the block. Its failure must raise."""
+    needed, locked = checkout.providers.installable, read_lock_file(checkout.directory) or {}
     own = platformdirs.user_cache_path("kilolock", appauthor=False)
-    cache = Path(os.environ.get("TF_PLUGIN_CACHE_DIR") or own / "plugins")
-    for each in (own, cache):
-        each.mkdir(parents=True, exist_ok=True)
-    with (own / "plugins.lock").open("wb") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
-        locked = _complete_lock_file(directory, own)
-        packages = {cache / source / pin.version / os_arch(): pin for source, pin in locked.items()}
-        cached = {path: pin.hashes for path, pin in packages.items() if path.is_dir()}
-        if any(hashes and package_hash(path, own) not in hashes for path, hashes in cached.items()):
-            cache = data / "kl" / "plugins"
-            cache.mkdir(parents=True, exist_ok=True)
-        elif len(cached) == len(packages) >= max(len(needed), 1):
-            fcntl.flock(file, fcntl.LOCK_SH)
-        # Without the second variable, a root that has no lock file downloads its providers again.
+    chosen = find_plugin_cache(os.environ, str(Path.home()), tofu=binary.is_tofu)
+    shared, private = checkout.directory / (chosen or own / "plugins"), binary.data / "kl/plugins"
+    shutil.rmtree(private, ignore_errors=True)
+    private.mkdir(parents=True)
+    with ExitStack() as lock:
+        with suppress(OSError):  # the lock only saves downloads
+            shared.mkdir(parents=True, exist_ok=True)
+            descriptor = os.open(shared, os.O_RDONLY)
+            lock.callback(os.close, descriptor)
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+        linked = set()
+        for name in _packages(shared):
+            pin = locked.get(name.parents[1].as_posix())
+            if pin and pin.hashes and pin.version == name.parent.name:
+                is_intact = package_hash(shared / name, own) in pin.hashes
+            else:
+                is_intact = os.access(own / "intact" / package_stamp(shared / name), os.F_OK)
+            if is_intact:
+                (private / name).parent.mkdir(parents=True)
+                (private / name).symlink_to(shared / name)
+                linked.add(name)
+        pinned = {Path(source, pin.version, os_arch()) for source, pin in locked.items()}
+        if pinned <= linked and len(pinned) >= len(needed) and (pinned or not checkout.remote):
+            lock.close()  # no download is expected
         yield {
-            "TF_PLUGIN_CACHE_DIR": str(cache),
+            "TF_PLUGIN_CACHE_DIR": str(private),
             "TF_PLUGIN_CACHE_MAY_BREAK_DEPENDENCY_LOCK_FILE": "1",
         }
-        for source, pin in (read_lock_file(directory) or {}).items():
-            before = locked.get(source, pin)
-            if before.version == pin.version and before.hashes and before.hashes < pin.hashes:
-                added = " ".join(pin.hashes - before.hashes).encode()
-                write_cache_file(_additions(own, source, before), added, _MOST_ADDITIONS)
+        for name in _packages(private) - linked:
+            with suppress(OSError):  # the root keeps its own copy
+                _share(private / name, shared / name, own)
 
 
-def _complete_lock_file(directory: Path, own: Path) -> dict[str, LockedProvider]:
-    """Add the checksums that `init` has added to the same entry in another root.
-
-    A lock file from another platform lacks this platform's checksum. Terraform has verified that
-    download against the entry, and would make the same edit here after downloading it again.
-    """
-    path = directory / LOCK_FILE
-    for source, pin in (read_lock_file(directory) or {}).items():
-        known = _additions(own, source, pin)
-        if known.is_file() and "-lockfile" not in os.environ.get("TF_CLI_ARGS_init", ""):  # noqa: SIM112
-            hashes = sorted(pin.hashes.union(known.read_text("ascii").split()))
-            lines = "".join(f'    "{each}",\n' for each in hashes)
-            entry = rf'(?m)^(provider "{re.escape(source)}" \{{[^}}]*?hashes = \[\n)[^]]*(?=  \])'
-            path.write_text(re.sub(entry, rf"\g<1>{lines}", path.read_text("utf-8")), "utf-8")
-    return read_lock_file(directory) or {}
+def _packages(cache: Path) -> set[Path]:
+    """Return the packages of this platform, each as HOST/NAMESPACE/TYPE/VERSION/PLATFORM."""
+    found = cache.glob(f"*/*/*/*/{os_arch()}") if os.access(cache, os.R_OK) else ()
+    return {path.relative_to(cache) for path in found if path.is_dir()}
 
 
-def _additions(own: Path, source: str, pin: LockedProvider) -> Path:
-    key = repr((source, pin.version, sorted(pin.hashes), os_arch()))
-    return own / "checksums" / hashlib.sha256(key.encode()).hexdigest()
+def _share(installed: Path, cached: Path, own: Path) -> None:
+    """Add a package that `init` has just installed to the shared cache, or check the copy there."""
+    cached.parent.mkdir(parents=True, exist_ok=True)
+    if cached.exists():
+        if package_hash(cached, own) != package_hash(installed, own):
+            print_notice(f"{cached} differs from the provider that init installed; remove it")
+            return
+    elif installed.is_symlink():  # to an unpacked mirror
+        cached.symlink_to(installed.resolve())
+    else:
+        with tempfile.TemporaryDirectory(prefix=".kl-", dir=cached.parents[4]) as place:
+            shutil.copytree(installed, Path(place, "package")).rename(cached)
+    write_cache_file(own / "intact" / package_stamp(cached), b"", _MOST_STAMPS)
+    if not installed.is_symlink():
+        shutil.rmtree(installed)
+        installed.symlink_to(cached)

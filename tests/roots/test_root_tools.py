@@ -1,0 +1,125 @@
+"""kl with the user's wrapper, variable files, arguments for init, and plugin cache."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.support.network_mirror import network_mirror
+
+pytestmark = pytest.mark.slow
+
+NULL = 'resource "null_resource" "a" {}'
+NODES = 'variable "n" { default = 1 }\nR "a" { count = var.n }'
+
+
+def _binary(repository):
+    return repository.terraform.folder / Path(repository.terraform.program[0]).name
+
+
+def _exit_code(repository, root, line):
+    """Run kl in one root module."""
+    client = repository.client(KL_IAC_BIN=str(_binary(repository)))
+    done = client.attempt(f"-chdir={repository.top / root}", *line.split())
+    assert "Traceback" not in done.err
+    return done.exit_code
+
+
+def _wrap(repository, script):
+    """Replace the `exec` of the logged binary. RUN stands for the real one."""
+    path = _binary(repository)
+    before, _, run = path.read_text().rpartition("exec ")
+    path.write_text(before + script.replace("RUN", run.strip()) + "\n")
+
+
+def test_a_wrapper_that_hides_the_exit_code(repository):
+    repository.root("net", 'R "a" { input = "one" }\noutput "v" { value = T.a.input }')
+    repository.root("app", 'READ(net)\nR "a" { input = O.net.v }')
+    repository.apply()
+    _wrap(repository, 'echo "[command]$*"; RUN; echo "::debug::exitcode: $?"')
+    repository.edit("net/main.tf", "one", "two")
+    assert repository.plan("-detailed-exitcode", 2).results == {"net": "changes", "app": "changes"}
+    assert _exit_code(repository, "net", "plan -detailed-exitcode") == 2
+    assert _exit_code(repository, "net", "plan -f main.tf -detailed-exitcode -out=saved") == 2
+    assert _exit_code(repository, "net", "apply saved") == 0
+    assert _exit_code(repository, "net", "plan -detailed-exitcode -out=saved") == 0
+    assert repository.apply().results["app"] == "applied"
+
+
+def test_an_errored_plan_fails_without_a_message_or_an_exit_code(repository):
+    fails = 'lifecycle {\nprecondition {\ncondition = path.root == ""\nerror_message = "No."\n}\n}'
+    repository.root("a", f'R "a" {{\n{fails}\n}}')
+    _wrap(repository, "RUN 2>/dev/null; true")
+    assert repository.plan(code=1).table == {"a": ("failed", "the plan failed")}
+
+
+def test_a_variable_file_that_terraform_cannot_read(repository, service):
+    repository.root("a", NODES)
+    repository.write("a/prod.tfvars", "n = 2")
+    repository.apply("-var-file=prod.tfvars")
+    before = service.backend(f"{repository.prefix}/a").get().json()
+    repository.write("a/prod.tfvars", "n = 2\nzone = eu west")
+    repository.apply("-var-file=prod.tfvars", 1)
+    assert (
+        _exit_code(repository, "a", "apply -changed -auto-approve -json -var-file=missing.tfvars")
+        == 1
+    )
+    assert (
+        _exit_code(repository, "a", "plan -f main.tf -no-color -var-file=missing.tfvars -out=saved")
+        == 1
+    )
+    assert _exit_code(repository, "a", "apply -changed -auto-approve -var-file=/dev/stdin") == 1
+    assert not (repository.top / "a/saved").exists()
+    assert service.backend(f"{repository.prefix}/a").get().json() == before
+
+    os.mkfifo(repository.top / "a/pipe")
+    with subprocess.Popen(["/bin/sh", "-c", "echo n = 2 >a/pipe"], cwd=repository.top) as writer:
+        try:
+            assert (
+                _exit_code(repository, "a", "plan -changed -detailed-exitcode -var-file=pipe") == 0
+            )
+        finally:
+            writer.kill()
+
+
+@pytest.mark.opentofu
+def test_init_follows_its_arguments(repository):
+    def runs_init(arguments):
+        return "init" in repository.kl("plan -recursive", TF_CLI_ARGS_init=arguments).runs["a"]
+
+    repository.root("a", 'R "a" {}')
+    repository.write("a/backend.hcl", "retry_max = 1")
+    assert runs_init("-backend-config=password=first")
+    assert runs_init("-backend-config=password=second -backend-config backend.hcl")
+    assert not runs_init("-backend-config=password=second -backend-config backend.hcl")
+    repository.write("a/backend.hcl", "retry_max = 3")
+    assert runs_init("-backend-config=password=second -backend-config backend.hcl")
+    assert '"second"' in (repository.top / "a/.terraform/terraform.tfstate").read_text()
+    assert b"second" not in (repository.top / "a/.terraform/kl/initialized").read_bytes()
+    assert [runs_init("-upgrade"), runs_init("-upgrade")] == [True, True]
+
+
+@pytest.mark.opentofu
+def test_the_configured_cache_is_shared_and_never_overwritten(repository):
+    cache = repository.terraform.folder / "plugin-cache"
+    with network_mirror(repository.terraform, "null") as (_, downloads):
+        with (repository.terraform.folder / "cli.tfrc").open("a") as file:
+            file.write(f'plugin_cache_dir = "{cache}"\n')
+        for name in "ab":
+            repository.root(name, NULL)
+        repository.plan("-jobs=2")
+        [plugin] = cache.glob("*/*/*/*/*/terraform-provider-*")
+        lock_file = (repository.top / "a/.terraform.lock.hcl").read_text()
+        assert len(downloads) == 1
+
+        repository.clean()
+        repository.plan("-only a", XDG_CACHE_HOME="/dev/null")
+        assert len(downloads) == 1
+
+        os.truncate(plugin, 100_000)
+        repository.root("c", NULL)
+        done = repository.plan("-only c")
+        assert (repository.top / "c/.terraform.lock.hcl").read_text() == lock_file
+        assert f"{plugin.parent} differs" in done.out + done.err
+        assert plugin.stat().st_size == 100_000
