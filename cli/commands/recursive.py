@@ -2,6 +2,7 @@
 
 import os
 import sys
+import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -75,9 +76,12 @@ def opened_repository(ctx: click.Context, flags: Sequence[str]) -> Iterator["Rep
         options = {name: shared.get(name) for name in ("state_url", "actor")}
         servers = Servers(options, runs_terraform="list" not in given)
         only, exclude = given.get("only", ()), given.get("exclude", ())
-        repository = Repository(Path.cwd(), started_in, servers, flags, only, exclude)
-        prepare_environment(started_in)
-        yield repository
+        with tempfile.TemporaryDirectory(prefix="kl-") as scratch:
+            repository = Repository(
+                Path.cwd(), started_in, servers, flags, Path(scratch), only, exclude
+            )
+            prepare_environment(started_in)
+            yield repository
     except KilolockError as exc:
         exc.exit_code = EXIT_FAILED
         raise
@@ -115,7 +119,7 @@ def run_recursive(
         auto_approve = approve is None or terraform_flags.is_on(flags, "-auto-approve")
         planning = Planning(repository, request, verify=verify, auto_approve=auto_approve)
         if "list" in given:
-            rows = report.describe(repository, planning.survey)
+            rows = report.describe(repository, planning.order, planning.survey)
             is_json = terraform_flags.is_on(flags, "-json") or format_of(ctx) == "json"
             (print_json if is_json else report.print_list)(rows)
             for warning in repository.warnings:
@@ -130,8 +134,8 @@ def run_recursive(
             jobs,
             most_jobs=given.get("jobs") or min(os.cpu_count() or 1, _MOST_JOBS),
             fail_fast="fail_fast" in given,
+            on_end=planning.conclude,
         )
-    planning.check_reads()
     notes = report.notes(repository, planning.survey, outcomes)
     report.print_outcomes(repository, outcomes, explain=request.explain)
     for note in notes:

@@ -163,7 +163,9 @@ class Fingerprints:
             return "its resource type reads the clock, a file or a server, or is in always_plan"
         if kind == "data" and self._source(node) and node not in self._surroundings.settled:
             return "it is a data source"
-        return f"{show(node)} is ephemeral" if kind == "ephemeral" else None
+        if kind == "ephemeral" and node not in self._surroundings.settled:
+            return f"{show(node)} is ephemeral"
+        return None
 
     def _describe_source(self, node: Node) -> object:
         """Return the settings that shape an object's value. None if the item is not an object."""
@@ -199,7 +201,7 @@ class Fingerprints:
 
     def _add_calls(self, node: Node, item: Item, facts: list[object]) -> str | None:
         """Add the files and the location that an item reads. Return why that is not enough."""
-        if function := item.fact("impure"):
+        if self._surroundings.has_clock and (function := item.fact("impure")):
             return f"{show(node)} calls {function}()"
         if item.fact("location") is not None:
             facts.append(self._surroundings.location)
@@ -226,7 +228,8 @@ class Surroundings(Struct, frozen=True):
 
     common: for every block. location: for those with absolute paths. providers: the lock file's
     entries, by source. always_plan: the user's patterns of resource types. settled: data sources
-    that are not volatile, because the caller accounts for their values.
+    and ephemeral resources that are not volatile, because the caller accounts for their values.
+    has_clock: functions such as `timestamp` are volatile.
     """
 
     common: object
@@ -234,6 +237,7 @@ class Surroundings(Struct, frozen=True):
     providers: Mapping[str, object]
     always_plan: Sequence[str]
     settled: frozenset[Node] = frozenset()
+    has_clock: bool = True
 
 
 def with_values(digest: bytes, values: Iterable[bytes]) -> bytes:

@@ -1,5 +1,6 @@
 """Find the assignments of each root variable. Nothing is evaluated."""
 
+import hashlib
 import os
 from collections.abc import Sequence
 from pathlib import Path
@@ -20,18 +21,19 @@ class Variables:
         self.files: dict[Path, list[str]] = {}  # the variables that each one sets
         self.unreadable: dict[Path, str] = {}  # with file and line
         self.flagged: set[str] = set()  # the variables that -var sets
+        self.file_digests: list[tuple[bytes, bytes]] = []  # by a name that any checkout has
         self._stamps: dict[Path, object] = {}
         for name, value in os.environ.items():
             if name.startswith("TF_VAR_"):
                 self.assign(name.removeprefix("TF_VAR_"), value)
         for path in self._automatic():
-            self._read(path)
+            self._read(path, path.name)
         for flag, _, value in (flag.partition("=") for flag in flags):
             if flag == "-var":
                 self.assign(*value.partition("=")[::2])
                 self.flagged.add(value.partition("=")[0])
             elif flag == "-var-file":
-                self._read(directory / value)
+                self._read(directory / value, Path(value).name if value[:1] == "/" else value)
 
     def assign(self, name: str, value: str) -> None:
         """Note a value that no file gives."""
@@ -48,12 +50,13 @@ class Variables:
         later = [name for name in names if name.endswith((".auto.tfvars", ".auto.tfvars.json"))]
         return [self._directory / name for name in first + later]
 
-    def _read(self, path: Path) -> None:
+    def _read(self, path: Path, label: str) -> None:
         self._stamps[path] = stamp(path)
         if not path.is_file():  # reading a pipe would take its content from Terraform
             self.unreadable[path.resolve()] = path.name
             return
         source = path.read_bytes()
+        self.file_digests.append((os.fsencode(label), hashlib.sha256(source).digest()))
         try:
             if path.suffix == ".json":
                 found = [(e.name, b"json " + e.json) for e in JsonFile(source).elements(())]

@@ -40,8 +40,8 @@ class RootOutcome:
     """The result of one root. Only `outputs` has values.
 
     rows: the changes in Markdown. outputs: those that change; None stands for a value that kl
-    cannot read. urls: the stored states that Terraform has read, each with its data source.
-    could_skip: only data sources keep it from being skipped. refreshed: the row of `kl refresh`.
+    cannot read. early_reads: unexpected reads of roots that must come first, by data source.
+    could_skip: `skip_unedited` would skip it next time. refreshed: the row of `kl refresh`.
     """
 
     status: Status
@@ -49,6 +49,7 @@ class RootOutcome:
     rows: list[str] = field(default_factory=list)
     notices: list[str] = field(default_factory=list)
     outputs: dict[str, Output | None] = field(default_factory=dict)
-    urls: set[tuple[Node, str]] = field(default_factory=set, repr=False)
+    changes_objects: bool = False
+    early_reads: set[tuple[Node, str]] = field(default_factory=set, repr=False)
     could_skip: bool = False
     refreshed: Any = None

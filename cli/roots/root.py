@@ -5,7 +5,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
 
-from cli.configuration.addresses import Node
+from cli.configuration.addresses import Node, enclosing
 from cli.configuration.checkout import Checkout
 from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.state_reads import StateRead, find_reads
@@ -52,9 +52,14 @@ class DiscoveredRoot:
         is_unreadable = bool(self.checkout and (self.checkout.problem or self.checkout.unreadable))
         return is_unreadable or any(read.url is UNKNOWN for read in self.reads)
 
-    def unexpected(self, urls: set[tuple[Node, str]]) -> set[str]:
-        """Return the addresses that Terraform read and kl did not predict. All outputs count."""
-        return {url for _, url in urls - {(r.node, r.url) for r in self.reads}}
+    def hides_address_of(self, block: Node) -> bool:
+        """Return whether the root may have a data source whose address its files do not show."""
+        assert self.checkout is not None
+        if self.checkout.problem or self.checkout.unreadable:
+            return True
+        if not self.checkout.remote.isdisjoint(enclosing(block.module)):
+            return True
+        return any(read.node == block and read.url is UNKNOWN for read in self.reads)
 
     def recorded_backend(self) -> dict[str, Any] | None:
         """Return the backend arguments that `init` recorded, if they are for the root's state."""

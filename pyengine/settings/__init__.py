@@ -116,6 +116,7 @@ class Settings:
     public_url: str | None = None
     report_seconds: int = 300
     assume_unchanged: tuple[str, ...] = ()  # data source types
+    skip_unedited: bool = False
 
     @property
     def transport(self) -> Literal["sql", "http"]:
@@ -292,6 +293,7 @@ _PARSERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "skip_cert_verification": bool,
     "always_plan": tuple,
     "assume_unchanged": tuple,
+    "skip_unedited": bool,
     "retry_max": _retry_max,
     "data_dir": _data_dir,
     "listen_addr": _listen_addr,

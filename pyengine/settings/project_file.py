@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import lru_cache
 from pathlib import Path
@@ -14,11 +14,11 @@ from pyengine.settings.values import invalid
 from pyengine.textfile import read_text
 
 PROJECT_FILE: Final = ".kl.toml"
-_SETTINGS: Final = ("state_url", "protocol", "always_plan", "assume_unchanged")
+_SETTINGS: Final = ("state_url", "protocol", "always_plan", "assume_unchanged", "skip_unedited")
 _OF_ROOT: Final = ("directory", "name", "address", "var_files", "variables", "after")
 _EXAMPLES: Final = {
     "always_plan": 'types, such as ["helm_release"]',
-    "assume_unchanged": 'data source types, such as ["aws_*"]',
+    "assume_unchanged": 'data source types, such as ["aws_region"]',
     "var_files": 'files, such as ["prod.tfvars"]',
     "after": 'root modules, such as ["global/dns"]',
 }
@@ -27,7 +27,10 @@ _encode: Final = msgspec.json.Encoder(decimal_format="number").encode
 
 @dataclass(frozen=True)
 class DeclaredRoot:
-    """A [[root]] table. variables: as -var takes them. after: relative to the file."""
+    """A [[root]] table.
+
+    variables: as -var takes them. after: relative to the file. typed_variables: each as JSON.
+    """
 
     file: Path
     directory: Path
@@ -36,6 +39,7 @@ class DeclaredRoot:
     var_files: tuple[str, ...]
     variables: Mapping[str, str]
     after: tuple[str, ...]
+    typed_variables: Mapping[str, bytes] = field(default_factory=dict)
 
 
 def find_project_file(cwd: Path) -> Path | None:
@@ -83,6 +87,8 @@ def _parse(path: Path, text: str) -> Mapping[str, Any]:
             " or [[root]]"
         )
     _check_types(str(path), values, ["state_url"])
+    if not isinstance(values.get("skip_unedited", False), bool):
+        raise invalid(f"{path}: skip_unedited must be true or false, without quotes")
     tables = values.get("root", [])
     if not isinstance(tables, list) or not all(isinstance(table, dict) for table in tables):
         raise invalid(f"{path}: begin each root module with [[root]], in two pairs of brackets")
@@ -120,6 +126,10 @@ def _declared_root(path: Path, place: str, table: Mapping[str, Any]) -> Declared
     variables = table.get("variables", {})
     if not isinstance(variables, dict):
         raise invalid(f'{place}: variables must be a table, such as {{ environment = "prod" }}')
+    try:
+        typed = {key: _encode(value) for key, value in variables.items()}
+    except ValueError:
+        raise invalid(f"{place}: a variable cannot be inf or nan") from None
     return DeclaredRoot(
         path,
         directory,
@@ -128,6 +138,7 @@ def _declared_root(path: Path, place: str, table: Mapping[str, Any]) -> Declared
         tuple(table.get("var_files", ())),
         {key: _as_argument(value) for key, value in variables.items()},
         tuple(table.get("after", ())),
+        typed,
     )
 
 

@@ -25,7 +25,8 @@ def found_in(top, files, flags=()):
     for name, text in files.items():
         (top / name).parent.mkdir(parents=True, exist_ok=True)
         (top / name).write_text(text.replace("S/", STATES))
-    return discover(top, flags)
+    (top / ".scratch").mkdir(exist_ok=True)
+    return discover(top, flags, top / ".scratch")
 
 
 @pytest.mark.parametrize(
@@ -114,6 +115,7 @@ def test_directories_that_are_not_covered_are_named(tmp_path):
         (BACKEND.replace('app"', 'app"\nlock_address = "S/other"'), "its lock_address names"),
         (BACKEND.replace('app"', 'app?slice="'), "its address is invalid"),
         (BACKEND.replace('app"', 'app?version=v1"'), "its address is invalid"),
+        (BACKEND.replace('app"', 'app "'), "without white space"),
         (BACKEND + "resource {{", "its backend is unknown"),
     ],
 )
@@ -134,6 +136,8 @@ def test_a_doubtful_address_is_an_error(tmp_path, monkeypatch, text, error):
         ('[[root]]\nname = ".."', "name can have only"),
         ('[[root]]\naddress = ""', "address is empty"),
         ('[[root]]\nafter = "a"', "must be a list"),
+        ('skip_unedited = "false"', "must be true or false"),
+        ("[[root]]\nvariables = { a = [inf] }", "a variable cannot be inf"),
         ('[[root]]\nname = "a"\n[[root]]\nname = "A"', "a different name"),
     ],
 )
@@ -169,7 +173,7 @@ def test_roots_cannot_share_a_data_directory(tmp_path):
     files = {f"{name}/main.tf": BACKEND.replace('app"', f'{name}"') for name in "abc"}
     found_in(tmp_path, files)
     (tmp_path / "b/.terraform").symlink_to("../a/.terraform")
-    errors = {root.name: root.error for root in discover(tmp_path).roots}
+    errors = {root.name: root.error for root in discover(tmp_path, (), tmp_path).roots}
     assert ["shares its data directory" in str(errors[name]) for name in "ab"] == [True, True]
     assert errors["c"] is None
 
@@ -179,7 +183,7 @@ def test_declarations_above_the_directory_count(tmp_path):
         '[[root]]\ndirectory = "a/b"\naddress = "S/x"\nvariables = { n = 0.10, l = ["${a}"] }'
     )
     found_in(tmp_path, {"a/b/main.tf": BACKEND, ".kl.toml": declared, "a/.kl.toml": ""})
-    (root,) = discover(tmp_path / "a").roots
+    (root,) = discover(tmp_path / "a", (), tmp_path).roots
     assert (root.name, root.address.state) == ("b", "x")
     assert root.flags == ["-var=n=0.10", '-var=l=["$${a}"]']
 
@@ -214,7 +218,7 @@ def test_list(repository, service):
     repository.root("big")
     repository.root("part", address=whole.slice("a", "terraform_data.a").address)
     reasons = {name: row["reason"] for name, row in repository.listed(code=1).items()}
-    assert all("in a cycle: " in reasons[name] for name in ("net", "db", "apps/web"))
+    assert {reasons[name] for name in ("net", "db", "apps/web")} == {"-changed is not given"}
     assert all("shares the state" in reasons[name] for name in ("any", "copy", "big", "part"))
 
     repository.root("big", address=whole.slice("rest").address)

@@ -148,4 +148,4 @@ def test_a_downloaded_module_reads_another_output_of_a_known_state(repository):
     )
     repository.apply()
     repository.edit("net/main.tf", "one", "two")
-    assert repository.plan().results == {"net": "changes", "app": "waiting"}
+    assert repository.plan().table["app"] == ("changes", "1 to update (preview after net)")

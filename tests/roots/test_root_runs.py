@@ -126,7 +126,7 @@ def test_a_root_of_unknown_order_goes_last(repository, service):
     repository.edit("z/main.tf", "one", "two")
     assert repository.plan().table["a"] == ("changes", "1 output (preview after z)")
     repository.root("a", reader % "%7A")
-    assert repository.plan("-detailed-exitcode", 2).results["a"] == "waiting"
+    assert repository.plan().table["a"] == ("changes", "1 output (preview after z)")
     repository.edit("z/main.tf", '"two"', "var.missing")
     repository.edit("a/main.tf", 'output "v"', 'output "w"')
     assert repository.apply(code=1).results == {"z": "failed", "a": "not run"}
@@ -179,3 +179,28 @@ def test_the_summary_fits_into_a_comment(tmp_path):
     assert "**1,001 roots: 1,000 with changes, 1 failed**" in text
     assert "| `last` | failed | `the plan \\| failed` |" in text
     assert "more root modules are in the log" in text
+
+
+@pytest.mark.slow
+@pytest.mark.opentofu
+def test_declared_variables_keep_their_types(repository, service):
+    values = {
+        "zones": ("", '["a", "${b}"]', ["a", "${b}"]),
+        "public": ("", "false", False),
+        "size": ("", "3", 3),
+        "name": ("type = any", '"größe"', "größe"),
+        "text": ("", '"größe"', "größe"),
+        "parsed": ("type = list(number)", '"[1, 2]"', [1, 2]),
+        "time": ("type = string", "2026-12-26T10:00:00Z", "2026-12-26T10:00:00Z"),
+        "overridden": ("type = number", "1", 2),
+    }
+    blocks = 'variable "{0}" {{ {1} }}\noutput "{0}" {{ value = var.{0} }}\n'
+    repository.root("a", "".join(blocks.format(name, each[0]) for name, each in values.items()))
+    lines = "".join(f"variables.{name} = {each[1]}\n" for name, each in values.items())
+    repository.write(".kl.toml", f'[[root]]\ndirectory = "a"\n{lines}')
+    repository.apply("-var=overridden=2", LC_ALL="C", PYTHONUTF8="0", PYTHONCOERCECLOCALE="0")
+    assert stored(service, repository, "a") == {name: each[2] for name, each in values.items()}
+    repository.plan("-var=overridden=2")
+    assert repository.plan("-var=overridden=2").planned == set()
+    repository.edit(".kl.toml", "size = 3", 'size = "3"')
+    assert repository.plan("-var=overridden=2").results == {"a": "changes"}

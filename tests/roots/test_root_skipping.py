@@ -21,9 +21,9 @@ def test_every_input_ends_the_skip(repository, service):
         'module "m" { source = "../modules/m" }\n'
         'check "c" {\nassert {\ncondition = var.v < 5\nerror_message = "Large."\n}\n}',
     )
+    repository.write("app/terraform.tfvars", "# values")
     repository.settle()
     repository.clean()
-    repository.edit("app/main.tf", "variable", "# a comment\nvariable")
     done = repository.plan("-detailed-exitcode")
     assert (done.planned, done.out.strip()) == (set(), "2 roots: 2 unchanged (2 skipped)")
     assert not list(repository.top.rglob(".terraform"))
@@ -36,10 +36,20 @@ def test_every_input_ends_the_skip(repository, service):
         ("modules/m/main.tf", '"a"', '"b"'),
         ("app/main.tf", "default = 1", "default = 2"),
         ("app/main.tf", "< 5", "< 6"),
+        ("app/main.tf", "variable", "# a comment\nvariable"),
+        ("app/backend.tf", "    lock_address", "    retry_maximum = 3\n    lock_address"),
+        ("app/terraform.tfvars", "# values", "tags {}"),
     ]:
         repository.edit(name, old, new)
         assert "input changed" in reason()
         repository.edit(name, new, old)
+    for name in ("app/a.tftest.hcl", "app/tests/a.tftest.hcl", "modules/m/a.tofu", "app/a.tf"):
+        repository.write(name, "")
+        assert "input changed" in reason(), name
+        (repository.top / name).unlink()
+    repository.write("app/.terraform.lock.hcl", "# edited")
+    assert "input changed" in reason()
+    (repository.top / "app/.terraform.lock.hcl").unlink()
     assert "input changed" in reason("-var=v=2")
     assert "input changed" in reason("-var=undeclared=2")
     assert "input changed" in reason(TF_VAR_v="2")
@@ -95,11 +105,13 @@ def test_only_pinned_and_self_contained_modules_allow_a_skip(repository):
         (source / name / "main.tf").write_text(text)
     git = "git -c user.name=t -c user.email=t@example.com"
     script = (
-        f"git init -qb main && git add . && {git} commit -qm One && git tag v1 && git branch v2"
+        f"git init -qb main && git add . && {git} commit -qm One"
+        " && git tag v1.0.0 && git tag v1 && git branch v2.0.0"
     )
     subprocess.run(["/bin/sh", "-c", script], cwd=source, check=True)
-    calls = {"tag": "plain?ref=v1", "branch": "plain?ref=v2", "head": "plain"}
-    for name, call in (calls | {"clock": "clock?ref=v1", "reads": "reads?ref=v1"}).items():
+    calls = {name: f"{name}?ref=v1.0.0" for name in ("clock", "reads")}
+    refs = {"tag": "?ref=v1.0.0", "major": "?ref=v1", "branch": "?ref=v2.0.0", "head": ""}
+    for name, call in (calls | {name: f"plain{ref}" for name, ref in refs.items()}).items():
         repository.root(
             name, f'R "b" {{}}\nmodule "m" {{ source = "git::file://{source}//{call}" }}'
         )
@@ -117,7 +129,7 @@ def test_assumed_data_sources_and_verify(repository):
     install_providers(repository.terraform, "null")
     repository.root("app", 'data "null_data_source" "a" {}\nR "a" {}')
     repository.apply()
-    assert "1 root module could be skipped if assume_unchanged" in repository.plan().err
+    assert "1 root module could be skipped with skip_unedited" in repository.plan().err
     repository.write(".kl.toml", 'assume_unchanged = ["null_*"]')
     repository.plan()
     done = repository.plan()
@@ -177,3 +189,64 @@ def test_slices_of_one_state_are_skipped_separately(repository, service):
     repository.settle()
     repository.edit("a/main.tf", "1", "2")
     assert repository.apply().planned == repository.plan().planned == {"a"}
+
+
+def git_module(repository, text):
+    """Commit a module to the branch main of a repository beside this one. Return its call."""
+    source = repository.terraform.folder / "library"
+    repository.write("../library/main.tf", text)
+    git = "git -c user.name=t -c user.email=t@example.com"
+    script = f"git init -qb main; git add . && {git} commit -qm Release"
+    subprocess.run(["/bin/sh", "-c", script], cwd=source, check=True, capture_output=True)
+    return f'module "m" {{ source = "git::file://{source}?ref=main" }}'
+
+
+def test_skip_unedited_and_what_verify_finds(repository):
+    install_providers(repository.terraform, "null", "local")
+    repository.root("floating", git_module(repository, 'R "a" { input = 1 }'))
+    repository.root("data", 'data "null_data_source" "a" {}\nR "a" {}')
+    repository.root("clock", 'locals { now = timestamp() }\nR "a" {}')
+    repository.root("file", 'data "local_file" "a" { filename = "main.tf" }\nR "a" {}')
+    repository.root("exact", 'R "a" {}')
+    repository.write(".kl.toml", "skip_unedited = true")
+
+    def clean():
+        repository.clean()
+        for path in repository.top.glob("*/.terraform.lock.hcl"):
+            path.unlink()
+
+    repository.apply()
+    clean()
+    repository.plan()
+    clean()
+    git_module(repository, 'R "a" { input = 2 }')
+    done = repository.plan()
+    assert done.planned == {"file"}
+    assert "3 root modules skipped by relying on skip_unedited" in done.err
+
+    repository.write(".kl.toml", "skip_unedited = false")
+    rows = repository.listed("-changed")
+    assert [name for name, row in rows.items() if row["action"] == "skip"] == ["exact"]
+
+    repository.write(".kl.toml", "skip_unedited = true")
+    done = repository.plan("-verify -only floating -detailed-exitcode", 2)
+    assert "-changed would have skipped it" in done.out
+    assert repository.plan("-only floating").table == {"floating": ("changes", "1 to update")}
+
+
+def test_a_reader_with_data_sources_is_planned_if_its_upstream_root_changes(repository):
+    install_providers(repository.terraform, "null")
+    lookup = 'data "null_data_source" "a" { inputs = { name = O.%s.name } }\nR "a" {}'
+    repository.root("net", 'R "a" { input = 1 }\noutput "name" { value = "main" }')
+    repository.root("direct", "READ(net)\n" + lookup % "net")
+    repository.root(
+        "middle", 'READ(net)\noutput "name" { value = O.net.name }\noutput "own" { value = 1 }'
+    )
+    repository.root("far", "READ(middle)\n" + lookup % "middle")
+    repository.root("other", "READ(middle)\n" + lookup.replace("%s.name", "middle.own"))
+    repository.write(".kl.toml", "skip_unedited = true")
+    repository.settle()
+    repository.edit("net/main.tf", "input = 1", "input = 2")
+    assert repository.plan().planned == {"net", "direct", "far"}
+    repository.apply("-only net")
+    assert "data sources may depend on" in repository.listed("-changed")["direct"]["reason"]

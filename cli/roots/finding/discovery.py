@@ -2,15 +2,18 @@
 
 import os
 import re
+import tempfile
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
+
 from cli.configuration.checkout import Checkout, Directories
 from cli.configuration.data_files import repository_of
-from cli.configuration.evaluation import UNKNOWN
+from cli.configuration.evaluation import UNKNOWN, arguments
 from cli.configuration.expressions import CONFIGURATION
 from cli.roots.root import ADDRESS_ARGUMENTS, DiscoveredRoot
 from pyengine.errors import KilolockError
@@ -43,10 +46,11 @@ def configuration_directories(
         yield Path(directory), names
 
 
-def discover(top: Path, flags: Sequence[str] = ()) -> Discovery:
+def discover(top: Path, flags: Sequence[str], scratch: Path) -> Discovery:
     """Find the roots without a server or Terraform. Raises `invalid_configuration`.
 
-    top: an absolute path without links. flags: -var and -var-file for every root.
+    top: an absolute path without links. flags: -var and -var-file for every root. scratch: an
+    empty private directory for variable files, which must last as long as the roots.
     """
     found, called = Discovery(), set[str]()
 
@@ -68,7 +72,7 @@ def discover(top: Path, flags: Sequence[str] = ()) -> Discovery:
             for table in list[DeclaredRoot | None](tables) or [None]:
                 root = _new_root(name, directory, table, is_alone=len(tables) < 2)
                 try:
-                    found.roots.append(_read_backend(root, table, flags, shared))
+                    found.roots.append(_read_backend(root, table, flags, shared, scratch))
                 except _NotCoveredError as reason:
                     found.uncovered[name] = str(reason)
         elif text and (_PROVIDER.search(text) or "modules" not in name.split("/")):
@@ -131,19 +135,21 @@ def _new_root(
         directory,
         # path.module of a downloaded module begins with it, so one state keeps the usual one.
         ".terraform" if is_alone else f".terraform/kl/roots/{table.name}",
-        [
-            *(f"-var-file={file}" for file in table.var_files),
-            *(f"-var={key}={value}" for key, value in table.variables.items()),
-        ],
         after=[Path(os.path.normpath(table.file.parent / other)) for other in table.after],
     )
 
 
 def _read_backend(
-    root: DiscoveredRoot, table: DeclaredRoot | None, flags: Sequence[str], shared: Directories
+    root: DiscoveredRoot,
+    table: DeclaredRoot | None,
+    flags: Sequence[str],
+    shared: Directories,
+    scratch: Path,
 ) -> DiscoveredRoot:
     """Return the root with its address, or with an error. Raises _NotCoveredError."""
     try:
+        if table:
+            root = replace(root, flags=_variable_flags(table, shared, scratch))
         checkout = Checkout(root.directory, [*root.flags, *flags], shared)
         kind, written = checkout.backend() or (None, {})
     except OSError as exc:
@@ -165,6 +171,29 @@ def _read_backend(
     return _with_addresses(root, written, table.address if table else None)
 
 
+def _variable_flags(table: DeclaredRoot, shared: Directories, scratch: Path) -> list[str]:
+    """Return the flags that give Terraform a table's variables with their TOML types.
+
+    -var suits a string, and parses it if the variable has a collection type. It also makes
+    Terraform refuse a variable that is not declared. Every other value needs a file.
+    """
+    flags, typed = [f"-var-file={file}" for file in table.var_files], {}
+    declared = Checkout(table.directory, (), shared).module("")
+    for name, value in table.typed_variables.items():
+        is_string = value.startswith(b'"')
+        kind = arguments(declared, f"var.{name}").get("type", "").strip('"() ')
+        if f"var.{name}" not in declared or (is_string and kind != "any"):
+            text = msgspec.json.decode(value) if is_string else table.variables[name]
+            flags.append(os.fsdecode(f"-var={name}={text}".encode()))
+        else:
+            typed[name] = msgspec.Raw(value)
+    if typed:
+        file = Path(tempfile.mkdtemp(dir=scratch), f"variables-of{PROJECT_FILE}.tfvars.json")
+        file.write_bytes(msgspec.json.encode(typed))
+        flags.append(f"-var-file={file}")
+    return flags
+
+
 def _with_addresses(
     root: DiscoveredRoot, written: Mapping[str, Any], declared: str | None
 ) -> DiscoveredRoot:
@@ -179,7 +208,10 @@ def _with_addresses(
         )
     address = StateUrl.parse(url)
     if address is None:
-        return replace(root, error="its address is invalid; use http(s)://HOST/v1/states/NAME")
+        return replace(
+            root,
+            error="its address is invalid; use http(s)://HOST/v1/states/NAME, without white space",
+        )
     overrides = {"address": url} if declared else {}
     # TF_HTTP_LOCK_ADDRESS is not passed on, but the user wants locks.
     wants_locks = bool(os.environ.get("TF_HTTP_LOCK_ADDRESS"))

@@ -1,11 +1,10 @@
-"""The selected root modules with their states, and the dependencies between them."""
+"""The selected root modules with their states."""
 
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
-from graphlib import CycleError, TopologicalSorter
 from pathlib import Path, PurePosixPath
 
 from cli.output import shorten
@@ -18,11 +17,10 @@ from pyengine.state_url import StateUrl
 
 
 class Repository:
-    """`roots` is in dependency order. A root in `errors` is never planned.
+    """`roots` has the selected ones among those `discovered`. A root in `errors` is never planned.
 
     heads: the state of each root. upstream: the outputs of each state that a root reads, where the
-    token may see them. follows: the roots that must come first. late: the roots whose order is
-    unknown, and those that follow them. warnings: about uncovered directories and lost states.
+    token may see them. warnings: about uncovered directories and lost states.
     """
 
     def __init__(
@@ -31,12 +29,18 @@ class Repository:
         started_in: Path,
         servers: Servers,
         flags: Sequence[str],
+        scratch: Path,
         only: Sequence[str] = (),
         exclude: Sequence[str] = (),
     ) -> None:
-        """Find the roots below `top`. started_in: the shell's directory. Raises KilolockError."""
+        """Find the roots below `top`. started_in: the shell's directory. Raises KilolockError.
+
+        flags, scratch: as for `discover`.
+        """
         self.top, self.started_in, self.servers = top, started_in, servers
-        found = discover(top, flags)
+        self.flags = flags
+        found = discover(top, flags, scratch)
+        self.discovered = found.roots
         if not found.roots:
             others = "".join(f"; {line}" for line in _uncovered(found.uncovered, (), (), most=3))
             others += "; to import them, run kl migrate from, then kl migrate switch" * bool(others)
@@ -60,12 +64,6 @@ class Repository:
                 self._by_state[self.canonical(root.address).state].append(root)
         self._selected = set(self.roots)
         self._refuse_shared_states()
-        by_path = defaultdict(list)
-        for root in found.roots if any(root.after for root in self.roots) else ():
-            for path in root.paths():
-                by_path[path].append(root)
-        self.follows = {root: self._predecessors(root, by_path) for root in self.roots}
-        self._sort()
         self.warnings = _uncovered(found.uncovered, only, exclude)
         self.id, recorded = servers.siblings(self.heads)
         self.warnings += self._lost(recorded, found.roots)
@@ -159,39 +157,6 @@ class Repository:
                         " module its own state or slice"
                     )
 
-    def _predecessors(
-        self, root: DiscoveredRoot, by_path: Mapping[Path, list[DiscoveredRoot]]
-    ) -> list[DiscoveredRoot]:
-        found = [other for read in root.reads for other in self.writers(read.address)]
-        for path in root.after:
-            named = by_path.get(path, [])
-            if not named and (path.is_relative_to(self.top) or not _exists(path)):
-                name = os.path.relpath(path, self.top)
-                self.errors[root] = f'"after" in .kl.toml names {name}, which has no root module'
-            found += filter(self._selected.__contains__, named)
-        return [other for other in dict.fromkeys(found) if other is not root]
-
-    def _sort(self) -> None:
-        while True:
-            try:
-                ordered = list(TopologicalSorter(self.follows).static_order())
-                break
-            except CycleError as exc:
-                cycle: list[DiscoveredRoot] = exc.args[1]
-                for root in cycle:
-                    self.follows[root] = []
-                    self.errors[root] = (
-                        f"it is in a cycle: {' -> '.join(each.name for each in cycle)}; remove a"
-                        " dependency, or leave out one root module with -exclude"
-                    )
-        self.late: set[DiscoveredRoot] = set()
-        depth: dict[DiscoveredRoot, int] = {}
-        for root in ordered:
-            depth[root] = max((depth[other] + 1 for other in self.follows[root]), default=0)
-            if root.has_unknown_reads or not self.late.isdisjoint(self.follows[root]):
-                self.late.add(root)
-        self.roots.sort(key=lambda root: (root in self.late, depth[root]))
-
     def _lost(
         self, recorded: dict[StateUrl, str], discovered: Sequence[DiscoveredRoot]
     ) -> list[str]:
@@ -208,10 +173,6 @@ class Repository:
             and directory not in unknown
             and PurePosixPath(directory).is_relative_to(top)
         ]
-
-
-def _exists(path: Path) -> bool:
-    return path.is_dir() or Path(str(path).rpartition(":")[0] or path).is_dir()
 
 
 def _matches(name: str, patterns: Sequence[str]) -> bool:

@@ -94,12 +94,22 @@ class Servers:
         rows = self._call_batched("state_heads", wanted, arguments)
         return [r if isinstance(r, KilolockError) else msgspec.convert(r, StateHead) for r in rows]
 
-    def match(self, wanted: Sequence[Wanted], digests: Sequence[str]) -> list[bool]:
-        """Return for each digest whether its state has a matching root receipt."""
+    def match(self, digests: Mapping[DiscoveredRoot, list[str]]) -> set[tuple[DiscoveredRoot, str]]:
+        """Return the digests for which a root's state has a receipt, each with its root."""
+        pairs = [(root, digest) for root in digests for digest in digests[root]]
+        wanted = [(root, root.address) for root, _ in pairs if root.address]
         rows = self._call_batched(
-            "match_root_receipts", wanted, lambda ns: {"digests": [digests[n] for n in ns]}
+            "match_root_receipts", wanted, lambda ns: {"digests": [pairs[n][1] for n in ns]}
         )
-        return [row is True for row in rows]
+        return {pair for pair, row in zip(pairs, rows, strict=True) if row is True}
+
+    def recorded_reads(self, wanted: Sequence[Wanted]) -> list[dict[str, str]]:
+        """Return for each state the state that each of its data sources has read.
+
+        A failure counts as no record: the root's own plan then shows its reads.
+        """
+        rows = self._call_batched("recorded_reads", wanted, lambda _: {})
+        return [{} if isinstance(row, KilolockError) else row["reads"] for row in rows]
 
     def siblings(self, roots: Iterable[DiscoveredRoot]) -> tuple[str, dict[StateUrl, str]]:
         """Return the repository's ID, and the recorded directory of each of its states."""

@@ -8,6 +8,7 @@ import click
 
 from cli.output import print_table, shorten
 from cli.planning.summary import HEADER, code
+from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import RootOutcome, Status
 from cli.roots.root import DiscoveredRoot
@@ -65,13 +66,13 @@ def notes(
             f"the order is unknown for {shorten(unknown)}: kl cannot determine which states their"
             " terraform_remote_state blocks read"
         )
-    if relying := [r for r in survey.relying if outcomes[r].status is Status.SKIPPED]:
-        found.append(f"{count(len(relying), 'root module')} skipped by relying on assume_unchanged")
-    if gaining := [root for root, outcome in outcomes.items() if outcome.could_skip]:
-        types = sorted({name for root in gaining for name in survey.inputs[root].unassumed})
+    skipped = (root for root, outcome in outcomes.items() if outcome.status is Status.SKIPPED)
+    for setting, number in Counter(filter(None, map(survey.setting_of, skipped))).items():
+        found.append(f"{count(number, 'root module')} skipped by relying on {setting}")
+    if gaining := sum(outcome.could_skip for outcome in outcomes.values()):
         found.append(
-            f"{count(len(gaining), 'root module')} could be skipped if assume_unchanged in .kl.toml"
-            f" listed their data sources{': ' * bool(types)}{shorten(types)}"
+            f"{count(gaining, 'root module')} could be skipped with skip_unedited = true in"
+            " .kl.toml"
         )
     return found
 
@@ -123,19 +124,21 @@ def _section(root: DiscoveredRoot, outcome: RootOutcome, room: int) -> Iterator[
         yield f"| | and {more:,} more | |"
 
 
-def describe(repository: Repository, survey: Survey) -> list[dict[str, Any]]:
+def describe(repository: Repository, order: Order, survey: Survey) -> list[dict[str, Any]]:
     """Return the rows of `-list`. A root can run after all roots of lower levels."""
     found: dict[DiscoveredRoot, dict[str, Any]] = {}
     known = 0  # the number of levels with roots whose order is known
     for root in repository.roots:
-        follows, reason = repository.follows[root], survey.reasons[root]
+        follows, reason = order.follows[root], survey.reasons[root]
         action = "error" if root in repository.errors else "plan" if reason else "skip"
         active = [other.name for other in follows if found[other]["action"] != "skip"]
+        active += [other.name for other in order.cycles[root] if survey.reasons[other]]
+        setting = survey.setting_of(root)
         if action == "skip" and active:
             action, reason = "maybe", f"it depends on {shorten(active)}, which may change"
-        first = known if root in repository.late else 0
+        first = known if root in order.late else 0
         level = max([first, *(found[other]["level"] + 1 for other in follows)])
-        if root not in repository.late:
+        if root not in order.late:
             known = max(known, level + 1)
         address = root.address
         found[root] = {
@@ -149,7 +152,7 @@ def describe(repository: Repository, survey: Survey) -> list[dict[str, Any]]:
             "action": action,
             "reason": repository.errors.get(root)
             or reason
-            or "unchanged" + ", by assume_unchanged" * (root in survey.relying),
+            or (f"unchanged, by {setting}" if setting else "unchanged"),
         }
     return list(found.values())
 

@@ -1,17 +1,27 @@
 """Decide whether `-recursive` skips, plans, previews or applies each root module."""
 
-from collections.abc import Iterator
 from dataclasses import replace
+from typing import Final
 
+from cli.configuration.addresses import Node
+from cli.configuration.state_reads import StateRead
 from cli.output import shorten
 from cli.planning.request import Request
+from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import RootOutcome, Status
+from cli.roots.reviewing.lookups import find_changing
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.jobs import Work
 from cli.roots.running.work import Job, PreviewSource
+from cli.roots.skipping.receipts import Basis
 from cli.roots.skipping.survey import Survey
-from pyengine.state_url import StateUrl
+
+_UNFINISHED: Final = {
+    Status.FAILED: "failed",
+    Status.WAITING: "is waiting",
+    Status.NOT_RUN: "was not run",
+}
 
 
 class Planning:
@@ -22,101 +32,120 @@ class Planning:
     ) -> None:
         self.repository, self._request = repository, request
         self._verify, self._auto_approve = verify, auto_approve
+        self._is_apply = request.command == "apply"
+        self.order = Order(repository)
         self.survey = Survey(repository, changed=not request.full)
         self.outcomes: dict[DiscoveredRoot, RootOutcome] = {}
-        self._ended_before: dict[DiscoveredRoot, int] = {}
 
-    def decide(self, root: DiscoveredRoot) -> RootOutcome | Work:
-        """Return the outcome of a root that Terraform need not or cannot plan, or else its job."""
-        is_apply = self._request.command == "apply"
-        before = self.repository.follows[root] if is_apply else self._upstream(root)
+    def decide(self, root: DiscoveredRoot) -> RootOutcome | Work | None:
+        """Return a root's job, or its outcome if it needs none. None: its turn has not come."""
+        if not self._is_ready(root):
+            return None
+        before = self.order.follows[root] if self._is_apply else self.order.upstream(root)
         if unfinished := [each for each in before if self.outcomes[each].status.is_unfinished]:
-            status = Status.NOT_RUN if is_apply else Status.WAITING
+            status = Status.NOT_RUN if self._is_apply else Status.WAITING
             return RootOutcome(status, self._name_unfinished(unfinished))
-        self._ended_before[root] = len(self.outcomes)
-        applied = [each.name for each in before if self.outcomes[each].status is Status.APPLIED]
-        if applied:
-            self.survey.judge_again(root)
-        reason, sources = self.survey.reasons[root], {} if is_apply else self._sources(root)
-        if certain := [w.name for s in sources.values() if s.is_certain for w in s.writers]:
-            reason = f"it reads planned outputs of {shorten(sorted(set(certain)))}"
-        elif applied and root in self.survey.relying:
-            reason = f"its data sources may be affected by the apply of {shorten(applied)}"
-        elif reason is None and not self._verify:
+        sources = {} if self._is_apply else self._preview_sources(root)
+        reason = self._find_reason(root, sources)
+        if reason is None and not self._verify:
             return RootOutcome(Status.SKIPPED)
         request = replace(self._request, flags=[*root.flags, *self._request.flags])
-        job = Job(root, self.repository, self.survey, request, reason, self.outcomes)
-        if is_apply:
+        job = Job(
+            root, self.repository, self.order, self.survey, request, reason, self.outcomes, sources
+        )
+        if self._is_apply:
             return lambda confirm: job.apply(None if self._auto_approve else confirm)
-        return lambda _: job.plan(sources, verify=self._verify)
+        return lambda _: job.plan(verify=self._verify)
 
-    def check_reads(self) -> None:
-        """Mark a root as waiting if Terraform read a changing state that kl did not expect."""
-        is_apply = self._request.command == "apply"
-        position = {root: number for number, root in enumerate(self.outcomes)}
-        has_changed = True
-        while has_changed:  # a root that now waits may have readers
-            has_changed = False
-            for root, outcome in self.outcomes.items():
-                if outcome.status.is_unfinished:
-                    continue
-                missed = self._missed(root, position) if is_apply else self._unaccounted(root)
-                if names := sorted({other.name for other in missed}):
-                    advice = "; apply again" if is_apply else ""
-                    outcome.status, has_changed = Status.WAITING, True
-                    outcome.detail = (
-                        f"it was planned on the stored outputs of {shorten(names)}, which"
-                        f" {'changed later' if is_apply else 'may change'}{advice}"
-                    )
+    def conclude(self, root: DiscoveredRoot) -> None:
+        """Run a root again if it started too early, and judge a cycle that has ended with it."""
+        if early_reads := self.outcomes[root].early_reads:
+            del self.outcomes[root]
+            self.order.learn(root, early_reads)
+            return
+        cycle = self.order.cycles[root]
+        if len(cycle) > 1 and all(member in self.outcomes for member in cycle):
+            self._mark_cycle(cycle)
 
-    def _missed(
-        self, root: DiscoveredRoot, position: dict[DiscoveredRoot, int]
-    ) -> Iterator[DiscoveredRoot]:
-        for _, url in self.outcomes[root].urls:
-            for other in self.repository.writers(StateUrl.parse(url)):
-                has_new = bool(self.outcomes[other].outputs) and other is not root
-                if has_new and position[other] >= self._ended_before[root]:
-                    yield other
+    def _is_ready(self, root: DiscoveredRoot) -> bool:
+        order, roots = self.order, self.repository.roots
+        before = list(order.follows[root])
+        if root in order.late:
+            before += roots[: len(roots) - len(order.late)]
+        if self._is_apply and len(order.cycles[root]) > 1:  # each sees the earlier ones' outputs
+            before += [other for other in roots[: roots.index(root)] if other in order.cycles[root]]
+        return all(other in self.outcomes for other in reversed(before))
 
-    def _unaccounted(self, root: DiscoveredRoot) -> Iterator[DiscoveredRoot]:
-        yield from (o for o in self._upstream(root) if self.outcomes[o].status.is_unfinished)
-        for url in root.unexpected(self.outcomes[root].urls):
-            for other in self.repository.writers(StateUrl.parse(url)):
-                found = self.outcomes[other]
-                if other is not root and (found.outputs or found.status.is_unfinished):
-                    yield other
+    def _find_reason(self, root: DiscoveredRoot, sources: dict[str, PreviewSource]) -> str | None:
+        """Return why a root must be planned, or None."""
+        if certain := {w.name for s in sources.values() if s.is_certain for w in s.writers}:
+            return f"it reads planned outputs of {shorten(sorted(certain))}"
+        # Even an empty plan takes time, in which a colleague may have applied that root.
+        ended = (self.outcomes.get(writer) for _, writer in self.order.sources(root))
+        if any(outcome and outcome.status is not Status.SKIPPED for outcome in ended):
+            self.survey.judge_again(root)
+        basis = self.survey.bases.get(root, Basis.EXACT)
+        if basis.has_data_sources and (changing := find_changing(root, self.order, self.outcomes)):
+            return f"its data sources may see the changes of {shorten(changing)}"
+        return self.survey.reasons[root]
 
-    def _upstream(self, root: DiscoveredRoot) -> list[DiscoveredRoot]:
-        found = (w for read in root.reads for w in self.repository.writers(read.address))
-        return [other for other in dict.fromkeys(found) if other is not root]
-
-    def _sources(self, root: DiscoveredRoot) -> dict[str, PreviewSource]:
+    def _preview_sources(self, root: DiscoveredRoot) -> dict[str, PreviewSource]:
         """Return by URL the states whose planned outputs a root reads, or may read."""
-        repository, found = self.repository, {}
-        for other, outcome in self.outcomes.items() if root.has_unknown_reads else ():
-            if outcome.status is Status.CHANGED and outcome.outputs:
-                found[other.url] = self._source(root, other.url, is_certain=False)
-        for read in root.reads:
-            for other in repository.writers(read.address):
-                if other is not root and self.outcomes[other].status is Status.CHANGED:
-                    changed = self.outcomes[other].outputs.keys()
-                    used = changed if read.outputs is None else changed & read.outputs
-                    if used or not repository.heads[other].version_no:
-                        found[read.url] = self._source(root, read.url, is_certain=True)
+        possible = list(self.order.recorded.get(root, ()))
+        if root.has_unknown_reads:
+            possible += [StateRead(Node(""), other.url) for other in self.outcomes if other.address]
+        found = {}
+        for reads, is_certain in ((possible, False), (self.order.reads[root], True)):
+            for read in reads:
+                writers = [
+                    writer
+                    for writer in self.repository.writers(read.address)
+                    if writer in self.outcomes and self._is_previewed_on(root, writer)
+                ]
+                if read.address and any(self._will_change(w, read.outputs) for w in writers):
+                    found[read.url] = PreviewSource(read.address, writers, is_certain)
         return found
 
-    def _source(self, root: DiscoveredRoot, url: str, *, is_certain: bool) -> PreviewSource:
-        address = StateUrl.parse(url)
-        assert address is not None
-        writers = [
-            w for w in self.repository.writers(address) if w is not root and w in self.outcomes
+    def _is_previewed_on(self, root: DiscoveredRoot, writer: DiscoveredRoot) -> bool:
+        return writer not in self.order.cycles[root] or writer in self.order.follows[root]
+
+    def _will_change(self, writer: DiscoveredRoot, used: set[str] | None) -> bool:
+        """Return whether a root's plan creates its state, or changes one of the used outputs."""
+        outcome = self.outcomes[writer]
+        if outcome.status is Status.CHANGED and not self.repository.heads[writer].version_no:
+            return True
+        return any(used is None or name in used for name in outcome.outputs)
+
+    def _mark_cycle(self, cycle: tuple[DiscoveredRoot, ...]) -> None:
+        """The roots of a cycle read stored outputs, which is exact unless one of those changes."""
+        ended = [root for root in self.outcomes if root in cycle]
+
+        def is_outdated(root: DiscoveredRoot, read: StateRead, writer: DiscoveredRoot) -> bool:
+            if self._is_previewed_on(root, writer):
+                return False
+            if self._is_apply and ended.index(writer) < ended.index(root):
+                return False
+            is_unfinished = self.outcomes[writer].status.is_unfinished
+            return is_unfinished or self._will_change(writer, read.outputs)
+
+        outdated = [
+            (root, writer)
+            for root in cycle
+            for read, writer in self.order.sources(root)
+            if is_outdated(root, read, writer)
         ]
-        return PreviewSource(address, writers, is_certain)
+        names = shorten(sorted({writer.name for _, writer in outdated}))
+        if self._is_apply:
+            marked = {root for root, _ in outdated}
+            detail = f"it is in a cycle, and the outputs of {names} changed later; apply again"
+        else:
+            marked = set(cycle) if outdated else set()
+            detail = f"it is in a cycle, in which the outputs of {names} may change"
+        for root in marked:
+            if not self.outcomes[root].status.is_unfinished:
+                self.outcomes[root] = replace(
+                    self.outcomes[root], status=Status.WAITING, detail=detail
+                )
 
     def _name_unfinished(self, roots: list[DiscoveredRoot]) -> str:
-        phrases = {
-            Status.FAILED: "failed",
-            Status.WAITING: "is waiting",
-            Status.NOT_RUN: "was not run",
-        }
-        return shorten([f"{root.name} {phrases[self.outcomes[root].status]}" for root in roots])
+        return shorten([f"{root.name} {_UNFINISHED[self.outcomes[root].status]}" for root in roots])

@@ -1,16 +1,14 @@
-"""Run the root modules in dependency order, several at a time."""
+"""Run the root modules of a repository, several at a time."""
 
-from collections import deque
 from collections.abc import Callable
-from graphlib import TopologicalSorter
 
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import RootOutcome, Status
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.jobs import Jobs, Work
 
-# Returns the outcome of a root that needs no process, or else the work for one.
-Decide = Callable[[DiscoveredRoot], RootOutcome | Work]
+# Returns the outcome of a root that needs no process, the work for one, or None if it must wait.
+Decide = Callable[[DiscoveredRoot], RootOutcome | Work | None]
 
 
 def run_roots(
@@ -21,56 +19,42 @@ def run_roots(
     *,
     most_jobs: int,
     fail_fast: bool,
+    on_end: Callable[[DiscoveredRoot], None] = lambda _: None,
 ) -> None:
-    """Fill `outcomes`, in the order in which roots end."""
-    # None stands for all roots whose order is known. The others wait for them.
-    graph: dict[DiscoveredRoot | None, list[DiscoveredRoot | None]] = {
-        root: [*repository.follows[root], *[None] * (root in repository.late)]
-        for root in repository.roots
-    }
-    graph[None] = [root for root in repository.roots if root not in repository.late]
-    sorter = TopologicalSorter(graph)
-    sorter.prepare()
-    ready: deque[tuple[DiscoveredRoot, Work]] = deque()
-    has_failed = any(root in repository.errors for root in repository.roots)
+    """Fill `outcomes`, in the order in which roots end. on_end: may remove one to run it again."""
+    roots = repository.roots
 
     def end(root: DiscoveredRoot, outcome: RootOutcome) -> None:
-        nonlocal has_failed
         outcomes[root] = outcome
-        has_failed |= outcome.status is Status.FAILED
-        sorter.done(root)
+        on_end(root)
+
+    def start(root: DiscoveredRoot) -> None:
+        error = repository.errors.get(root)
+        step = RootOutcome(Status.FAILED, error) if error else decide(root)
+        if isinstance(step, RootOutcome):
+            end(root, step)
+        elif step and (jobs.is_interrupted or (fail_fast and _has_failed(repository, outcomes))):
+            cause = "kl was interrupted" if jobs.is_interrupted else "stopped by -fail-fast"
+            end(root, RootOutcome(Status.NOT_RUN, cause))
+        elif step:
+            number = len(outcomes) + len(jobs.running) + 1
+            jobs.start(root, f"{root.name} ({number} of {len(roots)})", step)
 
     with jobs.handling_signals():
-        while sorter.is_active():
-            found = sorter.get_ready()
-            for root in found:
-                if root is None:
-                    sorter.done(None)
-                    continue
-                error = repository.errors.get(root)
-                step = RootOutcome(Status.FAILED, error) if error else decide(root)
-                if isinstance(step, RootOutcome):
-                    end(root, step)
-                else:
-                    ready.append((root, step))
-            is_stopped = jobs.is_interrupted or (fail_fast and has_failed)
-            if ready and is_stopped:
-                cause = "kl was interrupted" if jobs.is_interrupted else "stopped by -fail-fast"
-                end(ready.popleft()[0], RootOutcome(Status.NOT_RUN, cause))
-            elif len(jobs.running) < most_jobs and (job := _take_next(ready, jobs.running)):
-                number = len(outcomes) + len(jobs.running) + 1
-                jobs.start(job[0], f"{job[0].name} ({number} of {len(repository.roots)})", job[1])
-            elif not found:
-                for root, outcome in jobs.wait():
-                    end(root, outcome)
+        while len(outcomes) < len(roots):
+            for root in roots:
+                if root not in outcomes and _has_room(root, jobs.running, most_jobs):
+                    start(root)
+            for root, outcome in jobs.wait() if jobs.running else ():
+                end(root, outcome)
 
 
-def _take_next(
-    ready: deque[tuple[DiscoveredRoot, Work]], running: list[DiscoveredRoot]
-) -> tuple[DiscoveredRoot, Work] | None:
+def _has_failed(repository: Repository, outcomes: dict[DiscoveredRoot, RootOutcome]) -> bool:
+    return any(root in repository.errors for root in repository.roots) or any(
+        outcome.status is Status.FAILED for outcome in outcomes.values()
+    )
+
+
+def _has_room(root: DiscoveredRoot, running: list[DiscoveredRoot], most_jobs: int) -> bool:
     """The states of one directory share its lock file, its generated files and errored.tfstate."""
-    busy = {root.directory for root in running}
-    found = next((job for job in ready if job[0].directory not in busy), None)
-    if found:
-        ready.remove(found)
-    return found
+    return len(running) < most_jobs and all(each.directory != root.directory for each in running)

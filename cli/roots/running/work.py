@@ -1,15 +1,14 @@
 """Plan, preview or apply one root module. This runs in the root's own process."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from cli.applying.scope import apply_request
-from cli.configuration.checkout import Checkout
+from cli.configuration.addresses import Node
 from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.items import FallbackError
-from cli.configuration.state_reads import reading_blocks
-from cli.configuration.variables import Variables
+from cli.configuration.state_reads import find_reads, reading_blocks
 from cli.output import RoutineNotice, print_notice, print_output, shorten
 from cli.planning import summary
 from cli.planning.changed.strategy import ChangedScope
@@ -21,6 +20,7 @@ from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Round
 from cli.planning.state_reads import planned_urls
+from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.finding.servers import recorded_path
 from cli.roots.outcome import RootOutcome, Status
@@ -30,7 +30,7 @@ from cli.roots.root import DiscoveredRoot
 from cli.roots.running import initialization
 from cli.roots.running.jobs import Confirm
 from cli.roots.running.opening import open_root
-from cli.roots.skipping import inputs as skipping
+from cli.roots.skipping.receipts import NoReceiptError, receipts_for
 from cli.roots.skipping.survey import Survey
 from pyengine.errors import KilolockError
 from pyengine.state_url import StateUrl
@@ -46,82 +46,107 @@ class PreviewSource:
     is_certain: bool
 
 
+class _TooEarlyError(Exception):
+    """writers: the name of the root behind each unexpected read."""
+
+    def __init__(self, writers: Mapping[tuple[Node, str], str]) -> None:
+        super().__init__()
+        self.writers = writers
+
+
 @dataclass(frozen=True)
 class Job:
     """reason: why the root is planned; None if only -verify does. outcomes: of earlier roots."""
 
     root: DiscoveredRoot
     repository: Repository
+    order: Order
     survey: Survey
     request: Request
     reason: str | None
     outcomes: Mapping[DiscoveredRoot, RootOutcome]
+    sources: Mapping[str, PreviewSource]
 
-    def plan(self, sources: Mapping[str, PreviewSource], *, verify: bool) -> RootOutcome:
+    def plan(self, *, verify: bool) -> RootOutcome:
         """Plan the root, against the planned outputs of `sources` if it reads them."""
-        with self._opened() as module:
-            try:
-                if sources and (previewed := self._preview(module, sources)):
-                    return previewed
-            except PlanFailedError as exc:
-                self._print_preview(exc.output)
-                if isinstance(exc, UnknownValueError):
-                    return RootOutcome(
-                        Status.WAITING,
-                        f"it needs a value that is known only after the apply of {_names(sources)}",
-                    )
-                return self._failed(f"the plan failed on the planned outputs of {_names(sources)}")
-            planned = None
-            try:
-                planned = plan_request(Planner(module), self.request, _no_input)
-                if verify and not planned.strategy.verify(planned.last):
-                    return self._failed("the plan differs from the full plan")
-            except PlanFailedError as exc:
-                print_output(exc.output if planned else b"")
-                self._end_skipping(module)
-                return self._failed("the plan failed")
-            outcome = self._conclude(module, planned)
-            if planned.objection:
-                outcome.notices.insert(0, f"kl apply would stop: {planned.objection}")
-                print_notice(outcome.notices[0])
-            return outcome
+        return self._in_root(lambda module: self._plan(module, verify=verify))
 
     def apply(self, confirm: Confirm | None) -> RootOutcome:
         """Plan and apply the root. confirm: None approves any plan."""
-        refusal = None
+        return self._in_root(lambda module: self._apply(module, confirm))
 
-        def approve(planned: Planned) -> bool:
-            nonlocal refusal
-            if unfinished := self._unfinished_upstream(module, planned.last):
-                refusal = f"it reads {shorten(unfinished)}, which did not finish"
-            elif planned.last.has_changes and confirm and not confirm():
-                refusal = "the plan was not approved"
-            return refusal is None
-
-        with self._opened() as module:
-            code, planned = apply_request(
-                module, self.request, _no_input, approve, is_attended=confirm is not None
-            )
-            if refusal or code:
-                self._end_skipping(module)
-            if refusal:
-                return RootOutcome(Status.NOT_RUN, refusal)
-            if planned is None or code:
-                return self._failed(f"the {'apply' if planned else 'plan'} failed")
-            outcome = self._conclude(module, planned)
-            if planned.last.needs_apply:
-                outcome.status = Status.APPLIED
-            return outcome
-
-    @contextmanager
-    def _opened(self) -> Iterator[RootModule]:
+    def _in_root(self, work: Callable[[RootModule], RootOutcome]) -> RootOutcome:
         if self.request.explain:
             print_notice(f"planned, because {self.reason or '-verify plans every root module'}")
         module = open_root(self.root, self.repository, self.request.flags)
         try:
-            yield module
+            assert self.root.checkout is not None
+            if self.root.checkout.remote:  # init has just downloaded their files
+                reads = find_reads(module.configuration, self.root.checkout.variables)
+                self._require_order({(read.node, read.url) for read in reads if read.address})
+            return work(module)
+        except _TooEarlyError as exc:
+            names = shorten(sorted(set(exc.writers.values())))
+            print_notice(f"it also reads {names}, so it is planned again in that order")
+            return RootOutcome(Status.NOT_RUN, early_reads=set(exc.writers))
         finally:
             module.runs.close()
+
+    def _plan(self, module: RootModule, *, verify: bool) -> RootOutcome:
+        sources = self.sources
+        try:
+            if sources and (previewed := self._preview(module, sources)):
+                return previewed
+        except PlanFailedError as exc:
+            self._print_preview(exc.output)
+            if isinstance(exc, UnknownValueError):
+                return RootOutcome(
+                    Status.WAITING,
+                    f"it needs a value that is known only after the apply of {_names(sources)}",
+                )
+            return self._failed(f"the plan failed on the planned outputs of {_names(sources)}")
+        planned = None
+        try:
+            planned = plan_request(Planner(module), self.request, _no_input)
+            self._require_order(planned_urls(module.configuration, planned.last.plan))
+            if verify and not planned.strategy.verify(planned.last):
+                self._end_skipping(module)
+                return self._failed("the plan differs from the full plan")
+        except PlanFailedError as exc:
+            print_output(exc.output if planned else b"")
+            self._end_skipping(module)
+            return self._failed("the plan failed")
+        outcome = self._conclude(module, planned)
+        if planned.objection:
+            outcome.notices.insert(0, f"kl apply would stop: {planned.objection}")
+            print_notice(outcome.notices[0])
+        return outcome
+
+    def _apply(self, module: RootModule, confirm: Confirm | None) -> RootOutcome:
+        refusal = None
+
+        def approve(planned: Planned) -> bool:
+            nonlocal refusal
+            self._require_order(planned_urls(module.configuration, planned.last.plan))
+            if planned.last.has_changes and confirm and not confirm():
+                refusal = "the plan was not approved"
+            return refusal is None
+
+        code, planned = apply_request(
+            module, self.request, _no_input, approve, is_attended=confirm is not None
+        )
+        if refusal or code:
+            self._end_skipping(module)
+        if refusal:
+            return RootOutcome(Status.NOT_RUN, refusal)
+        if planned is None or code:
+            return self._failed(f"the {'apply' if planned else 'plan'} failed")
+        if not planned.last.needs_apply:
+            self._require_order(planned_urls(module.configuration, planned.last.plan))
+        outcome = self._conclude(module, planned)
+        if planned.last.needs_apply:
+            outcome.status = Status.APPLIED
+        return outcome
 
     def _failed(self, detail: str) -> RootOutcome:
         initialization.forget(self.root)
@@ -130,17 +155,27 @@ class Job:
     def _end_skipping(self, module: RootModule) -> None:
         """Drop a receipt that still matches, or the next run would call the root unchanged."""
         if self.survey.reasons[self.root] is None:
-            with _unless("forbidden"):
+            with _bookkeeping("drop the receipt of this root module"):
                 module.state.call("drop_receipts", addresses=[])
 
-    def _unfinished_upstream(self, module: RootModule, last: Round) -> list[str]:
-        """Terraform may have read a state whose address kl could not evaluate."""
-        return [
-            other.name
-            for _, url in sorted(planned_urls(module.configuration, last.plan))
-            for other in self.repository.writers(StateUrl.parse(url))
-            if other in self.outcomes and self.outcomes[other].status.is_unfinished
-        ]
+    def _require_order(self, urls: set[tuple[Node, str]]) -> None:
+        """Raise if the root reads, unexpectedly, a root that has not ended or that changes it."""
+
+        def is_settled(writer: DiscoveredRoot, url: str) -> bool:
+            ended = self.outcomes.get(writer)
+            if ended is None or ended.status.is_unfinished:
+                return False
+            is_expected = writer in self.order.follows[self.root] and not ended.outputs
+            return ended.status is not Status.CHANGED or url in self.sources or is_expected
+
+        early = {
+            (node, url): writer.name
+            for node, url in urls - {(r.node, r.url) for r in self.order.reads[self.root]}
+            for writer in self.repository.writers(StateUrl.parse(url))
+            if writer is not self.root and not is_settled(writer, url)
+        }
+        if early:
+            raise _TooEarlyError(early)
 
     def _preview(
         self, module: RootModule, sources: Mapping[str, PreviewSource]
@@ -148,8 +183,9 @@ class Job:
         """Return None if the root turns out to read none of the planned outputs."""
         if not self.repository.heads[self.root].version_no:
             Orphans(module)  # raises if the state was deleted
+        reads = self.order.reads[self.root]
         others = {read.node for read in self.root.reads} - {
-            read.node for read in self.root.reads if read.url is UNKNOWN or read.url in sources
+            read.node for read in reads if read.url is UNKNOWN or read.url in sources
         }
         nodes = [node for node in reading_blocks(module.configuration) if node not in others]
         flags = [*self.request.flags, *([] if self.request.full else ["-refresh=false"])]
@@ -161,6 +197,7 @@ class Job:
             detail = f"it cannot be previewed on the outputs of {_names(sources)}: {reason}"
             print_notice(detail)
             return RootOutcome(Status.WAITING, detail) if is_certain else None
+        self._require_order(planned_urls(module.configuration, last.plan))
         if not (used or is_certain):
             return None
         self._print_preview(last.output)
@@ -198,75 +235,40 @@ class Job:
         assert isinstance(planned.strategy, ChangedScope)
         may_write = planned.strategy.outline.may_write and not module.state.has_slice_token
         if may_write:
-            place = recorded_path(root.directory, self.repository.top)
-            with _unless("state_not_found"):
+            with _bookkeeping("record the directory of this root module"):
                 module.state.call(
                     "record_root",
                     repository=self.repository.id,
-                    directory=place,
+                    directory=recorded_path(root.directory, self.repository.top),
                     slice=module.state.slice_name,
                 )
         if self.reason is None and planned.last.needs_apply:
             self._end_skipping(module)
             print_notice("verify: it has changes, although -changed would have skipped it")
-            if root not in self.survey.relying:
-                outcome.status, outcome.detail = (
-                    Status.FAILED,
-                    "-changed would have skipped changes",
-                )
             outcome.notices.insert(0, "-changed would have skipped these changes")
+            if not self.survey.setting_of(root):
+                outcome.status = Status.FAILED
+                outcome.detail = "-changed would have skipped changes"
         elif root in self.survey.inputs and not planned.last.needs_apply:
-            obstacle = self._record(module, planned.last, outcome, may_write=may_write)
-            if obstacle and self.request.explain and obstacle != self.reason:
-                print_notice(f"it will not be skipped next time, because {obstacle}")
+            with _bookkeeping("store the receipt of this root module"):
+                self._record(module, planned.last, outcome, may_write=may_write)
         return outcome
 
     def _record(
         self, module: RootModule, last: Round, outcome: RootOutcome, *, may_write: bool
-    ) -> str | None:
-        """Store the receipts of an empty plan. Return why that is not possible."""
-        root, repository, before = self.root, self.repository, self.survey.inputs[self.root]
-        checkout = Checkout(root.directory, self.request.flags)
-        variables = Variables(root.directory, self.request.flags)
-        after, whole = (
-            skipping.read_inputs(root, each, variables, module.binary, module.settings)
-            for each in (checkout, module.configuration)
-        )
-        if obstacle := (
-            after.obstacle
-            or whole.obstacle
-            or skipping.find_unusable_state(repository.heads[root])
-            or skipping.find_unseen_read(root, repository.upstream)
-            or skipping.find_hidden_input(checkout, after, module, whole, last.plan)
-        ):
-            return obstacle
-        if root.unexpected(outcome.urls):
-            return f"{module.binary.name} read a state that kl did not expect"
-        if whole.reason:
-            outcome.could_skip = True
-            return whole.reason
-        if not may_write:
-            return "this token cannot store receipts"
-        head = repository.unchanged_head(root)
-        if after.digest != before.digest or head is None:
-            return "a file or a state changed during the plan"
-        # A fresh checkout has the lock file without the checksums that init has added.
-        versions = [{name: pin[0] for name, pin in each.locked.items()} for each in (before, after)]
-        place = recorded_path(root.directory, repository.top)
-        receipts = [
-            {"address": f"root:{module.state.slice_name}:{number}", "digest": digest, "reads": []}
-            for inputs in [
-                after,
-                *[replace(after, locked=before.locked)] * (versions[0] == versions[1]),
-            ]
-            for number, digest in enumerate(
-                skipping.digests(root, place, inputs, head, repository.upstream)[
-                    : 3 + bool(whole.assumed)
-                ]
-            )
-        ]
-        module.state.call("record_receipts", version_no=head.version_no, receipts=receipts)
-        return None
+    ) -> None:
+        before, obstacle = self.survey.inputs[self.root], None
+        try:
+            version_no, found = receipts_for(self.root, self.repository, module, before, last.plan)
+        except NoReceiptError as exc:
+            obstacle, outcome.could_skip = str(exc), exc.needs_setting
+        else:
+            if may_write:
+                module.state.call("record_receipts", version_no=version_no, receipts=found)
+            else:
+                obstacle = "this token cannot store receipts"
+        if obstacle and self.request.explain and obstacle != self.reason:
+            print_notice(f"it will not be skipped next time, because {obstacle}")
 
 
 def _outcome(module: RootModule, last: Round) -> RootOutcome:
@@ -278,7 +280,7 @@ def _outcome(module: RootModule, last: Round) -> RootOutcome:
         ", ".join(parts) or "no resource changes",
         summary.change_rows(last),
         outputs=outputs,
-        urls=planned_urls(module.configuration, last.plan),
+        changes_objects=bool(last.plan.managed or last.plan.invocations),
     )
 
 
@@ -291,9 +293,10 @@ def _no_input(_name: str, _description: str, _is_secret: bool) -> None:
 
 
 @contextmanager
-def _unless(code: str) -> Iterator[None]:
+def _bookkeeping(task: str) -> Iterator[None]:
+    """A failure to keep records never fails a root."""
     try:
         yield
     except KilolockError as exc:
-        if exc.code != code:
-            raise
+        if exc.code not in ("forbidden", "state_not_found"):
+            print_notice(f"cannot {task}: {exc.message}")

@@ -1,0 +1,36 @@
+"""Hash the bytes of a root module's files, by relative path, so that any checkout agrees."""
+
+import hashlib
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from cli.configuration.checkout import Checkout
+from cli.configuration.named_files import content_digest
+
+# The files of either binary. `init` also reads test files, here and in the directory `tests`.
+_READ_BY_A_BINARY: Final = re.compile(
+    r"[^.].*\.(?:tf|tofu)(?:\.json|(?:test|mock|query)\.(?:hcl|json))?"
+)
+
+
+def files_digest(checkout: Checkout) -> bytes:
+    """Hash the configuration, the local modules and the variable files. Lock files are left out."""
+    found = {"tests": list(_files_in(checkout.directory / "tests", {}))}
+    for module in checkout.modules:
+        if module not in checkout.remote:
+            directory = checkout.module(module)
+            parsed = {file.name: file.digest for file in directory.files}
+            found[f"./{checkout.module_path(module)}"] = list(_files_in(directory.path, parsed))
+    encoded = msgspec.msgpack.encode([sorted(found.items()), checkout.variables.file_digests])
+    return hashlib.sha256(encoded).digest()
+
+
+def _files_in(directory: Path, parsed: dict[str, bytes]) -> Iterator[tuple[bytes, bytes | None]]:
+    for name in sorted(os.listdir(directory)) if directory.is_dir() else ():  # noqa: PTH208
+        if _READ_BY_A_BINARY.fullmatch(name):
+            yield os.fsencode(name), parsed.get(name) or content_digest(directory / name)

@@ -1,0 +1,130 @@
+"""Order the root modules by the states that they read, and by `after` in .kl.toml."""
+
+import os
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from graphlib import CycleError, TopologicalSorter
+from pathlib import Path
+
+from cli.configuration.addresses import Node, node_of
+from cli.configuration.state_reads import StateRead
+from cli.output import shorten
+from cli.roots.finding.repository import Repository
+from cli.roots.root import DiscoveredRoot
+from pyengine.state_url import StateUrl
+
+_Graph = Mapping[DiscoveredRoot, list[DiscoveredRoot]]
+
+
+class Order:
+    """Sorts the repository's roots. A root whose `after` is invalid gets an error.
+
+    reads: from each root's files, and from Terraform during this run. recorded: the server's
+    records of reads that the files do not show. follows: the roots that must end first. cycles: for
+    each root, all roots of its cycle of reads, or only itself. late: the roots whose order is
+    unknown, and those that follow them.
+    """
+
+    def __init__(self, repository: Repository) -> None:
+        self._repository = repository
+        self.reads = {root: list(root.reads) for root in repository.roots}
+        self.recorded = _read_records(repository)
+        self._after = _declared_order(repository)
+        self._sort()
+
+    def learn(self, root: DiscoveredRoot, urls: Iterable[tuple[Node, str]]) -> None:
+        """Add reads that Terraform has shown."""
+        self.reads[root] += [StateRead(node, url) for node, url in sorted(urls)]
+        self._sort()
+
+    def sources(self, root: DiscoveredRoot) -> Iterator[tuple[StateRead, DiscoveredRoot]]:
+        """Yield each read of a root with each other root that writes that state."""
+        for read in (*self.reads[root], *self.recorded.get(root, ())):
+            for writer in self._repository.writers(read.address):
+                if writer is not root:
+                    yield read, writer
+
+    def upstream(self, root: DiscoveredRoot) -> list[DiscoveredRoot]:
+        """Return the roots that a root reads, and that end before it starts."""
+        writers = {writer for _, writer in self.sources(root)}
+        return [other for other in self.follows[root] if other in writers]
+
+    def _sort(self) -> None:
+        roots = self._repository.roots
+        edges = {root: [w for _, w in self.sources(root)] + self._after[root] for root in roots}
+        self.cycles = _find_cycles(edges)
+        self.follows: dict[DiscoveredRoot, list[DiscoveredRoot]] = {}
+        for root in roots:
+            # The outcome of a root in a cycle is final only when the whole cycle has ended.
+            outside = (other for other in edges[root] if other not in self.cycles[root])
+            before = [member for other in outside for member in self.cycles[other]]
+            self.follows[root] = list(dict.fromkeys(before + self._after[root]))
+        self.late: set[DiscoveredRoot] = set()
+        depth: dict[DiscoveredRoot, int] = {}
+        for root in TopologicalSorter(self.follows).static_order():
+            depth[root] = max((depth[other] + 1 for other in self.follows[root]), default=0)
+            if root.has_unknown_reads or not self.late.isdisjoint(self.follows[root]):
+                self.late.add(root)
+        roots.sort(key=lambda root: (root in self.late, depth[root]))
+
+
+def _find_cycles(edges: _Graph) -> dict[DiscoveredRoot, tuple[DiscoveredRoot, ...]]:
+    """Return each root's strongly connected component, by merging cycles until none is left."""
+    groups: dict[DiscoveredRoot, tuple[DiscoveredRoot, ...]] = {root: (root,) for root in edges}
+    while True:
+        graph = defaultdict(set)
+        for root, others in edges.items():
+            graph[groups[root]].update({groups[other] for other in others} - {groups[root]})
+        try:
+            TopologicalSorter(graph).prepare()
+        except CycleError as exc:
+            members = {root for group in exc.args[1] for root in group}
+            groups |= dict.fromkeys(members, tuple(sorted(members, key=lambda root: root.name)))
+        else:
+            return groups
+
+
+def _read_records(repository: Repository) -> dict[DiscoveredRoot, list[StateRead]]:
+    """Return the recorded reads that the files can neither show nor contradict."""
+    wanted = [
+        (root, root.address)
+        for root in repository.heads
+        if root.address and root.checkout and (root.checkout.remote or root.has_unknown_reads)
+    ]
+    found: dict[DiscoveredRoot, list[StateRead]] = defaultdict(list)
+    for (root, own), record in zip(wanted, repository.servers.recorded_reads(wanted), strict=True):
+        for address, state in record.items():
+            if root.hides_address_of(node := node_of(address)):
+                writers = repository.writers(StateUrl(own.server, state))
+                found[root] += [StateRead(node, writer.url) for writer in writers]
+    return dict(found)
+
+
+def _declared_order(repository: Repository) -> _Graph:
+    """Return the selected roots that `after` names for each root."""
+    by_path = defaultdict(list)
+    if any(root.after for root in repository.roots):
+        for root in repository.discovered:
+            for path in root.paths():
+                by_path[path].append(root)
+    after: dict[DiscoveredRoot, list[DiscoveredRoot]] = {root: [] for root in repository.roots}
+    for root in repository.roots:
+        for path in root.after:
+            if not by_path[path] and (path.is_relative_to(repository.top) or not _exists(path)):
+                name = os.path.relpath(path, repository.top)
+                repository.errors[root] = (
+                    f'"after" in .kl.toml names {name}, which has no root module'
+                )
+            after[root] += [each for each in by_path[path] if each in after and each is not root]
+    for root, cycle in _find_cycles(after).items():
+        if len(cycle) > 1:
+            after[root] = []
+            names = shorten([each.name for each in cycle])
+            repository.errors[root] = (
+                f'"after" in .kl.toml forms a cycle of {names}; remove an entry'
+            )
+    return after
+
+
+def _exists(path: Path) -> bool:
+    return path.is_dir() or Path(str(path).rpartition(":")[0] or path).is_dir()

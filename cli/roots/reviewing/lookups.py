@@ -1,0 +1,42 @@
+"""Data sources look up objects, so they can see an upstream change that no output shows."""
+
+from collections.abc import Iterable, Mapping
+
+from cli.configuration.addresses import Node
+from cli.configuration.checkout import Checkout
+from cli.roots.finding.order import Order
+from cli.roots.outcome import RootOutcome
+from cli.roots.root import DiscoveredRoot
+
+
+def find_changing(
+    root: DiscoveredRoot, order: Order, outcomes: Mapping[DiscoveredRoot, RootOutcome]
+) -> list[str]:
+    """Return the names of the roots with changing objects that a root could look up.
+
+    These are the roots that it follows, and those whose outputs reach it through other roots.
+    """
+    changing = {other for other, outcome in outcomes.items() if outcome.changes_objects}
+    if not changing:
+        return []
+    found, seen = set(order.follows[root]), set()
+    todo = list(order.sources(root))
+    while todo:
+        read, writer = todo.pop()
+        found.add(writer)
+        for further, other in order.sources(writer):
+            step = (writer, further.node, other)
+            if step not in seen and _passes_on(writer.checkout, further.node, read.outputs):
+                seen.add(step)
+                todo.append((further, other))
+    return sorted(other.name for other in found & changing)
+
+
+def _passes_on(checkout: Checkout | None, node: Node, outputs: Iterable[str] | None) -> bool:
+    """Return whether one of a root's outputs may depend on a block."""
+    if checkout is None or node not in checkout:
+        return True
+    start = checkout.root("output") if outputs is None else map(Node.root_output, outputs)
+    needs = checkout.closure(start)
+    calls = {each.called_module for each in needs if each.kind == "module"}
+    return node in needs or not calls.isdisjoint(checkout.remote)

@@ -1,0 +1,95 @@
+"""The order of root modules follows the reads that Terraform shows, and allows cycles."""
+
+import shlex
+
+import pytest
+
+pytestmark = pytest.mark.slow
+
+
+def output_of(repository, service, name):
+    return service.backend(f"{repository.prefix}/{name}").get().json()["outputs"]["v"]["value"]
+
+
+def test_a_reader_in_a_downloaded_module_runs_after_its_upstream_root(repository, service):
+    repository.root("net", 'output "v" { value = "one" }')
+    repository.write(".source/main.tf", 'READ(net)\noutput "v" { value = O.net.v }')
+    call = f'module "m" {{ source = "{repository.top}/.source" }}'
+    repository.root("app", f'{call}\noutput "v" {{ value = "small ${{module.m.v}}" }}')
+    assert repository.listed()["app"]["after"] == []
+    done = repository.apply("-jobs=1")
+    assert done.runs["app"].count("plan") == 1
+    assert output_of(repository, service, "app") == "small one"
+
+    assert repository.listed()["app"]["after"] == ["net"]
+    repository.edit("net/main.tf", '"one"', "var.missing")
+    repository.edit("app/main.tf", "small", "large")
+    assert repository.apply("-jobs=1", 1).table["app"] == ("not run", "net failed")
+
+    repository.root("app", 'output "v" { value = 1 }')
+    assert repository.listed()["app"]["after"] == []
+
+
+def test_a_root_is_not_applied_before_one_that_only_its_plan_names(repository, service):
+    reader = (
+        'data "terraform_remote_state" "up" {\nbackend = "http"\n'
+        'config = { address = strrev(strrev("STATES/%s")) }\n}\noutput "v" { value = %s }'
+    )
+    repository.root("base", 'output "v" { value = "base" }')
+    repository.root("z", reader % ("base", '"one"'))
+    repository.apply()
+    repository.root("z", reader % ("base", '"two"'))
+    repository.root("a", reader % ("z", "O.up.v"))
+    assert repository.apply("-jobs=1").runs["a"].count("apply") == 1
+    assert output_of(repository, service, "a") == "two"
+
+
+def test_roots_that_read_each_other(repository):
+    own = 'output "v" { value = "%s" }\noutput "unread" { value = 1 }\n'
+    for name in ("east", "west"):
+        repository.root(name, own % name)
+    repository.apply()
+    for name, peer in (("east", "west"), ("west", "east")):
+        repository.root(name, own % name + f'READ({peer})\nR "a" {{ input = O.{peer}.v }}')
+    repository.root("app", 'READ(east)\nR "a" { input = O.east.v }')
+    repository.apply()
+    assert repository.kl("plan -recursive -detailed-exitcode").table == {}
+    assert repository.listed()["app"]["after"] == ["east", "west"]
+
+    repository.edit("west/main.tf", "value = 1", "value = 2")
+    assert repository.plan().results == {"west": "changes"}
+
+    repository.edit("west/main.tf", '= "west"', '= "moved"')
+    assert repository.plan().results == dict.fromkeys(["east", "west", "app"], "waiting")
+    done = repository.apply(code=1)
+    assert done.results == {"west": "applied", "east": "waiting", "app": "not run"}
+    assert repository.apply().results == {"east": "applied"}
+
+
+def test_a_cycle_of_declarations_is_an_error_except_for_a_refresh(repository):
+    table = '[[root]]\ndirectory = "{}"\nafter = ["{}"]\n'
+    for name in "ab":
+        repository.root(name)
+    repository.write(".kl.toml", table.format("a", "b") + table.format("b", "a"))
+    assert "forms a cycle of a, b" in repository.listed(code=1)["a"]["reason"]
+    repository.kl("refresh -recursive")
+
+
+def test_a_reader_is_judged_again_after_its_upstream_root_planned_empty(repository, service):
+    """A colleague applies the same change after kl has read the states, and before it plans."""
+    repository.root("net", 'output "v" { value = "one" }')
+    repository.root("app", 'READ(net)\noutput "v" { value = O.net.v }')
+    program = shlex.join(repository.terraform.program)
+    repository.settle()
+    repository.edit("net/main.tf", "one", "two")
+    wrapper = repository.terraform.folder / "colleague" / "terraform"
+    wrapper.parent.mkdir()
+    wrapper.write_text(
+        f'#!/bin/sh\ncase "$*" in *plan*) env -u TF_DATA_DIR {program} -chdir={repository.top}/net'
+        f' apply -auto-approve >/dev/null;; esac\nexec {program} "$@"\n'
+    )
+    wrapper.chmod(0o755)
+    client = repository.client(KL_IAC_BIN=str(wrapper))
+    printed = client("apply", "-recursive", "-changed", "-auto-approve")
+    assert "2 roots: 1 applied, 1 unchanged" in printed
+    assert output_of(repository, service, "app") == "two"
