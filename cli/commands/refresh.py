@@ -182,7 +182,7 @@ def _refresh_roots(
     outcomes = []
     for root, result in found.items():
         summary = RefreshSummary(root.name, error=str(result))
-        if root.address and not root.error:
+        if root.address and root not in repository.errors:
             settings = repository.servers.settings(root)
             if isinstance(result, str):  # the server may be the cause
                 settings = replace(settings, retry_max=0)
