@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.network_mirror import network_mirror
+from tests.support.terraform import programs
 
 pytestmark = pytest.mark.slow
 
@@ -123,3 +124,21 @@ def test_the_configured_cache_is_shared_and_never_overwritten(repository):
         assert (repository.top / "c/.terraform.lock.hcl").read_text() == lock_file
         assert f"{plugin.parent} differs" in done.out + done.err
         assert plugin.stat().st_size == 100_000
+
+
+@pytest.mark.opentofu
+@pytest.mark.parametrize("repository", ["tofu"] if "tofu" in programs() else [], indirect=True)
+def test_an_encrypted_plan_has_previews(repository):
+    encryption = """
+        key_provider "pbkdf2" "k" {
+          passphrase = "a passphrase for this test"
+          iterations = 200000
+        }
+        method "aes_gcm" "m" { keys = key_provider.pbkdf2.k }
+        plan { method = method.aes_gcm.m }
+    """
+    repository.root("net", 'R "a" {}\noutput "v" { value = { id = T.a.id, name = "main" } }')
+    repository.root("app", 'READ(net)\nR "a" { for_each = toset([O.net.v.name]) }')
+    done = repository.plan(TF_ENCRYPTION=encryption)
+    assert "show" in done.runs["net"]
+    assert done.table["app"] == ("changes", "1 to create (preview after net)")
