@@ -2,23 +2,26 @@
 
 import os
 import re
+import selectors
 import shutil
 import signal
 import subprocess
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, Final
 
 from cli.terraform.backend import is_recorded_by_tofu
+from cli.terraform.signals import STOP_SIGNALS, TerraformProcess, Witness
 from pyengine.errors import KilolockError
 from pyengine.provider.cli_config import read_cli_config
 from pyengine.settings import Settings
 
 _POLL_SECONDS: Final = 0.1
+_SAME_SIGNAL_SECONDS: Final = 0.5
 # A version manager selects the release for each directory from these files.
 _VERSION_FILES: Final = (
     *(".terraform-version", ".opentofu-version", ".tool-versions", ".tfswitchrc"),
@@ -110,40 +113,65 @@ class TerraformBinary:
     ) -> int:
         """Run a command for the configuration, or for its copy in another directory.
 
-        Returns the exit code. Ctrl-C and SIGTERM are left to the binary, which then stops cleanly.
-        It keeps running if the terminal is closed. watch: called repeatedly while the binary runs.
+        Returns the exit code. Each SIGINT or SIGTERM reaches the binary once, and no plan or apply
+        starts after one. The binary ignores SIGHUP, so it keeps running if the terminal is closed.
+        watch: called repeatedly while the binary runs.
         """
         directory = directory or self.directory
+        chdir = [] if directory == self.started_in else [f"-chdir={directory}"]
+        witness: Witness | None = None
 
         def note(number: int, _: object) -> None:
             self.interrupts.append(number)
-            if number == signal.SIGTERM:  # the terminal sends Ctrl-C to the binary itself
-                process.send_signal(number)
+            if witness and witness.must_forward():
+                process.send_signal(signal.SIGINT)
 
-        before = {
-            signal.SIGHUP: signal.signal(signal.SIGHUP, signal.SIG_IGN),  # the binary inherits it
-            signal.SIGINT: signal.signal(signal.SIGINT, note),
-        }
-        try:
-            process = subprocess.Popen(
-                [
-                    self.path,
-                    *([] if directory == self.started_in else [f"-chdir={directory}"]),
-                    *args,
-                ],
-                cwd=self.started_in,
-                env=self.environment(variables),
-                **options,
-            )
-            before[signal.SIGTERM] = signal.signal(signal.SIGTERM, note)
-            while watch and process.returncode is None:
-                with suppress(subprocess.TimeoutExpired):
-                    process.wait(_POLL_SECONDS)
-                watch(process)
-            return process.wait()
-        finally:
-            for number, handler in before.items():
-                signal.signal(number, handler)
+        with ExitStack() as stack:
+            for number in (signal.SIGHUP, *STOP_SIGNALS):
+                stack.callback(signal.signal, number, signal.getsignal(number))
+                signal.signal(number, note if number in STOP_SIGNALS else signal.SIG_IGN)
+            earlier = len(self.interrupts)
+            if earlier and args[0] in ("plan", "apply"):  # the previous run finished regardless
+                raise KeyboardInterrupt
+            ended, inherited = os.pipe()
+            stack.callback(os.close, ended)
+            try:
+                process = TerraformProcess(
+                    [self.path, *chdir, *args],
+                    cwd=self.started_in,
+                    env=self.environment(variables),
+                    pass_fds=[inherited, *options.pop("pass_fds", ())],
+                    **options,
+                )
+            finally:
+                os.close(inherited)
+            witness, while_starting = Witness(_SAME_SIGNAL_SECONDS), self.interrupts[earlier:]
+            try:
+                if while_starting:
+                    process.terminate()
+                while watch and process.returncode is None:
+                    with suppress(subprocess.TimeoutExpired):
+                        process.wait(_POLL_SECONDS)
+                    watch(process)
+                process.wait()
+            finally:
+                unused, witness = witness, None
+                unused.close()
+            if -process.returncode in STOP_SIGNALS:
+                self._wait_behind_wrapper(ended)
+            return process.returncode
+
+    def _wait_behind_wrapper(self, ended: int) -> None:
+        """A signal for the group ends a wrapper script at once, while Terraform is still saving.
+
+        ended: a pipe that closes with the last process of the run. A further signal ends the wait.
+        """
+        with selectors.DefaultSelector() as selector:
+            selector.register(ended, selectors.EVENT_READ)
+            selector.select(_SAME_SIGNAL_SECONDS)
+            seen = len(self.interrupts)
+            while len(self.interrupts) == seen and not selector.select(_POLL_SECONDS):
+                pass
 
     def output(
         self,

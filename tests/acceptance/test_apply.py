@@ -76,7 +76,8 @@ def go(kl: Terraform) -> None:
 
 def terraform_of(run: Running) -> psutil.Process:
     """Return the Terraform that a `kl` has started."""
-    (process,) = psutil.Process(run.process.pid).children()
+    children = psutil.Process(run.process.pid).children()
+    (process,) = (child for child in children if "apply" in child.cmdline())
     return process
 
 

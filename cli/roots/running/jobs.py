@@ -20,6 +20,7 @@ import click
 from cli.output import escaped, print_notice
 from cli.roots.outcome import RootOutcome, Status
 from cli.roots.root import DiscoveredRoot
+from cli.terraform.signals import STOP_SIGNALS, Witness
 from pyengine.errors import KilolockError
 
 # Prompts the user whether to apply the plan that was just printed.
@@ -27,6 +28,8 @@ Confirm = Callable[[], bool]
 Work = Callable[[Confirm], RootOutcome]
 
 _POLL_SECONDS: Final = 0.2
+# Short, because a job could start an apply meanwhile. Each job waits longer for its Terraform.
+_SAME_SIGNAL_SECONDS: Final = 0.05
 
 
 @dataclass
@@ -64,20 +67,22 @@ class Jobs:
 
     @contextmanager
     def handling_signals(self) -> Iterator[None]:
-        """Let the jobs stop cleanly. Forward SIGTERM; the terminal sends them Ctrl-C itself."""
+        """Let the jobs stop cleanly: each SIGINT or SIGTERM reaches each of them once."""
+        witness = Witness(_SAME_SIGNAL_SECONDS)
 
         def interrupt(number: int, _: object) -> None:
             self.is_interrupted = True
-            for job in self._jobs:
-                if number == signal.SIGTERM and not job.is_done:
-                    with suppress(ProcessLookupError):
-                        os.kill(job.pid, number)
+            if witness.must_forward():
+                self._forward(number)
             if self._is_prompting:
                 raise KeyboardInterrupt
 
-        before = {n: signal.signal(n, interrupt) for n in (signal.SIGINT, signal.SIGTERM)}
+        before = {number: signal.signal(number, interrupt) for number in STOP_SIGNALS}
         try:
             yield
+        except click.exceptions.Exit:  # a call to the server has handled a SIGTERM itself
+            interrupt(signal.SIGTERM, None)
+            raise
         finally:
             for job in self._jobs:  # only after an error in this process, such as a closed stdout
                 job.pipe.close()
@@ -86,15 +91,20 @@ class Jobs:
                     os.waitpid(job.pid, 0)
             for number, handler in before.items():
                 signal.signal(number, handler)
+            witness.close()
 
     def start(self, root: DiscoveredRoot, title: str, work: Work) -> None:
         """Start a process for a root."""
         ours, theirs = Pipe()
         output = tempfile.TemporaryFile()  # noqa: SIM115 - closed when the job ends
         sys.stdout.flush()
+        signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)  # until the child has its handlers
         if pid := os.fork():
             theirs.close()
             self._jobs.append(_Job(root, pid, ours, output, f"\n=== {escaped(title)}\n".encode()))
+            if self.is_interrupted or signal.sigpending() & STOP_SIGNALS:  # the child missed it
+                os.kill(pid, signal.SIGINT)
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
             return
         for pipe in (ours, *(job.pipe for job in self._jobs)):
             pipe.close()
@@ -121,6 +131,12 @@ class Jobs:
                     ended.append((job.root, outcome))
             self._print()
         return ended
+
+    def _forward(self, number: int) -> None:
+        for job in self._jobs:
+            if not job.is_done:
+                with suppress(ProcessLookupError):
+                    os.kill(job.pid, number)
 
     def _print(self) -> None:
         while self._jobs:
@@ -156,12 +172,13 @@ def _serve(work: Work, pipe: Connection, output: IO[bytes]) -> NoReturn:
         return bool(pipe.recv())
 
     try:
-        for number in (signal.SIGINT, signal.SIGTERM):
+        for number in STOP_SIGNALS:
             signal.signal(number, signal.default_int_handler)
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
         os.dup2(output.fileno(), 1)
         os.dup2(output.fileno(), 2)
         try:
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
             outcome = work(confirm)
         except (KilolockError, OSError) as exc:
             print_notice(str(exc))
