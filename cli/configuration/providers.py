@@ -11,7 +11,7 @@ from cli.configuration.addresses import Node, show
 from cli.configuration.arguments import read_arguments
 from cli.configuration.directory import File
 from cli.configuration.graph import Configuration
-from cli.configuration.items import OBJECTS
+from cli.configuration.items import OBJECTS, FallbackError
 from cli.configuration.json_syntax import JsonElement, JsonFile
 from cli.configuration.syntax import NativeElement, NativeFile, blank, edited
 
@@ -21,6 +21,9 @@ _ADDED: Final = "zz_kl_providers.tf.json"
 # Arguments for Terraform itself.
 _META: Final = frozenset({"alias", "version", "for_each", "//"})
 _PROVIDER_KINDS: Final = ("provider", "required", "meta", "passed")
+_APPLYING: Final = re.compile(rb"(?<![\w.-])(?:terraform|tofu)\s*\.\s*applying(?![\w-])")
+_AS_NULL: Final = re.compile(rb"(ephemeralasnull\s*\()\s*(var\.[\w-]+)\s*\)")
+_IN_INTERPOLATION: Final = re.compile(rb'(?<![$%])[$%]\{[^"{}]*\Z')
 
 
 def find_problem(configuration: Configuration, block: Node) -> str | None:
@@ -41,6 +44,7 @@ def add_resources(copy: Configuration, blocks: Mapping[str, Node]) -> dict[str, 
     """Write a resource for each block into a copy of a configuration.
 
     blocks: by the names of their resources. Returns their arguments in Terraform's JSON syntax.
+    Raises FallbackError if a value could differ from Terraform's.
     """
     found: dict[str, dict[str, Json]] = {}
     added: dict[str, dict[str, Json]] = {}
@@ -61,12 +65,46 @@ def add_resources(copy: Configuration, blocks: Mapping[str, Node]) -> dict[str, 
 def _elements(configuration: Configuration, node: Node) -> Iterator[NativeElement | JsonElement]:
     directory = configuration.module(node.module)
     for file in directory.files_of(node.key):
-        source = directory.sources[file.name]
+        source = _without_ephemeral_expressions(configuration, node.module, file)
         for item in file.items("provider"):
             if item.key == node.key and file.is_json:
                 yield from (e for e in JsonFile(source).elements() if e.start == item.start)
             elif item.key == node.key:
                 yield from NativeFile(source[item.start : item.end]).elements()
+
+
+def _without_ephemeral_expressions(copy: Configuration, module: str, file: File) -> bytes:
+    """Return a file in which `terraform.applying` and `ephemeralasnull` have their results.
+
+    The length of each expression stays the same, so the file's offsets remain valid.
+    """
+    source = copy.module(module).sources[file.name]
+    if b"applying" not in source and b"ephemeralasnull" not in source:
+        return source
+    native = None if file.is_json else NativeFile(source)
+    text = native.text if native else source
+
+    def is_code(start: int) -> bool:
+        return start in native.starts if native else bool(_IN_INTERPOLATION.search(text, 0, start))
+
+    edits = [
+        (*match.span(), b"false".ljust(len(match[0])))
+        for match in _APPLYING.finditer(text)
+        if is_code(match.start())
+    ]
+    for match in _AS_NULL.finditer(text):
+        declarations = copy.items(Node(module, match[2].decode()))
+        if is_code(match.start(2)) and any(item.fact("ephemeral") for item in declarations):
+            edits.append((*match.span(1), b"(true ? null :".ljust(len(match[1]))))
+    # Whether any other argument is ephemeral cannot be seen once the variables are ordinary.
+    if re.search(rb"ephemeralasnull\s*\(", edited(text, edits)) and _has_ephemeral_values(copy):
+        raise FallbackError("it needs ephemeralasnull of more than an ephemeral variable")
+    return edited(source, edits)
+
+
+def _has_ephemeral_values(copy: Configuration) -> bool:
+    sources = (source for each in copy.modules for source in copy.module(each).sources.values())
+    return any(re.search(rb"\b(?:ephemeral|applying)\b", source) for source in sources)
 
 
 def _simplify(copy: Configuration) -> None:
@@ -86,7 +124,8 @@ def _simplify(copy: Configuration) -> None:
             ranges = {(item.start, item.end) for item in unused}
             path = directory.path / file.name
             path.unlink()  # a file that was added meanwhile is a link to the real one
-            path.write_bytes(_rewrite(file, directory.sources[file.name], ranges))
+            source = _without_ephemeral_expressions(copy, module, file)
+            path.write_bytes(_rewrite(file, source, ranges))
 
 
 def _rewrite(file: File, source: bytes, removed: AbstractSet[tuple[int, int]]) -> bytes:
