@@ -10,7 +10,7 @@ does not matter:
   the shared one if it is idle, or else a new one.
 
 If a later call needs another destination, the router sends HTTP/2's GOAWAY instead of the call.
-gRPC then repeats that call on a new connection.
+gRPC then repeats that call on a new connection, or fails it if it is above 256 KiB.
 """
 
 import asyncio

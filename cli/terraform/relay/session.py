@@ -20,6 +20,7 @@ from cli.terraform.relay.router import Router
 from pyengine.provider.process import socket_directory
 
 _LOG: Final = logging.getLogger("kilolock.relay")
+_UNAVAILABLE: Final = re.compile(rb"Plugin did not respond|code\W+Unavailable")
 _OPEN_FILES: Final = 10_000  # each provider configuration takes about ten
 
 
@@ -53,6 +54,9 @@ class RelaySession:
                 return f"the error names {missing[0]}, which is not in the relay's schema"
         if self._served and re.search(rb"(?i)reattach", errors):  # as from inside a container
             return "Terraform cannot reach the relay's socket"
+        # gRPC does not repeat a call above 256 KiB that the router moves to another process.
+        if self.attached and _UNAVAILABLE.search(errors):
+            return "a call did not reach the plugin; it may be too large for the relay"
         return None
 
     @contextmanager
