@@ -18,6 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+import grpc
 from msgspec import Struct
 
 from pyengine.provider.errors import ProviderError
@@ -31,13 +32,20 @@ _SHORTEST_CERTIFICATE: Final = 50
 _LOG: Final = logging.getLogger("kilolock.provider")
 
 # $1 is the socket directory, $2 the plugin, $3 its input. $$ is the plugin's process ID, also in
-# the subshells, and the ID of its process group if it has its own.
+# the subshells, and the ID of its process group if it has its own. A stopped process starts no
+# further children, and keeps those that it has.
 _START: Final = """
+kill_tree() {
+    [ "$1" != "$watcher" ] && kill -STOP "$1" || return
+    for child in $(cat /proc/"$1"/task/*/children || pgrep -P "$1"); do kill_tree "$child"; done
+    kill -KILL "$1"
+}
 exec 3<&0
 ( (
     trap '' HUP INT TERM
     read -r _ <&3
-    kill -KILL $$
+    watcher=$(exec /bin/sh -c 'echo $PPID')
+    kill_tree $$
     rm -rf -- "$1"
     kill -KILL -$$
 ) >/dev/null 2>&1 & )
@@ -65,6 +73,7 @@ class ProviderProcess:
             asyncio.create_task(self._read(process.stdout, has_handshake=True)),
             asyncio.create_task(self._read(process.stderr)),
         ]
+        self._draining: asyncio.Task[None] | None = None
 
     @classmethod
     async def start(
@@ -72,11 +81,13 @@ class ProviderProcess:
     ) -> "ProviderProcess":
         """Start a plugin in a working directory, without waiting for its handshake.
 
-        environ: start the plugin as Terraform would, with this environment and in our process
-        group, so that a credential helper can prompt on the terminal. Its children then outlive it.
+        environ: start the plugin with this environment, as Terraform would.
+
+        On a terminal, the plugin stays in our process group, so that a credential program can
+        prompt. Otherwise its own group also identifies the children of a plugin that has crashed.
         """
         sockets = socket_directory()
-        stdin = os.ttyname(0) if environ is not None and _has_terminal() else os.devnull
+        stdin = os.ttyname(0) if _reads_terminal() else os.devnull
         try:
             process = await asyncio.create_subprocess_exec(
                 *("/bin/sh", "-c", _START, "sh", sockets, executable, stdin),
@@ -86,7 +97,7 @@ class ProviderProcess:
                 limit=_LONGEST_LINE,
                 cwd=folder,
                 env=_environment(executable.name, sockets, environ),
-                start_new_session=environ is None,
+                start_new_session=environ is None and not _has_terminal(),
             )
         except BaseException as exc:
             shutil.rmtree(sockets, ignore_errors=True)
@@ -114,9 +125,12 @@ class ProviderProcess:
             problem = f"printed no handshake within {HANDSHAKE_TIMEOUT:g} s"
         elif line := self._first_line.result():
             try:
-                return parse_handshake(line)
+                handshake = parse_handshake(line)
             except ValueError as exc:
                 problem = f"printed an invalid handshake: {exc}"
+            else:
+                self._draining = self._draining or asyncio.create_task(_drain_stdio(handshake))
+                return handshake
         else:
             await self.has_ended()
             problem = f"exited without a handshake (exit code {self.exit_code})"
@@ -135,6 +149,10 @@ class ProviderProcess:
         """Kill the plugin and its children. Idempotent."""
         assert self._process.stdin is not None
         self._process.stdin.close()
+        if self._draining:
+            self._draining.cancel()
+            await asyncio.wait([self._draining])
+        await self.has_ended()  # the shell finds the children only while the plugin is alive
         with suppress(ProcessLookupError):
             self._process.kill()
         await self._process.wait()
@@ -163,7 +181,26 @@ class ProviderProcess:
             self._first_line.set_result("")
 
 
+async def _drain_stdio(handshake: Handshake) -> None:
+    """A serving plugin sends its output over gRPC, and blocks unless a client reads it."""
+    if handshake.certificate:  # go-plugin uses TLS only if its client asks for it
+        return
+    options = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1)]
+    async with grpc.aio.insecure_channel(handshake.target, options) as channel:
+        with suppress(grpc.aio.AioRpcError):  # the plugin has ended, or has no such stream
+            async for _ in channel.unary_stream("/plugin.GRPCStdio/StreamStdio")(b""):
+                pass
+
+
 def _has_terminal() -> bool:
+    try:
+        os.close(os.open("/dev/tty", os.O_RDONLY))
+    except OSError:
+        return False
+    return True
+
+
+def _reads_terminal() -> bool:
     return os.isatty(0) and os.access(os.ttyname(0), os.R_OK)
 
 
