@@ -2,10 +2,11 @@
 
 from functools import partial
 
+import psutil
 import pytest
 
-from tests.bench.table import SizeTable
-from tests.support.documents import instance, resource, state
+from tests.bench.table import SizeTable, Table
+from tests.support.documents import instance, output, remote_state, resource, state
 from tests.support.measuring import Clock, sizes
 from tests.support.readers import marks
 from tests.support.writing import put
@@ -33,4 +34,45 @@ def test_masking(server):
             for query in (_MASKED, _PARSED) * 3:
                 clock.time(query, partial(server.rows, query, id=state_id))
             table.add(size, {kind: clock.medians[_MASKED] / clock.medians[_PARSED]})
+    table.show()
+
+
+def cpu_seconds(conn, query):
+    backend = psutil.Process(conn.info.backend_pid)
+    before = sum(backend.cpu_times()[:2])
+    conn.execute(query)
+    return sum(backend.cpu_times()[:2]) - before
+
+
+def test_a_new_secret_in_every_object_of_200_readers(server):
+    database = server.database
+    values = {f"field{n}": f"value {n}" for n in range(20)} | {"env": [{"user": "everywhere"}]}
+    blocks = [resource(f"r{no}", instance(values | {"id": str(no)})) for no in range(300)]
+    for no in range(200):
+        put(database, f"reader{no}", state(1, remote_state("hub"), *blocks))
+    # Only a resource's mark is missing, so one call in a session of this test makes it a secret.
+    login = {"user": "everywhere"}
+    put(
+        database,
+        "hub",
+        state(1, resource("a", instance(login)), outputs={"o": output(login, sensitive=True)}),
+    )
+    schemas = (
+        """{"terraform_data": {"block": {"attributes": [{"name": "user", "sensitive": true}]}}}"""
+    )
+    with database.connect("postgres") as conn:
+        conn.execute("analyze")
+        conn.execute("set max_parallel_workers_per_gather = 0")
+        parsing = cpu_seconds(
+            conn, "select count(kl_internal.projected(body)) from kl_internal.objects"
+        )
+        marking = cpu_seconds(
+            conn,
+            f"select kl.cache_provider_schema('a/b/c', '1', '{{}}', '{schemas}', p_state => 'hub')",
+        )
+        masked = "select from kl.resources where state_name = 'reader7' and attributes #>> '{env,0,user}' = '(sensitive value)'"
+        assert conn.execute(masked).rowcount == len(blocks)
+    table = Table()
+    table.note("a new secret in 60,000 objects, CPU seconds", marking)
+    table.ratio("the same / parsing them, CPU", marking / parsing, 12)
     table.show()

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 SECRET, NEXT, REGION = "made-up-Passw0rd-1", "made-up-Passw0rd-2", "eu-central-1"
 MASK = "(sensitive value)"
 ARN = f"arn:aws:ecs:{REGION}:1:app"
-LOGIN = {"password": SECRET, "region": REGION}
+LOGIN = {"phrase": SECRET, "region": REGION}
 
 
 @pytest.fixture
@@ -135,24 +135,24 @@ def test_escaped_copies(database, secret):
 
 def dynamic_login():
     typed = {"value": LOGIN, "type": ["object", dict.fromkeys(LOGIN, "string")]}
-    path = [*marks("input")[0], *marks("password")[0]]
+    path = [*marks("input")[0], *marks("phrase")[0]]
     return resource("db", instance({"input": typed, "output": typed}, sensitive_attributes=[path]))
 
 
 @pytest.mark.parametrize(
     "versions",
     [
-        [upstream(1, LOGIN, login("password"))],
+        [upstream(1, LOGIN, login("phrase"))],
         [upstream(1, LOGIN, dynamic_login())],
-        [upstream(1, LOGIN), upstream(2, LOGIN, login("password"))],
+        [upstream(1, LOGIN), upstream(2, LOGIN, login("phrase"))],
         [
             upstream(1, LOGIN, login()),
             upstream(
-                2, "other", resource("db", instance({}, sensitive_attributes=marks("password")))
+                2, "other", resource("db", instance({}, sensitive_attributes=marks("phrase")))
             ),
         ],
-        [upstream(1, LOGIN, login("password"), sensitive=False), upstream(2, "other")],
-        [upstream(1, [REGION, f"pg://u:{SECRET}@db"], login("password"))],
+        [upstream(1, LOGIN, login("phrase"), sensitive=False), upstream(2, "other")],
+        [upstream(1, [REGION, f"pg://u:{SECRET}@db"], login("phrase"))],
         [
             upstream(
                 1,
@@ -175,9 +175,7 @@ def test_a_schema_marks_a_leaf(database, only_for):
     put(database, "app", reader())
     put(database, "db", upstream(1, LOGIN, login()))
     assert shown(database) == [CLEAR]
-    schemas = {
-        "terraform_data": {"block": {"attributes": [{"name": "password", "sensitive": True}]}}
-    }
+    schemas = {"terraform_data": {"block": {"attributes": [{"name": "phrase", "sensitive": True}]}}}
     query = "select kl.cache_provider_schema('a/b/c', '1', '{}', %s, p_state => %s)"
     rows(database, query, json.dumps(schemas), only_for)
     assert shown(database) == [MASKED]

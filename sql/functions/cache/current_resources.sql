@@ -30,11 +30,12 @@ select
     coalesce(c.document -> 'sensitive_attributes', '[]') as sensitive_attributes,
     kl_internal.indexable(c.attributes ->> 'id') as resource_id,
     kl_internal.indexable(c.attributes ->> 'arn') as arn,
-    case
+    case  -- not from the masked attributes: the name of a state is never a secret
         when c.mode = 'data' and c.type = 'terraform_remote_state'
-            and c.attributes @> '{"backend": "http"}'
+            and c.document @> '{"attributes": {"backend": "http"}}'
         then kl_internal.indexable(kl_internal.read_state_url(coalesce(
-            c.attributes #>> '{config,value,address}', c.attributes #>> '{config,address}'
+            c.document #>> '{attributes,config,value,address}',
+            c.document #>> '{attributes,config,address}'
         )))
     end as reads_state,
     c.attributes

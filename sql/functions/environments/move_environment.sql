@@ -132,7 +132,7 @@ begin
     analyze kl_internal.states, kl_internal.state_versions, kl_internal.objects,
         kl_internal.blocks, kl_internal.dependency_sets;
     -- A state and its reader may have been in different databases until now.
-    perform kl_internal.mark_secrets(r.id, kl_internal.upstream_secrets(r.id))
+    perform kl_internal.mark_secrets(r.id)
     from (
         select distinct r.reader_id as id
         from kl_internal.readers as r

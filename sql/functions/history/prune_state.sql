@@ -171,6 +171,7 @@ begin
         delete from kl_internal.provider_configs as c where c.state_id = p_state_id;
         delete from kl_internal.drift_rules as r where r.state_id = p_state_id;
         delete from kl_internal.sensitive_marks as m where m.state_id = p_state_id;
+        delete from kl_internal.removed_marks as m where m.state_id = p_state_id;
         perform kl_internal.drop_cache(p_state_id);
     end if;
     -- A slice counts changes since its last write. Move that base to the first kept version.
@@ -183,6 +184,8 @@ begin
     where d.state_id = p_state_id and d.before_id = any (p_objects);
     delete from kl_internal.objects as o
     where o.state_id = p_state_id and o.id = any (p_objects);
+    delete from kl_internal.known_objects as k
+    where k.state_id = p_state_id and k.id = any (p_objects);
     perform kl_internal.forget_secrets(p_state_id);
     delete from kl_internal.blocks as b
     where b.state_id = p_state_id and not exists (

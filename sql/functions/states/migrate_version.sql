@@ -180,7 +180,12 @@ begin
     join kl.list_states() as s on s.state_id = r.state_id
     cross join coalesce(r.attributes #> '{config,value}', r.attributes -> 'config') as c (config)
     where r.mode = 'data' and r.type = 'terraform_remote_state'
-        and kl_internal.read_state_url(c.config ->> 'address') is null
+        and (r.state_id, r.address) not in (
+            select k.state_id, k.address
+            from kl_internal.current_resources as k
+            where k.type = 'terraform_remote_state' and k.reads_state is not null
+        )
+        and kl_internal.read_state_url(c.config ->> 'address') is null  -- in other databases
         -- kl apply -changed stores no data sources, so the old one outlives a switch.
         and not exists (
             select

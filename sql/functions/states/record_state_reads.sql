@@ -83,6 +83,7 @@ begin
     perform kl_internal.record_upstreams(v_state.id, array(
         select r.reads_state from kl_internal.state_reads as r where r.state_id = v_state.id
     ));
+    perform kl_internal.record_used_outputs(v_state.id, p_reads, p_complete, v_paths);
     perform kl_internal.forget_unwritten(v_state);
 end;
 $$;
@@ -92,7 +93,8 @@ comment on function kl.record_state_reads(text, jsonb, boolean, text) is
 
 p_reads: [{"block", "outputs", "instances"}] for terraform_remote_state blocks. outputs: names, or
 null for all. instances: {ADDRESS: STATE}, or null to keep the recorded ones. p_complete: the
-configuration reads nothing else; without it, other reads stay. See kl.remote_state_reads.
+configuration reads nothing else, and is applied; without it, other reads stay. See
+kl.remote_state_reads. Sensitive outputs that it does not use mask nothing in its objects.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL309.';
 
 -- The recorded reads of root modules that still exist: a deleted slice has none.

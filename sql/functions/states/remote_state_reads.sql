@@ -16,9 +16,9 @@ comment on view kl.remote_state_reads is
 URL.
 
 The host is not compared, since a server may have several names. reads_state_id is null if there is
-no state with that name. A data source whose URL is itself sensitive is not listed. outputs: the
-names that the configuration reads; null if it may read any, or if kl has not recorded them. slice:
-the slice of the reading root module, if kl has recorded one other than "rest".';
+no state with that name. A data source is listed even if its URL is masked. outputs: the names that
+the configuration reads; null if it may read any, or if kl has not recorded them. slice: the
+slice of the reading root module, if kl has recorded one other than "rest".';
 
 create or replace view kl.remote_state_sources
 with (security_barrier)

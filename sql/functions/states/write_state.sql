@@ -317,9 +317,8 @@ begin
         serial = case when p_version_no is null then s.serial else p_head.serial end,
         serial_no = coalesce(p_version_no, s.serial_no)
     where s.state_id = p_state_id and s.name = p_slice;
-    perform kl_internal.learn_strings(p_state_id, array_agg(o.body), p_version_no)
-    from unnest(p_changes.clashing_bodies) as o (body)
-    where kl_internal.projected(o.body) @> '{"sensitive": true}'
-    having count(*) > 0;
+    if p_changes.clashing <> '{}' then
+        perform kl_internal.learn_outputs(p_state_id, '{}');
+    end if;
 end;
 $$;

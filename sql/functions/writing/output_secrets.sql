@@ -1,28 +1,45 @@
--- Terraform drops the mark of a sensitive output in terraform_remote_state. This file finds the
--- secrets in a state's outputs, and upstream_secrets.sql marks them in the states that read it.
+-- Terraform drops the mark of a sensitive output in terraform_remote_state. Two steps restore it.
+--
+-- 1. Learn (this file). A string of 8 or more characters in a marked output is a secret if it is
+--    the whole value, is named like a secret, or contains a value that its state masks. JSON in a
+--    string is decoded. Other strings are stored as candidates, since their mark may come later.
+-- 2. Mark (upstream_secrets.sql). An attribute or output of a reader that contains a secret gets a
+--    mark, unless kl knows that the reader does not use that output (upstreams.sql).
+--
+-- A mark on an output leads from step 2 back to step 1. This cycle ends even if states read each
+-- other: each turn needs a new mark or a new secret, and stored objects yield only finitely many.
+--
+-- Example: db has the sensitive output login = {user = "postgres", password = P}, so P is a secret.
+-- app reads login, and has the output url = "pg://postgres:P@db". Step 2 marks url, and step 1
+-- makes its value a secret for the readers of app. "postgres" stays a candidate, and masks nothing.
+--
+-- A write searches its new objects for all secrets, and a new secret is searched for in all stored
+-- objects. A lock on the upstream's name makes sure that one of the two sees the other.
 
 -- Called by each write. p_shared: those of p_opened that are outputs or terraform_remote_state.
 create or replace function kl_internal.follow_secrets(
-    p_state_id uuid,
-    p_opened   bigint[],
-    p_shared   bigint[]
+    p_version   kl_internal.state_versions,
+    p_opened    bigint[],
+    p_shared    bigint[],
+    p_is_native boolean
 )
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
+declare
+    v_state_id constant uuid := p_version.state_id;
 begin
     if p_shared is not null then
-        perform kl_internal.find_upstreams(p_state_id, p_shared);
+        perform kl_internal.find_upstreams(v_state_id, p_shared);
     end if;
-    if exists (select from kl_internal.upstreams as u where u.state_id = p_state_id) then
-        perform kl_internal.mark_secrets(
-            p_state_id, kl_internal.upstream_secrets(p_state_id), p_opened
-        );
+    if exists (select from kl_internal.upstreams as u where u.state_id = v_state_id) then
+        perform kl_internal.record_known_objects(p_version, p_opened, p_is_native);
+        perform kl_internal.mark_secrets(v_state_id, p_opened);
     end if;
-    perform kl_internal.confirm_leaves(p_state_id, p_opened);
+    perform kl_internal.confirm_fields(v_state_id, p_opened);
     if p_shared is not null then
-        perform kl_internal.learn_outputs(p_state_id, p_shared);
+        perform kl_internal.learn_outputs(v_state_id, p_shared);
     end if;
 end;
 $$;
@@ -34,7 +51,7 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_has_leaves constant boolean := exists (
+    v_has_fields constant boolean := exists (
         select from kl_internal.output_secrets as k
         where k.state_id = p_state_id and not k.is_secret
     );
@@ -53,12 +70,12 @@ declare
             where o.state_id = p_state_id and o.block = b.digest
             offset 0
         ) as o
-        where v_has_leaves or starts_with(p.path, E'output\x02')
+        where v_has_fields or starts_with(p.path, E'output\x02')
     );
 begin
     if v_ids <> '{}' then
         perform kl_internal.learn_outputs(p_state_id, v_ids);
-        perform kl_internal.confirm_leaves(p_state_id, v_ids);
+        perform kl_internal.confirm_fields(p_state_id, v_ids);
     end if;
 end;
 $$;
@@ -69,7 +86,7 @@ returns void
 language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
-    select kl_internal.confirm_leaves(s.id, array(
+    select kl_internal.confirm_fields(s.id, array(
         select o.id
         from kl_internal.blocks as b
         join kl_internal.objects as o on o.state_id = b.state_id and o.block = b.digest
@@ -92,14 +109,62 @@ as $$
         or pg_catalog.strpos(p_address, 'data.terraform_remote_state.') > 0;
 $$;
 
--- Record the strings of those objects that are outputs, and were sensitive in any version.
+-- Store the strings of the marked outputs among these objects, and of clashing outputs.
 create or replace function kl_internal.learn_outputs(p_state_id uuid, p_ids bigint[])
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
+set jit = off
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
+declare
+    v_since_no   constant bigint := (
+        select min(o.opened_no) from kl_internal.marked_outputs(p_state_id, p_ids) as o
+    );
+    v_secrets    text[];
+    v_has_fields boolean;
 begin
-    perform kl_internal.learn_strings(p_state_id, array_agg(o.body), min(o.opened_no))
+    if v_since_no is null then
+        return;
+    end if;
+    perform kl_internal.lock_secrets(p_state_id);
+    with added as (
+        insert into kl_internal.output_secrets as k (state_id, digest, output, value, is_secret)
+        select
+            p_state_id, kl_internal.text_digest(o.name || E'\n' || s.value), o.name, s.value,
+            bool_or(s.is_secret)
+        from kl_internal.marked_outputs(p_state_id, p_ids) as o
+        cross join lateral kl_internal.long_strings(o.name, o.value) as s
+        group by o.name, s.value
+        on conflict (state_id, digest) do update set is_secret = true
+        where excluded.is_secret and not k.is_secret
+        returning k.is_secret, k.value
+    )
+    select array_agg(a.value) filter (where a.is_secret), bool_or(not a.is_secret)
+    into v_secrets, v_has_fields
+    from added as a;
+    if v_has_fields is null then  -- nothing is new
+        return;
+    end if;
+    perform kl_internal.mark_in_readers(p_state_id, v_secrets);
+    perform kl_internal.confirm_fields(p_state_id, array(
+        select o.id
+        from kl_internal.objects as o
+        where v_has_fields and o.state_id = p_state_id and o.closed_no is null
+        union all
+        select o.id
+        from kl_internal.objects as o
+        where v_has_fields and o.state_id = p_state_id and o.closed_no >= v_since_no
+    ), p_own_secrets => true);
+end;
+$$;
+
+-- Those objects that are outputs with a mark, and the sensitive outputs that slices keep. Inlined.
+create or replace function kl_internal.marked_outputs(p_state_id uuid, p_ids bigint[])
+returns table (name text, value jsonb, opened_no bigint)
+language sql stable
+as $$
+    select substr(o.address, 8), kl_internal.projected(o.body) -> 'value', o.opened_no
     from unnest(p_ids) as i (id)
     cross join lateral kl_internal.object_of(p_state_id, i.id) as o
     where starts_with(o.address, 'output.') and exists (
@@ -108,75 +173,75 @@ begin
         where m.state_id = p_state_id and m.config_path = o.path
         offset 0
     )
-    having count(*) > 0;
+    union all
+    select o.name, kl_internal.projected(o.body) -> 'value', coalesce(c.serial_no, 0)
+    from kl_internal.slices as c
+    cross join unnest(c.clashing, c.clashing_bodies) as o (name, body)
+    where c.state_id = p_state_id and kl_internal.projected(o.body) @> '{"sensitive": true}';
+$$;
+
+-- The strings of a sensitive value that are long enough to search for, including those in nested
+-- JSON. is_secret: the string is the whole value, or is named like a secret.
+create or replace function kl_internal.long_strings(p_name text, p_value jsonb)
+returns table (value text, is_secret boolean)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with recursive fields (name, value) as (
+        select p_name, p_value
+        union all
+        select case
+            when jsonb_typeof(e.value) = 'string' and f.name ~* '(password|secret|token|key)s$'
+                then f.name  -- a map of secrets, such as one for each user
+            else coalesce(e.key, f.name)
+        end, e.value
+        from fields as f
+        cross join lateral kl_internal.members(kl_internal.decoded(f.value)) as e
+    )
+    select f.value #>> '{}', f.value = p_value or (
+        f.name ~* (
+            'passw|passphrase|pass$|pwd?$|secret|token|credential$|connection.?string|^keys?$'
+            '|(api|access|account|encryption|master|primary|private|secondary|shared|signing).?key'
+        )
+        and f.name !~* '(arn|id|name|version|type|url|uri|endpoint|path|file)s?$'
+    )
+    from fields as f
+    where jsonb_typeof(f.value) = 'string' and length(f.value #>> '{}') >= 8
+        and f.value <> '"(scrubbed)"';
+$$;
+
+-- The object or array that a string encodes as JSON. Any other value is returned as it is.
+create or replace function kl_internal.decoded(p_value jsonb)
+returns jsonb
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if jsonb_typeof(p_value) = 'string' and p_value #>> '{}' ~ '^\s*[[{]' then
+        return kl_internal.projected((p_value #>> '{}')::json);
+    end if;
+    return p_value;
+exception
+    when data_exception or program_limit_exceeded then
+        return p_value;
 end;
 $$;
 
--- p_outputs: bodies of sensitive outputs. p_since_no: the first version that has one of them.
-create or replace function kl_internal.learn_strings(
-    p_state_id uuid,
-    p_outputs  json[],
-    p_since_no bigint
+-- A candidate is a secret if it contains a value that one of these objects marks, or a secret.
+-- A region beside a password is not, or it would hide every ARN.
+-- p_own_secrets: compare with this state's secrets too, not only with those of its upstreams.
+create or replace function kl_internal.confirm_fields(
+    p_state_id    uuid,
+    p_ids         bigint[],
+    p_own_secrets boolean default false
 )
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 declare
-    v_secrets    text[];
-    v_has_leaves boolean;
-begin
-    perform kl_internal.lock_secrets(p_state_id);
-    with added as (
-        insert into kl_internal.output_secrets as k (state_id, digest, is_secret, value)
-        select p_state_id, kl_internal.text_digest(s.value), bool_or(s.is_whole), s.value
-        from unnest(p_outputs) as o (body)
-        cross join lateral kl_internal.output_strings(o.body) as s
-        group by s.value
-        on conflict (state_id, digest) do update set is_secret = true
-        where excluded.is_secret and not k.is_secret
-        returning k.is_secret, k.value
-    )
-    select array_agg(a.value) filter (where a.is_secret), bool_or(not a.is_secret)
-    into v_secrets, v_has_leaves
-    from added as a;
-    perform kl_internal.mark_in_readers(p_state_id, v_secrets);
-    if v_has_leaves then
-        perform kl_internal.confirm_leaves(p_state_id, array(
-            select o.id
-            from kl_internal.objects as o
-            where o.state_id = p_state_id and o.closed_no is null
-            union all
-            select o.id
-            from kl_internal.objects as o
-            where o.state_id = p_state_id and o.closed_no >= p_since_no
-        ));
-    end if;
-end;
-$$;
-
--- The strings of an output that are long enough to search for. is_whole: it is the whole value.
-create or replace function kl_internal.output_strings(p_body json)
-returns table (value text, is_whole boolean)
-language sql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-    select s.value #>> '{}', s.value = v.value
-    from (select kl_internal.projected(p_body) -> 'value' offset 0) as v (value)
-    cross join lateral jsonb_path_query(v.value, 'strict $.** ? (@.type() == "string")')
-        as s (value)
-    where length(s.value #>> '{}') >= 8 and s.value <> '"(scrubbed)"';
-$$;
-
--- A leaf is a secret if it contains a value that one of these objects marks, or a secret of an
--- upstream state. A region beside a password is not, or it would hide every ARN.
-create or replace function kl_internal.confirm_leaves(p_state_id uuid, p_ids bigint[])
-returns void
-language plpgsql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_leaves constant text := (
+    v_fields constant text := (
         select string_agg(k.value, E'\n')
         from kl_internal.output_secrets as k
         where k.state_id = p_state_id and not k.is_secret
@@ -184,16 +249,23 @@ declare
     v_marked text[];
     v_found  text[];
 begin
-    if v_leaves is null then
+    if v_fields is null then
         return;
     end if;
+    perform kl_internal.lock_upstreams(p_state_id);
     select array_agg(m.value) into v_marked
     from (
         select kl_internal.marked_strings(p_state_id, p_ids)
         union
-        select unnest(kl_internal.upstream_secrets(p_state_id))
+        select k.value
+        from kl_internal.output_secrets as k
+        where p_own_secrets and k.state_id = p_state_id and k.is_secret
+        union
+        select s.value
+        from kl_internal.upstream_secrets as s
+        where s.reader_id = p_state_id and s.is_used
     ) as m (value)
-    where strpos(v_leaves, m.value) > 0;
+    where strpos(v_fields, m.value) > 0;
     if v_marked is null then
         return;
     end if;
@@ -211,6 +283,25 @@ begin
 end;
 $$;
 
+-- Mark new secrets of a state in all states that read it. The caller has called lock_secrets.
+create or replace function kl_internal.mark_in_readers(p_state_id uuid, p_secrets text[])
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if p_secrets is not null then
+        perform kl_internal.mark_secrets(r.id, p_values => p_secrets)
+        from (
+            select distinct r.reader_id as id
+            from kl_internal.readers as r
+            where r.upstream_id = p_state_id
+            order by 1
+        ) as r;
+    end if;
+end;
+$$;
+
 -- The strings of 8 or more characters that marks or schemas hide in resource objects.
 create or replace function kl_internal.marked_strings(p_state_id uuid, p_ids bigint[])
 returns setof text
@@ -218,7 +309,7 @@ language sql stable
 set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
-    select h.value #>> '{}'
+    select s.value
     from (
         select o.id
         from unnest(p_ids) as i (id)
@@ -257,28 +348,29 @@ as $$
     cross join lateral kl_internal.hidden_values(c.clear, kl_internal.masked_attributes(
         jsonb_build_object('attributes', c.clear), c.type, false, c.marks, c.schema_marks
     )) as h (value)
-    where length(h.value #>> '{}') >= 8;
+    cross join lateral (
+        select h.value #>> '{}' where length(h.value #>> '{}') >= 8
+        union all
+        select j.value
+        from kl_internal.long_strings('', h.value) as j
+        where h.value #>> '{}' ~ '^\s*[[{]' and j.is_secret
+    ) as s (value);
 $$;
 
--- After a prune or a scrub: delete the strings that no stored output has any more. Their marks in
--- other states stay.
+-- Delete the strings that no marked output has any more. Their marks in other states stay.
 create or replace function kl_internal.forget_secrets(p_state_id uuid)
 returns void
 language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
     delete from kl_internal.output_secrets as k
-    where k.state_id = p_state_id and k.digest not in (
+    where k.state_id = p_state_id and kl_internal.text_digest(k.value) not in (
         select kl_internal.text_digest(s.value)
-        from (
-            select o.body
+        from kl_internal.marked_outputs(p_state_id, array(
+            select o.id
             from kl_internal.objects as o
             where o.state_id = p_state_id and starts_with(o.address, 'output.')
-            union all
-            select unnest(c.clashing_bodies)
-            from kl_internal.slices as c
-            where c.state_id = p_state_id
-        ) as o
-        cross join lateral kl_internal.output_strings(o.body) as s
+        )) as o
+        cross join lateral kl_internal.long_strings(o.name, o.value) as s
     );
 $$;

@@ -1,6 +1,6 @@
--- The marks that a write records for kl_internal.masked_attributes. Marks are never removed, and
--- neither is the flag unmarked of an object. upstream_secrets.sql and likely_secrets.sql add to
--- them.
+-- The marks that a write records for kl_internal.masked_attributes. Terraform's marks are never
+-- removed, and neither is the flag unmarked of an object. upstream_secrets.sql and
+-- likely_secrets.sql add to them.
 
 -- Store the marks of the staged objects.
 create or replace function kl_internal.keep_marks(p_state_id uuid)
@@ -24,11 +24,27 @@ begin
     )
     select array_agg(a.config_path) into v_paths from added as a;
     if v_paths is not null then
-        perform kl_internal.invalidate_paths(p_state_id, v_paths);
-        perform kl_internal.share_marks(p_state_id, v_paths);
-        perform kl_internal.follow_marks(p_state_id, v_paths);
+        perform kl_internal.follow_new_marks(p_state_id, v_paths);
     end if;
 end;
+$$;
+
+create or replace function kl_internal.follow_new_marks(p_state_id uuid, p_paths text[])
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    select kl_internal.invalidate_paths(p_state_id, p_paths);
+    select kl_internal.share_marks(p_state_id, p_paths);
+    select kl_internal.follow_marks(p_state_id, p_paths);
+$$;
+
+-- The digest of a mark that no document has brought. Inlined.
+create or replace function kl_internal.mark_digest(p_marks jsonb, p_upstream text, p_output text)
+returns uuid
+language sql immutable
+as $$
+    select kl_internal.text_digest(p_marks::text || coalesce(p_upstream || E'\n' || p_output, ''));
 $$;
 
 -- Copy the marks of configuration paths to every other address that their objects have had.
@@ -54,12 +70,12 @@ begin
         -- there. This mode blocks neither reads nor inserts.
         lock table kl_internal.renames in share update exclusive mode;
     end if;
-    with recursive shared (state_id, config_path, marks) as (
-        select m.state_id, m.config_path, m.marks
+    with recursive shared (state_id, config_path, marks, upstream, output) as (
+        select m.state_id, m.config_path, m.marks, m.upstream, m.output
         from kl_internal.sensitive_marks as m
         where m.state_id = p_state_id and m.config_path = any (p_paths)
         union
-        select r.other_state_id, r.other_path, s.marks
+        select r.other_state_id, r.other_path, s.marks, s.upstream, s.output
         from shared as s
         cross join lateral (
             select r.other_state_id, r.other_path
@@ -70,13 +86,16 @@ begin
         ) as r
     ),
     added as (
-        insert into kl_internal.sensitive_marks (state_id, config_path, digest, marks)
-        select s.state_id, s.config_path, kl_internal.text_digest(s.marks::text), s.marks
+        insert into kl_internal.sensitive_marks (
+            state_id, config_path, marks, upstream, output, digest
+        )
+        select s.*, kl_internal.mark_digest(s.marks, s.upstream, s.output)
         from shared as s
         where not exists (
             select
             from kl_internal.sensitive_marks as m
             where m.state_id = s.state_id and m.config_path = s.config_path and m.marks = s.marks
+                and (m.upstream, m.output) is not distinct from (s.upstream, s.output)
             offset 0
         )
         returning state_id, config_path

@@ -1,277 +1,181 @@
--- Wherever a state has a secret of a state that it reads, that attribute or output gets a sensitive
--- mark, as if Terraform had kept it. So it outlasts the upstream's history, and follows moves.
--- A write searches its new objects for all secrets, and a new secret is searched for in all stored
--- objects. A lock on the upstream's name makes sure that one of the two sees the other.
--- A reader names its upstream by its name, or by the location that it was imported from. No name
--- looks like a location, which has an empty part.
+-- Step 2 of the rule in output_secrets.sql: mark the secrets of its upstreams in a reader.
 
--- Record the states that these objects and the staged ones read, if they are terraform_remote_state
--- data sources.
-create or replace function kl_internal.find_upstreams(p_state_id uuid, p_ids bigint[])
-returns void
-language plpgsql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-    perform kl_internal.record_upstreams(p_state_id, array_agg(coalesce(
-        kl_internal.read_state_url(coalesce(
-            d.document #>> '{attributes,config,value,address}',
-            d.document #>> '{attributes,config,address}'
-        )),
-        kl_internal.read_location(
-            d.document, (select s.origin from kl_internal.states as s where s.id = p_state_id)
-        )
-    )))
-    from (
-        select o.address, o.body
-        from unnest(p_ids) as i (id)
-        cross join lateral kl_internal.object_of(p_state_id, i.id) as o
-        union all
-        select s.address, s.body
-        from kl_internal.staged_objects as s
-        where s.xact = pg_current_xact_id() and kl_internal.is_shared(s.address)
-    ) as o
-    cross join lateral kl_internal.projected(o.body) as d (document)
-    where not starts_with(o.address, 'output.')
-    having count(*) > 0;
-end;
-$$;
-
--- From now on, and in all its history, a state counts as a reader of these states.
-create or replace function kl_internal.record_upstreams(p_state_id uuid, p_names text[])
-returns void
-language plpgsql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-    insert into kl_internal.upstreams (state_id, place, name)
-    select p_state_id, left(n.name, -length(u.name)), u.name
-    from unnest(p_names) as n (name)
-    cross join lateral kl.unqualified_name(n.name) as u (name)
-    where u.name <> '' and octet_length(n.name) <= 2500  -- no state has a longer name
-    on conflict do nothing;
-    if found then
-        perform kl_internal.mark_secrets(p_state_id, kl_internal.upstream_secrets(p_state_id));
-    end if;
-end;
-$$;
-
--- Which state of this database reads which other one, deleted states included.
-create or replace view kl_internal.readers as
-select u.state_id as reader_id, s.id as upstream_id, s.environment_id
-from kl_internal.upstreams as u
-join kl_internal.states as s on s.name = u.name
-join kl_internal.environments as e on e.id = s.environment_id
-join kl_internal.workspaces as w on w.id = e.workspace_id
-where u.place = w.public_id || '/' || e.public_id || '/' or (u.place = '' and e.is_default)
-union all
-select u.state_id, s.id, s.environment_id
-from kl_internal.upstreams as u
-join kl_internal.states as s on s.origin = u.name;
-
--- The secrets of all states that a state reads. None is added until the transaction ends.
-create or replace function kl_internal.upstream_secrets(p_state_id uuid)
-returns text[]
-language plpgsql volatile
-set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
-as $$
-begin
-    perform kl_internal.lock_upstreams(p_state_id);
-    return array(
-        select distinct k.value
-        from kl_internal.readers as r
-        join kl_internal.output_secrets as k on k.state_id = r.upstream_id
-        where r.reader_id = p_state_id and k.is_secret
-    );
-end;
-$$;
-
-create or replace function kl_internal.lock_upstreams(p_state_id uuid)
-returns void
-language plpgsql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-    perform pg_advisory_xact_lock_shared(kl_internal.secrets_key(coalesce(
-        case when u.name ~ '(^|/)/' then '' end,  -- a location has no environment
-        nullif(split_part(u.place, '/', 2), ''),
-        (select e.public_id from kl_internal.environments as e where e.is_default)
-    ), u.name))
-    from kl_internal.upstreams as u
-    where u.state_id = p_state_id
-    order by u.name ~ '(^|/)/';  -- names before locations, as in lock_secrets
-end;
-$$;
-
--- Wait for the writes of a state's readers. Upstreams are locked first, so that only states that
--- pass secrets to each other can deadlock. The server then repeats the write.
-create or replace function kl_internal.lock_secrets(p_state_id uuid)
-returns void
-language sql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-    select kl_internal.lock_upstreams(p_state_id);
-    select pg_advisory_xact_lock(kl_internal.secrets_key(e.public_id, s.name))
-    from kl_internal.states as s
-    join kl_internal.environments as e on e.id = s.environment_id
-    where s.id = p_state_id;
-    select pg_advisory_xact_lock(kl_internal.secrets_key('', s.origin))
-    from kl_internal.states as s
-    where s.id = p_state_id and s.origin is not null;
-$$;
-
--- States share 1,024 locks, so that a transaction over all states cannot fill the lock table.
--- With the name alone, all readers that are named like their upstream would deadlock.
-create or replace function kl_internal.secrets_key(p_environment text, p_name text)
-returns bigint
-language sql immutable
-as $$
-    select hashtextextended('kl_internal.output_secrets', hashtext(p_environment || p_name) & 1023);
-$$;
-
--- Mark new secrets of a state in all states that read it. The caller has called lock_secrets.
-create or replace function kl_internal.mark_in_readers(p_state_id uuid, p_secrets text[])
-returns void
-language plpgsql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-    if p_secrets is not null then
-        perform kl_internal.mark_secrets(r.id, p_secrets)
-        from (
-            select distinct r.reader_id as id
-            from kl_internal.readers as r
-            where r.upstream_id = p_state_id
-            order by 1
-        ) as r;
-    end if;
-end;
-$$;
-
--- Mark the paths where objects have one of the secrets. p_ids: null for the whole history.
+-- p_ids: null for the whole history. p_values: new secrets of an upstream that has called
+-- lock_secrets; null for the secrets of all upstreams.
 create or replace function kl_internal.mark_secrets(
     p_state_id uuid,
-    p_secrets  text[],
-    p_ids      bigint[] default null
+    p_ids      bigint[] default null,
+    p_values   text[] default null
 )
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set jit = off
+set enable_memoize = off  -- it would hash each document, and none repeats
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 declare
     v_paths      text[];
     v_has_output boolean;
 begin
-    if p_secrets = '{}' then
-        return;
-    elsif p_ids is null then
-        p_ids := array(select o.id from kl_internal.objects as o where o.state_id = p_state_id);
+    if p_values is null then
+        perform kl_internal.lock_upstreams(p_state_id);
     end if;
-    with found as materialized (
-        select distinct b.config_path, b.mode, jsonb_build_array(
-            case b.mode when 'output' then '[]' else p.path end
-        ) as marks
-        from kl_internal.objects_with(p_state_id, p_secrets, p_ids) as o
-        cross join lateral kl_internal.block_of(p_state_id, o.block) as b
-        cross join lateral kl_internal.paths_to(
-            case
-                when b.mode = 'output' then o.document -> 'value'
-                -- Its outputs are masked in any case.
-                when b.type = 'terraform_remote_state'
-                    then jsonb_build_object('config', o.document #> '{attributes,config}')
-                else o.document -> 'attributes'
-            end,
-            o.forms
-        ) as p (path)
+    if not exists (select from kl_internal.upstream_secrets as s where s.reader_id = p_state_id)
+    then
+        return;
+    end if;
+    with removed as (
+        select r.digest from kl_internal.removed_marks as r where r.state_id = p_state_id
+    ),
+    matches as (
+        select
+            f.config_path, f.marks, f.upstream, f.output,
+            bool_or(f.is_used or not kl_internal.is_known(p_state_id, f.id))
+                over (partition by f.upstream, f.output) as may_be_used
+        from kl_internal.find_secrets(p_state_id, p_ids, p_values) as f
+        where not exists (select from removed)
+            or kl_internal.text_digest(f.match) not in (table removed)
+    ),
+    found as materialized (
+        select distinct m.config_path, m.marks, m.upstream, m.output
+        from matches as m
+        where m.may_be_used
     ),
     added as (
-        insert into kl_internal.sensitive_marks (state_id, config_path, digest, marks)
-        select p_state_id, f.config_path, kl_internal.text_digest(f.marks::text), f.marks
+        insert into kl_internal.sensitive_marks (
+            state_id, config_path, marks, upstream, output, digest
+        )
+        select p_state_id, f.*, kl_internal.mark_digest(f.marks, f.upstream, f.output)
         from found as f
-        order by 2, 3  -- two upstreams may add the same marks at once
+        order by 2, 6  -- two upstreams may add marks at once
         on conflict (state_id, config_path, digest) do nothing
         returning config_path
     )
     select
         (select array_agg(a.config_path) from added as a),
-        exists (select from found as f where f.mode = 'output')
+        exists (select from found as f where starts_with(f.config_path, E'output\x02'))
     into v_paths, v_has_output;
     if v_paths is not null then
-        perform kl_internal.invalidate_paths(p_state_id, v_paths);
-        perform kl_internal.share_marks(p_state_id, v_paths);
-        perform kl_internal.follow_marks(p_state_id, v_paths);
+        perform kl_internal.follow_new_marks(p_state_id, v_paths);
     end if;
-    if v_has_output then  -- the state passes a secret on to its own readers
-        perform kl_internal.confirm_leaves(p_state_id, '{}');
+    if v_has_output then  -- its mark may be older than this secret
+        perform kl_internal.confirm_fields(p_state_id, '{}');
     end if;
 end;
 $$;
 
--- The objects that may have one of the secrets, and the forms to search for. Others are not parsed.
-create or replace function kl_internal.objects_with(
+-- The secrets of the upstreams of each reader. is_used: kl has recorded that the reader uses their
+-- output, or cannot tell, or the output has left a mark there, from which the value can be copied.
+create or replace view kl_internal.upstream_secrets as
+select
+    r.reader_id, r.upstream, k.output, k.value,
+    r.outputs is null or r.outputs && array['*', k.output] or k.output = '' or exists (
+        select
+        from kl_internal.sensitive_marks as m
+        where m.state_id = r.reader_id and m.upstream is not null
+            and m.upstream in (r.upstream, '') and m.output in (k.output, '')
+        offset 0
+    ) as is_used
+from kl_internal.readers as r
+join kl_internal.output_secrets as k on k.state_id = r.upstream_id and k.is_secret;
+
+-- Where objects have the secrets, as marks. match: what removed_marks has a digest of. Inlined.
+create or replace function kl_internal.find_secrets(
     p_state_id uuid,
-    p_secrets  text[],
-    p_ids      bigint[]
+    p_ids      bigint[],
+    p_values   text[]
 )
-returns table (block uuid, document jsonb, forms text[])
+returns table (
+    id bigint, config_path text, marks jsonb, upstream text, output text, is_used boolean,
+    match text
+)
 language sql stable
 as $$
     with secrets as materialized (
-        select kl_internal.secret_forms(s.value) as forms, coalesce((
+        select s.*, kl_internal.secret_forms(s.value) as forms, coalesce((
             -- Its longest part that JSON does not escape.
             select p.part
             from regexp_split_to_table(s.value, '[^ !#-%(-.0-;=?-\[\]-~]+') as p (part)
             order by length(p.part) desc
             limit 1
         ), '') as part
-        from unnest(p_secrets) as s (value)
+        from kl_internal.upstream_secrets as s
+        where s.reader_id = p_state_id and (p_values is null or s.value = any (p_values))
     )
-    select o.block, coalesce(o.abbreviated, kl_internal.projected(o.body)), f.forms
-    from unnest(p_ids) as i (id)
-    cross join lateral kl_internal.object_of(p_state_id, i.id) as o
-    cross join lateral (select o.body::text offset 0) as t (body)
+    select
+        o.id, b.config_path, m.marks, s.upstream, s.output, s.is_used,
+        b.config_path || m.marks::text || s.value
+    from unnest(coalesce(p_ids, array(
+        select o.id from kl_internal.objects as o where o.state_id = p_state_id
+    ))) as i (id)
     cross join lateral (
-        select array_agg(f.form)
-        from (select unnest(s.forms) from secrets as s where strpos(t.body, s.part) > 0) as f (form)
-    ) as f (forms)
-    where f.forms is not null
-    offset 0;
+        select o.id, o.block, coalesce(o.abbreviated, kl_internal.projected(o.body)), f.patterns
+        from kl_internal.object_of(p_state_id, i.id) as o
+        cross join lateral (select o.body::text offset 0) as t (body)
+        cross join lateral (
+            select array_agg('%' || s.part || '%')
+            from secrets as s
+            where strpos(t.body, s.part) > 0
+        ) as f (patterns)
+        where f.patterns is not null  -- other objects are not parsed
+        offset 0
+    ) as o (id, block, document, patterns)
+    cross join lateral kl_internal.block_of(p_state_id, o.block) as b
+    cross join lateral kl_internal.strings_like(
+        case
+            when b.mode = 'output' then o.document -> 'value'
+            -- Its outputs are masked in any case.
+            when b.type = 'terraform_remote_state'
+                then jsonb_build_object('config', o.document #> '{attributes,config}')
+            else o.document -> 'attributes'
+        end,
+        o.patterns
+    ) as p
+    cross join lateral (
+        select jsonb_build_array(case b.mode when 'output' then '[]' else p.path end)
+    ) as m (marks)
+    cross join lateral (
+        select s.*
+        from secrets as s
+        cross join unnest(s.forms) as f (form)
+        where strpos(p.value, f.form) > 0
+        offset 0
+    ) as s;
 $$;
 
--- The paths of the strings that contain one of the forms, as Terraform writes sensitive paths.
-create or replace function kl_internal.paths_to(p_value jsonb, p_forms text[])
-returns setof jsonb
-language plpgsql immutable
-set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+-- The strings that may match a pattern, with their paths as Terraform writes sensitive ones. Fields
+-- without a match are not entered. Inlined.
+create or replace function kl_internal.strings_like(p_value jsonb, p_patterns text[])
+returns table (path jsonb, value text)
+language sql stable
 as $$
-begin
-    return query
     with recursive fields (path, value) as (
         select '[]'::jsonb, p_value
         union all
-        select f.path || e.steps, case
-            when kl_internal.is_dynamic(e.value) then e.value -> 'value' else e.value
-        end
+        select
+            f.path || case
+                when e.key is null then '{}'
+                else jsonb_build_object('type', 'get_attr', 'value', e.key)
+            end,
+            case when kl_internal.is_dynamic(e.value) then e.value -> 'value' else e.value end
         from fields as f
-        cross join lateral (
-            select
-                jsonb_build_array(jsonb_build_object('type', 'get_attr', 'value', e.key)), e.value
-            from jsonb_each(case jsonb_typeof(f.value) when 'object' then f.value end) as e
-            union all
-            select '[{}]', e.value
-            from jsonb_array_elements(case jsonb_typeof(f.value) when 'array' then f.value end) as e
-        ) as e (steps, value)
+        cross join lateral kl_internal.members(f.value) as e
+        where e.value::text like any (p_patterns)
     )
-    select f.path
-    from fields as f
-    where jsonb_typeof(f.value) = 'string' and exists (
-        select from unnest(p_forms) as s (form) where strpos(f.value #>> '{}', s.form) > 0
-    );
-end;
+    select f.path, f.value #>> '{}' from fields as f where jsonb_typeof(f.value) = 'string';
+$$;
+
+-- The fields of an object, or the elements of an array, whose key is null. Inlined.
+create or replace function kl_internal.members(p_value jsonb)
+returns table (key text, value jsonb)
+language sql immutable
+as $$
+    select e.key, e.value from jsonb_each(p_value) as e where jsonb_typeof(p_value) = 'object'
+    union all
+    select null, e.value
+    from jsonb_array_elements(p_value) as e
+    where jsonb_typeof(p_value) = 'array';
 $$;
 
 -- Derive the marks that writes record from the history of an earlier release. Returns whether it
@@ -296,6 +200,15 @@ begin
         perform kl_internal.find_upstreams(v_state.id, v_shared);
         perform kl_internal.learn_outputs(v_state.id, v_shared);
     end loop;
+    -- Rows without the name of their output give way to those with one.
+    delete from kl_internal.output_secrets as k
+    using kl_internal.output_secrets as n
+    where (n.state_id, n.value) = (k.state_id, k.value) and n.is_secret >= k.is_secret
+        and k.output = '' and n.output <> '';
+    delete from kl_internal.sensitive_marks as m
+    using kl_internal.sensitive_marks as n
+    where (n.state_id, n.config_path, n.marks) = (m.state_id, m.config_path, m.marks)
+        and m.output = '' and n.output <> '';
     return v_flagged;
 end;
 $$;

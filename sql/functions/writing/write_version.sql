@@ -115,7 +115,9 @@ begin
                 p_state_id, v_version.version_no, v_version.version_no
             );
         end if;
-        perform kl_internal.follow_secrets(p_state_id, v_opened.ids, v_opened.shared_ids);
+        perform kl_internal.follow_secrets(
+            v_version, v_opened.ids, v_opened.shared_ids, p_is_native => p_scopes = '{}'
+        );
     end if;
     perform kl_internal.settle_drift(p_state_id, v_version.version_no, p_origin.source, p_scopes);
     perform kl_internal.invalidate_objects(p_state_id, v_closed.ids || v_opened.ids);

@@ -1,0 +1,221 @@
+-- Which states a state reads (its upstreams), and which of their outputs it uses. Both only grow,
+-- since old versions keep what an old configuration has read. output_secrets.sql has the rule that
+-- needs them. A reader names its upstream by its name, or by the location that it was imported
+-- from. No name looks like a location, which has an empty part.
+
+-- Record the states that these objects and the staged ones read, if they are terraform_remote_state
+-- data sources.
+create or replace function kl_internal.find_upstreams(p_state_id uuid, p_ids bigint[])
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    perform kl_internal.record_upstreams(p_state_id, array_agg(coalesce(
+        kl_internal.read_state_url(coalesce(
+            d.document #>> '{attributes,config,value,address}',
+            d.document #>> '{attributes,config,address}'
+        )),
+        kl_internal.read_location(
+            d.document, (select s.origin from kl_internal.states as s where s.id = p_state_id)
+        )
+    )))
+    from (
+        select o.address, o.body
+        from unnest(p_ids) as i (id)
+        cross join lateral kl_internal.object_of(p_state_id, i.id) as o
+        union all
+        select s.address, s.body
+        from kl_internal.staged_objects as s
+        where s.xact = pg_current_xact_id() and kl_internal.is_shared(s.address)
+    ) as o
+    cross join lateral kl_internal.projected(o.body) as d (document)
+    where not starts_with(o.address, 'output.')
+    having count(*) > 0;
+end;
+$$;
+
+-- From now on, and in all its history, a state counts as a reader of these states.
+create or replace function kl_internal.record_upstreams(p_state_id uuid, p_names text[])
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    insert into kl_internal.upstreams (state_id, place, name)
+    select p_state_id, left(n.name, -length(u.name)), u.name
+    from unnest(p_names) as n (name)
+    cross join lateral kl.unqualified_name(n.name) as u (name)
+    where u.name <> '' and octet_length(n.name) <= 2500  -- no state has a longer name
+    on conflict do nothing;
+    if found then
+        perform kl_internal.mark_secrets(p_state_id);
+    end if;
+end;
+$$;
+
+-- Which state of this database reads which other one, deleted states included.
+create or replace view kl_internal.readers as
+select
+    u.state_id as reader_id, s.id as upstream_id, s.environment_id, u.place || u.name as upstream,
+    u.outputs
+from kl_internal.upstreams as u
+join kl_internal.states as s on s.name = u.name
+join kl_internal.environments as e on e.id = s.environment_id
+join kl_internal.workspaces as w on w.id = e.workspace_id
+where u.place = w.public_id || '/' || e.public_id || '/' or (u.place = '' and e.is_default)
+union all
+select u.state_id, s.id, s.environment_id, u.name, u.outputs
+from kl_internal.upstreams as u
+join kl_internal.states as s on s.origin = u.name;
+
+-- Add the outputs that a configuration uses. Arguments: as for kl.record_state_reads, with the
+-- paths of its slice.
+create or replace function kl_internal.record_used_outputs(
+    p_state_id uuid,
+    p_reads    jsonb,
+    p_complete boolean,
+    p_paths    kl_internal.paths
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_uses_more boolean;
+begin
+    perform kl_internal.lock_upstreams(p_state_id);
+    with used as (
+        select u.place, u.name, u.outputs as before, array(
+            select unnest(u.outputs)
+            union
+            select jsonb_array_elements_text(jsonb_path_query_array(
+                jsonb_agg(coalesce(b.outputs, '["*"]')), '$[*][*]'
+            ))
+        ) as outputs
+        from kl_internal.upstreams as u
+        -- A block without known instances may read any of the upstreams.
+        join jsonb_to_recordset(p_reads) as b (outputs jsonb, instances jsonb)
+            on coalesce(b.instances, '{}') = '{}'
+            or jsonb_path_query_array(b.instances, '$.*') ? (u.place || u.name)
+        where u.state_id = p_state_id
+        group by u.place, u.name, u.outputs
+    ),
+    changed as (
+        update kl_internal.upstreams as u
+        set outputs = n.outputs
+        from used as n
+        where (u.state_id, u.place, u.name) = (p_state_id, n.place, n.name)
+            and (n.before @> n.outputs) is not true
+        returning n.before
+    )
+    select bool_or(c.before is not null) into v_uses_more from changed as c;
+    if v_uses_more then
+        perform kl_internal.mark_secrets(p_state_id);
+    end if;
+
+    if not p_complete then  -- kl records before its Terraform locks; of two runs, it may be either
+        update kl_internal.apply_runs as a
+        set has_reads = true
+        where a.state_id = p_state_id and a.id = (
+            select (array_agg(r.id))[1]
+            from kl_internal.apply_runs as r
+            where r.state_id = p_state_id and r.slice is not null and r.status = 'running'
+                and r.lock_id is null and not r.has_reads
+                and r.principal = (kl_internal.caller()).principal
+            having count(*) = 1
+        );
+    elsif p_reads <> '[]' and not (kl_internal.current_version(p_state_id)).encrypted then
+        insert into kl_internal.known_objects (state_id, id)
+        select p_state_id, o.id
+        from kl_internal.open_objects(p_state_id, p_paths) as o
+        where o.deposed is null
+        on conflict do nothing;
+    end if;
+end;
+$$;
+
+-- The objects that a version opened are known if kl applied them after recording its reads, or if a
+-- move or a refresh made them from known ones. p_is_native: no client has sent them.
+create or replace function kl_internal.record_known_objects(
+    p_version   kl_internal.state_versions,
+    p_opened    bigint[],
+    p_is_native boolean
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if p_is_native and p_version.source in ('move', 'refresh') then
+        insert into kl_internal.known_objects (state_id, id)
+        select p_version.state_id, unnest(array_agg(w.id) filter (where w.side > 0))
+        from kl_internal.written_objects(p_version.state_id, p_version.version_no) as w
+        group by case p_version.source when 'move' then w.body::text else w.path end
+        having bool_and(kl_internal.is_known(p_version.state_id, w.id)) filter (where w.side < 0);
+    elsif exists (
+        select
+        from kl_internal.apply_runs as a
+        where a.state_id = p_version.state_id and a.slice is not null and a.has_reads
+            and a.id::text = p_version.run_id
+    ) then
+        insert into kl_internal.known_objects (state_id, id)
+        select p_version.state_id, unnest(p_opened);
+    end if;
+end;
+$$;
+
+create or replace function kl_internal.is_known(p_state_id uuid, p_id bigint)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+as $$
+    select exists (
+        select from kl_internal.known_objects as k where k.state_id = p_state_id and k.id = p_id
+    );
+$$;
+
+-- The upstreams get no new secrets until the transaction ends.
+create or replace function kl_internal.lock_upstreams(p_state_id uuid)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    perform pg_advisory_xact_lock_shared(kl_internal.secrets_key(coalesce(
+        case when u.name ~ '(^|/)/' then '' end,  -- a location has no environment
+        nullif(split_part(u.place, '/', 2), ''),
+        (select e.public_id from kl_internal.environments as e where e.is_default)
+    ), u.name))
+    from kl_internal.upstreams as u
+    where u.state_id = p_state_id
+    order by u.name ~ '(^|/)/';  -- names before locations, as in lock_secrets
+end;
+$$;
+
+-- Wait for the writes of a state's readers. Upstreams are locked first, so that only states that
+-- pass secrets to each other can deadlock. The server then repeats the write.
+create or replace function kl_internal.lock_secrets(p_state_id uuid)
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    select kl_internal.lock_upstreams(p_state_id);
+    select pg_advisory_xact_lock(kl_internal.secrets_key(e.public_id, s.name))
+    from kl_internal.states as s
+    join kl_internal.environments as e on e.id = s.environment_id
+    where s.id = p_state_id;
+    select pg_advisory_xact_lock(kl_internal.secrets_key('', s.origin))
+    from kl_internal.states as s
+    where s.id = p_state_id and s.origin is not null;
+$$;
+
+-- States share 1,024 locks, so that a transaction over all states cannot fill the lock table.
+-- With the name alone, all readers that are named like their upstream would deadlock.
+create or replace function kl_internal.secrets_key(p_environment text, p_name text)
+returns bigint
+language sql immutable
+as $$
+    select hashtextextended('kl_internal.output_secrets', hashtext(p_environment || p_name) & 1023);
+$$;

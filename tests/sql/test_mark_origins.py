@@ -1,0 +1,279 @@
+"""Which outputs of another state mask a reader, and how an administrator corrects that."""
+
+import json
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import pytest
+
+from tests.support.documents import instance, lock_info, output, remote_state, resource, state
+from tests.support.readers import marks
+from tests.support.waiting import wait_for
+from tests.support.writing import put
+
+pytestmark = pytest.mark.slow
+
+SECRET, MASK = "made-up-Passw0rd", "(sensitive value)"
+BLOCK = "data.terraform_remote_state.upstream"
+
+
+@pytest.fixture
+def database(newest_cluster):
+    with newest_cluster.clone() as clone:
+        yield clone
+
+
+def rows(database, query, *values, role="postgres"):
+    with database.connect(role) as conn:
+        return conn.execute(query, values).fetchall()
+
+
+def db(serial=1, *resources, **values):
+    outputs = {name: output(value, sensitive=True) for name, value in values.items()}
+    return state(serial, *resources, outputs=outputs | {"host": output("db.internal")})
+
+
+def app(serial=1, upstream="db", outputs=None, **values):
+    blocks = [resource(name, instance({"x": value})) for name, value in values.items()]
+    return state(serial, remote_state(upstream), *blocks, outputs=outputs or {})
+
+
+def masked(database, name="app"):
+    """Return the resources that are masked in any version, and check the cache."""
+    assert rows(database, "select v.* from kl.states, kl.verify_state(state) as v") == []
+    query = "select name from kl.{} where state_name = %s and attributes ->> 'x' = %s"
+    history, current = (
+        {found for (found,) in rows(database, query.format(view), name, MASK, role="kl_query")}
+        for view in ("resource_history", "resources")
+    )
+    assert current <= history
+    return history
+
+
+def reads(*outputs, known=True):
+    instances = {BLOCK: "db"} if known else None
+    return json.dumps([{"block": BLOCK, "outputs": outputs or None, "instances": instances}])
+
+
+def record(database, *outputs, complete=True, slice_name="", known=True):
+    query = "select kl.record_state_reads('app', %s, %s, %s)"
+    rows(database, query, reads(*outputs, known=known), complete, slice_name)
+
+
+def kl_apply(database, document, *outputs):
+    """Write as kl apply does. Without outputs, it fails to record them."""
+    run = uuid.uuid4()
+    begin = "select kl.begin_scoped_apply('app', %s, 'full-trunk-fallback', '', 'ann', 'ann@ci-1')"
+    rows(database, begin, run)
+    if outputs:
+        record(database, *outputs, complete=False)
+    lock = lock_info(f"lock-{run}")
+    rows(database, "select kl.lock_state('app', %s)", json.dumps(lock))
+    put(database, "app", document, source="http_backend", lock_id=lock["ID"])
+    rows(database, "select kl.unlock_state('app', %s)", lock["ID"])
+    rows(database, "select kl.finish_scoped_apply('app', %s, 'committed')", run)
+
+
+@pytest.fixture
+def known(database):
+    """A reader that is known to use only the host, with a value of a sensitive output."""
+    put(database, "app", app(engine="postgres"))
+    record(database, "host")
+    put(database, "db", db(user="postgres", password=SECRET))
+    assert masked(database) == set()
+    return database
+
+
+def test_plain_terraform_may_use_any_output(known):
+    put(known, "app", app(2, engine="postgres", new=SECRET))
+    assert masked(known) == {"new"}
+
+
+@pytest.mark.parametrize(
+    ("outputs", "expected"),
+    [(["host"], set()), (["password"], {"b"}), ([], {"a", "b"})],
+    ids=["unused", "used", "not recorded"],
+)
+def test_kl_apply_uses_the_outputs_that_it_has_recorded(known, outputs, expected):
+    kl_apply(known, app(2, engine="postgres", a="postgres", b=SECRET), *outputs)
+    assert masked(known) == expected
+
+
+@pytest.mark.parametrize(("outputs", "is_known"), [(["user"], True), ([], True), (["user"], False)])
+def test_a_later_use_masks_the_stored_objects(known, outputs, is_known):
+    record(known, *outputs, complete=False, known=is_known)
+    assert masked(known) == {"engine"}
+    record(known, "host")
+    assert masked(known) == {"engine"}
+
+
+def test_an_output_that_was_used_once_stays_used(database):
+    put(database, "app", app(a=SECRET))
+    record(database, "password")
+    record(database, "host")
+    put(database, "db", db(password=SECRET))
+    assert masked(database) == {"a"}
+
+
+def test_a_record_says_nothing_about_older_versions(database):
+    put(database, "app", app(old=SECRET), app(2))
+    record(database, "host")
+    put(database, "db", db(password=SECRET))
+    assert masked(database) == {"old"}
+
+
+def test_a_partial_record_says_nothing_about_stored_objects(database):
+    put(database, "app", app(a=SECRET))
+    record(database, "host", complete=False)
+    put(database, "db", db(password=SECRET))
+    assert masked(database) == {"a"}
+
+
+def test_the_record_of_a_slice_says_nothing_about_other_slices(database):
+    put(database, "app", app(mine="postgres", theirs=SECRET))
+    addresses = ["terraform_data.mine", BLOCK]
+    rows(database, "select kl.create_slice('app', 'team', %s, p_permanent => true)", addresses)
+    record(database, "host", slice_name="team")
+    put(database, "db", db(user="postgres", password=SECRET))
+    assert masked(database) == {"theirs"}
+
+
+def test_a_copy_of_a_secret_that_plain_terraform_brought(known):
+    put(known, "app", app(2, a=SECRET))
+    kl_apply(known, app(3, a=SECRET, copy=SECRET), "host")
+    assert masked(known) == {"a", "copy"}
+
+
+def test_a_used_output_that_contains_an_unused_one(database):
+    put(database, "app", app(a=SECRET))
+    record(database, "settings")
+    put(database, "db", db(password=SECRET, settings={"phrase": SECRET}))
+    assert masked(database) == {"a"}
+
+
+@pytest.mark.parametrize(("target", "expected"), [(None, set()), ("other", {"moved"})])
+def test_an_object_is_known_only_in_its_own_state(known, target, expected):
+    put(known, "other", state(1))
+    moves = json.dumps([{"address": "terraform_data.engine", "to": "terraform_data.moved"}])
+    rows(known, "select kl.move_resources('app', %s, %s, true)", moves, target)
+    assert masked(known, target or "app") == expected
+
+
+def test_a_rollback_may_bring_back_any_output(database):
+    put(database, "app", app(a=SECRET), app(2, a="other"))
+    record(database, "host")
+    rows(database, "select kl.rollback_state('app', 'v1', p_apply => true)")
+    rows(database, "select kl.prune_state('app', '0 seconds', true)")
+    put(database, "db", db(password=SECRET))
+    assert masked(database) == {"a"}
+
+
+def test_a_new_use_and_a_new_secret_see_each_other(database):
+    put(database, "app", app(a=SECRET))
+    record(database, "host")
+    waiting = "select from pg_stat_activity where datname = current_database() and wait_event = 'advisory'"
+    with ThreadPoolExecutor() as pool, database.connect("postgres") as conn, conn.transaction():
+        conn.execute("select kl.record_state_reads('app', %s)", [reads("password")])
+        write = pool.submit(put, database, "db", db(password=SECRET))
+        wait_for(lambda: rows(database, waiting))
+    write.result()
+    assert masked(database) == {"a"}
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        json.dumps({"user": "postgres", "password": SECRET}),
+        json.dumps({"user": "postgres", "phrase": "made-up-marked", "DB_PASS": SECRET}),
+        json.dumps([{"user": "postgres", "inner": json.dumps({"apiKey": SECRET})}]),
+        json.dumps({"user": "postgres", "tokens": {"ann": SECRET}}),
+        {"user": "postgres", "client_secret": SECRET},
+        {"secret_name": "postgres", "password": SECRET, "broken": "{not JSON", "deep": "[" * 99999},
+    ],
+    ids=["json", "upper case", "nested", "map", "object", "name"],
+)
+def test_fields_that_are_named_like_secrets(database, value):
+    put(database, "db", db(login=value))
+    put(database, "app", app(engine="postgres", a=SECRET))
+    assert masked(database) == {"a"}
+
+
+@pytest.mark.parametrize(
+    ("stored", "shared"),
+    [
+        (SECRET, json.dumps({"user": "postgres", "phrase": SECRET})),
+        (json.dumps({"user": "postgres", "password": SECRET}), {"a": "postgres", "b": SECRET}),
+    ],
+    ids=["encoded", "decoded"],
+)
+def test_a_marked_value_that_travels_as_json(database, stored, shared):
+    source = resource("a", instance({"x": stored}, sensitive_attributes=marks("x")))
+    put(database, "db", db(1, source, login=shared))
+    put(database, "app", app(engine="postgres", a=SECRET))
+    assert masked(database) == {"a"}
+
+
+@pytest.mark.parametrize("marked", [[], marks("config")], ids=["derived", "by Terraform"])
+def test_a_masked_address_hides_no_reader(database, marked):
+    put(database, "prod/postgres", db(user="postgres"))
+    reader = app(upstream="prod/postgres")
+    reader["resources"][0]["instances"][0]["sensitive_attributes"] = marked
+    put(database, "app", reader)
+    assert rows(database, "select from kl.resources where attributes::text ~ 'postgres'") == []
+    consumers = "select state_name from kl.output_consumers('prod/postgres')"
+    assert rows(database, consumers, role="kl_query") == [("app",)]
+    assert rows(database, "select * from kl.external_state_reads()") == []
+
+
+ORIGINS = "select config_address, attribute, upstream, output from kl.sensitive_marks where state_name = %s order by 1, 2, 4"
+
+
+def test_an_administrator_removes_a_mark(database):
+    put(database, "db", db(user="postgres", password=SECRET))
+    put(database, "app", app(a="postgres", b="postgres", url=f"postgres:{SECRET}"))
+    assert rows(database, ORIGINS, "db") == [
+        ("output.password", "", None, None),
+        ("output.user", "", None, None),
+    ]
+    assert rows(database, ORIGINS, "app") == [
+        ("terraform_data.a", "x", "db", "user"),
+        ("terraform_data.b", "x", "db", "user"),
+        ("terraform_data.url", "x", "db", "password"),
+        ("terraform_data.url", "x", "db", "user"),
+    ]
+    one = "select * from kl.remove_marks('app', 'db', 'user', 'terraform_data.a', 'x')"
+    assert rows(database, one) == [("terraform_data.a", "x")]
+    assert masked(database) == {"b", "url"}
+    rows(database, "select kl.remove_marks('app', 'db', 'user')")
+    assert masked(database) == {"url"}
+    events = "select detail -> 'marks' from kl.events where kind = 'remove_marks' order by event_id"
+    assert rows(database, events) == [(1,), (2,)]
+
+    put(database, "db", db(2, user="another-user"))
+    put(database, "app", app(2, a="postgres 18", b="another-user"))
+    assert masked(database) == {"b", "url"}
+
+
+def test_an_output_without_its_mark_passes_nothing_on(database):
+    put(database, "db", db(user="postgres"))
+    put(database, "app", app(outputs={"engine": output("postgres")}))
+    rows(database, "select kl.remove_marks('app', 'db', 'user')")
+    put(database, "third", app(upstream="app", a="postgres"))
+    assert masked(database, "third") == set()
+
+
+def test_a_mark_keeps_its_origin_in_a_move(database):
+    put(database, "db", db(user="postgres"))
+    put(database, "app", app(a="postgres"))
+    moves = json.dumps([{"address": "terraform_data.a", "to": "terraform_data.b"}])
+    rows(database, "select kl.move_resources('app', %s, null, true)", moves)
+    rows(database, "select kl.remove_marks('app', 'db', 'user')")
+    assert masked(database) == set()
+
+
+@pytest.mark.parametrize("origin", [None, ""])
+def test_a_mark_of_terraform_stays(database, origin):
+    put(database, "db", db(user="postgres"))
+    with pytest.raises(psycopg.Error, match="no such mark"):
+        rows(database, "select kl.remove_marks('db', %s, %s)", origin, origin)
