@@ -99,3 +99,29 @@ def test_a_scoped_apply_masks_what_it_reads(service, backend, terraform, scope, 
     assert ('"type":"terraform_remote_state"' in stored) == (scope == "-changed")
     query = "select attributes from kl.resources where state_name = %(name)s"
     assert "made-up" not in str(backend.rows(query))
+
+
+_USES_PASSWORD = """
+data "terraform_remote_state" "db" {
+  backend = "http"
+  config  = { address = "%s" }
+}
+resource "terraform_data" "app" { input = data.terraform_remote_state.db.outputs.password }
+resource "terraform_data" "engine" { input = "postgres" }
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scope", ["-changed", "-f app.tf"])
+def test_a_scoped_apply_masks_only_what_it_reads(service, backend, terraform, scope):
+    source = service.backend()
+    values = {"password": "made-up-password", "user": "postgres"}
+    source.post(state(outputs={name: output(v, sensitive=True) for name, v in values.items()}))
+    terraform.write('resource "terraform_data" "idle" {}', "idle.tf")
+    terraform.apply()
+    terraform.write(_USES_PASSWORD % source.address, "app.tf")
+    run(terraform, f"apply -auto-approve {scope}")
+    query = "select attributes from kl.resources where state_name = %(name)s and mode = 'managed'"
+    shown = str(backend.rows(query))
+    assert "made-up" not in shown
+    assert "postgres" in shown

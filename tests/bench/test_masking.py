@@ -50,7 +50,7 @@ def test_a_new_secret_in_every_object_of_200_readers(server):
     blocks = [resource(f"r{no}", instance(values | {"id": str(no)})) for no in range(300)]
     for no in range(200):
         put(database, f"reader{no}", state(1, remote_state("hub"), *blocks))
-    # Only a resource's mark is missing, so one call in a session of this test makes it a secret.
+    # A schema makes the value a secret, so that the work runs in a session of this test.
     login = {"user": "everywhere"}
     put(
         database,
@@ -70,7 +70,10 @@ def test_a_new_secret_in_every_object_of_200_readers(server):
             conn,
             f"select kl.cache_provider_schema('a/b/c', '1', '{{}}', '{schemas}', p_state => 'hub')",
         )
-        masked = "select from kl.resources where state_name = 'reader7' and attributes #>> '{env,0,user}' = '(sensitive value)'"
+        masked = (
+            "select from kl.resources where state_name = 'reader7'"
+            " and attributes #>> '{env,0,user}' = '(sensitive value)'"
+        )
         assert conn.execute(masked).rowcount == len(blocks)
     table = Table()
     table.note("a new secret in 60,000 objects, CPU seconds", marking)

@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.documents import instance, lock_info, output, remote_state, resource, state
 from tests.support.readers import marks
+from tests.support.service import running_server
 from tests.support.waiting import wait_for
 from tests.support.writing import put
 
@@ -160,6 +161,21 @@ def test_an_object_is_known_only_in_its_own_state(known, target, expected):
     assert masked(known, target or "app") == expected
 
 
+@pytest.mark.parametrize(("is_known", "expected"), [(True, set()), (False, {"engine"})])
+def test_a_refresh_keeps_what_is_known(database, is_known, expected):
+    put(database, "app", app(engine="mysql"))
+    record(database, "host", complete=is_known)
+    put(database, "db", db(user="postgres"))
+    with running_server(database) as server:
+        run = server.call("begin_refresh", state="app")["run_id"]
+        found = [resource("engine", instance({"x": "postgres"}))]
+        nothing = {"gone": [], "upgraded": []}
+        server.call(
+            "commit_refresh", state="app", run_id=run, checked=1, resources=found, **nothing
+        )
+    assert masked(database) == expected
+
+
 def test_a_rollback_may_bring_back_any_output(database):
     put(database, "app", app(a=SECRET), app(2, a="other"))
     record(database, "host")
@@ -172,7 +188,10 @@ def test_a_rollback_may_bring_back_any_output(database):
 def test_a_new_use_and_a_new_secret_see_each_other(database):
     put(database, "app", app(a=SECRET))
     record(database, "host")
-    waiting = "select from pg_stat_activity where datname = current_database() and wait_event = 'advisory'"
+    waiting = (
+        "select from pg_stat_activity"
+        " where datname = current_database() and wait_event = 'advisory'"
+    )
     with ThreadPoolExecutor() as pool, database.connect("postgres") as conn, conn.transaction():
         conn.execute("select kl.record_state_reads('app', %s)", [reads("password")])
         write = pool.submit(put, database, "db", db(password=SECRET))
@@ -226,7 +245,10 @@ def test_a_masked_address_hides_no_reader(database, marked):
     assert rows(database, "select * from kl.external_state_reads()") == []
 
 
-ORIGINS = "select config_address, attribute, upstream, output from kl.sensitive_marks where state_name = %s order by 1, 2, 4"
+ORIGINS = (
+    "select config_address, attribute, upstream, output from kl.sensitive_marks"
+    " where state_name = %s order by 1, 2, 4"
+)
 
 
 def test_an_administrator_removes_a_mark(database):
