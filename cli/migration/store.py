@@ -6,9 +6,10 @@ from collections.abc import Collection, Container, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Final, Protocol
-from urllib.parse import quote
 
 import msgspec
+
+from pyengine.state_url import state_path
 
 STATE_FILE: Final = "terraform.tfstate"
 _LOCAL_WORKSPACE: Final = re.compile(r"(.*/|)terraform\.tfstate\.d/([^/]+)/terraform\.tfstate")
@@ -123,7 +124,7 @@ def state_name(path: str, workspace: str = "") -> str:
 
 def state_url(server: str, name: str) -> str:
     """Return the address of a state for the http backend."""
-    return f"{server}/v1/states/{quote(name, safe='/@')}"
+    return server + state_path(name)
 
 
 def workspace_key(prefix: str, workspace: str, key: str) -> str:

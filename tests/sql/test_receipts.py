@@ -87,3 +87,10 @@ def test_the_destroyed_blocks_of_a_plan_cannot_be_changed(backend):
                 **place,
                 blocks=blocks,
             )
+
+
+def test_a_repeated_narrowing_discards_the_plan(backend):
+    place = {"state": backend.name, "slice": "run-1"}
+    backend.server.call("create_slice", **place, writes=["t.a", "t.b"], permanent=False)
+    results = [backend.server.call("narrow_slice", **place, writes=["t.b"], reads=[]) for _ in "12"]
+    assert results == [True, False]

@@ -14,9 +14,9 @@ import msgspec
 from cli.configuration.checkout import Checkout, Directories
 from cli.configuration.data_files import repository_of
 from cli.configuration.evaluation import UNKNOWN, arguments
-from cli.configuration.expressions import CONFIGURATION
 from cli.roots.root import ADDRESS_ARGUMENTS, DiscoveredRoot
 from pyengine.errors import KilolockError
+from pyengine.module_directory import configuration_files
 from pyengine.settings.project_file import PROJECT_FILE, DeclaredRoot, read_declared_roots
 from pyengine.state_url import StateUrl
 
@@ -62,7 +62,7 @@ def discover(top: Path, flags: Sequence[str], scratch: Path) -> Discovery:
     shared: Directories = {}
     for directory in sorted(directories.keys() | declared.keys()):
         name, names = directory.relative_to(top).as_posix(), directories.get(directory, [])
-        text = _configuration_text(directory, names)
+        text = _configuration_text(directory) if names else b""
         sources = map(os.fsdecode, _LOCAL_SOURCE.findall(text))
         called.update(os.path.relpath(directory / source, top) for source in sources)
         tables = declared.get(directory, [])
@@ -120,8 +120,8 @@ def _declarations(
     return found
 
 
-def _configuration_text(directory: Path, names: Sequence[str]) -> bytes:
-    files = [directory / name for name in names if name.endswith(CONFIGURATION) and name[0] != "."]
+def _configuration_text(directory: Path) -> bytes:
+    files = configuration_files(directory)
     return b"\n".join(file.read_bytes() for file in files if file.is_file())
 
 

@@ -33,6 +33,7 @@ from cli.roots.files import files_digest
 from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping import pins
 from cli.terraform.binary import TerraformBinary
+from cli.terraform.flags import init_upgrades
 from cli.terraform.plan_file import Plan
 from pyengine.provider.lockfile import LOCK_FILE, read_lock_file
 from pyengine.settings import Settings
@@ -132,6 +133,8 @@ def _find_obstacle(
         return configuration.problem
     if configuration.unreadable:
         return f"{configuration.unreadable[0]} cannot be read"
+    if init_upgrades():
+        return "TF_CLI_ARGS_init has -upgrade"
     if (configuration.directory / ERRORED).exists():
         return f"an apply left an unsaved state in {ERRORED}"
     for module, source, _ in pins.downloads(configuration, variables):

@@ -14,6 +14,9 @@ declare
     v_all   text[] := v_slice.writes || v_slice.reads || v_slice.seen;
     v_fresh boolean;
 begin
+    if v_slice.narrower is null and (v_slice.writes, v_slice.reads) = (p_writes, p_reads) then
+        return false;  -- a repeated request, whose first result is lost
+    end if;
     -- Otherwise a reader could make a colleague's apply drop what it writes.
     if v_slice.narrower is distinct from (kl_internal.caller()).principal or exists (
         select from kl_internal.reservations as r
@@ -41,5 +44,5 @@ comment on function kl.narrow_slice(text, text, text[], text[]) is
 dependencies.
 
 Its other addresses stay visible to Terraform. Returns false if the slice has changed since it was
-created: the plan must then be discarded.
+created, or if the request is repeated: the plan must then be discarded.
 Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
