@@ -18,25 +18,31 @@ from typing import Any, BinaryIO
 from cli.output import print_output
 from cli.planning.relaying import run_relayed, texts_of_file, texts_of_plan
 from cli.planning.root_module import RootModule
-from cli.planning.rounds import CHANGES, pass_progress
+from cli.planning.rounds import CHANGES, pass_progress, reports_error
 from cli.terraform import flags
+from pyengine.errors import EXIT_FAILED
 
 
 def run_whole(root: RootModule, args: Sequence[str]) -> int:
     """Run `plan FLAGS` or `show FLAGS FILE`. Return the exit code."""
     is_show = args[0] == "show"
-    is_json = not is_show and flags.is_on([*flags.from_environment("plan"), *args], "-json")
+    given = [] if is_show else [*flags.from_environment("plan"), *args]
+    is_json = flags.is_on(given, "-json")
     variables = {name: os.environ.get(name) for name in flags.VARIABLES}
     code, buffered = 0, bytearray()
 
     def attempt(attach: Mapping[str, str]) -> bytes:
         nonlocal code
         buffered.clear()
-        if not attach:
+        if is_show and not attach:
             code = root.binary.run(args, variables=variables)
             return b""
         with (_buffering_json if is_json else _buffering_stderr)(buffered) as options:
             code = root.binary.run(args, variables=variables | dict(attach), **options)
+        if code in (0, CHANGES) and reports_error(bytes(buffered)):
+            code = EXIT_FAILED
+            for name in flags.values(given, "-out")[-1:]:  # Terraform would apply it
+                (root.directory / name).unlink(missing_ok=True)
         return b"" if code in (0, CHANGES) else bytes(buffered)
 
     def texts() -> list[bytes] | None:

@@ -71,6 +71,8 @@ def test_a_variable_file_that_terraform_cannot_read(repository, service):
         == 1
     )
     assert _exit_code(repository, "a", "apply -changed -auto-approve -var-file=/dev/stdin") == 1
+    assert _exit_code(repository, "a", "plan -var-file=prod.tfvars -out=saved") == 1
+    assert _exit_code(repository, "a", "plan -json -var-file=missing.tfvars -out=saved") == 1
     assert not (repository.top / "a/saved").exists()
     assert service.backend(f"{repository.prefix}/a").get().json() == before
 
