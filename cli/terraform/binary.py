@@ -234,6 +234,6 @@ def _credentials(settings: Settings) -> dict[str, str | None]:
     has_own = os.environ.get("TF_HTTP_PASSWORD") or "authorization" in map(
         str.lower, settings.headers
     )
-    if not (settings.token and settings.token_is_trusted) or has_own:
+    if not (settings.state_url and settings.token and settings.token_is_trusted) or has_own:
         return {}
     return {"TF_HTTP_PASSWORD": settings.token, "TF_HTTP_USERNAME": settings.username or "kl"}

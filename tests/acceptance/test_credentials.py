@@ -143,7 +143,20 @@ def test_a_reader_of_the_same_server_works(guarded, root, expression, is_known):
     assert (UNSURE not in done.err) == is_known
 
 
-@pytest.mark.parametrize("words", ["plan -lock=false", "apply -auto-approve", "state pull"])
+def test_a_root_module_with_another_backend_gets_no_token(guarded, folder, other):
+    url, received = other
+    root = kl(folder())
+    root.variables.update(
+        KL_TOKEN=guarded.token("state:read"), TF_HTTP_ADDRESS=guarded.server.backend().address
+    )
+    root.write(reader(f'{{ address = "{url}" }}'))
+    root("plan")
+    assert set(received) == {None}
+
+
+@pytest.mark.parametrize(
+    "words", ["plan -lock=false", "plan -changed -lock=false", "apply -auto-approve", "state pull"]
+)
 @pytest.mark.parametrize("variable", ["KL_TOKEN", "TF_HTTP_PASSWORD"])
 def test_outputs_alone_are_not_a_state(guarded, folder, words, variable):
     grants = [

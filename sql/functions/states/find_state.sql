@@ -146,7 +146,7 @@ begin
             message = format('environment "%s/%s" not found', v_parts[1], v_parts[2]);
     end if;
 
-    slice := kl_internal.require_grant(v_grants, environment_id, name, v_database);
+    slice := kl_internal.require_grant(v_grants, environment_id, name, v_database, p_permission);
     if v_grants[1].permissions = '{finish}' then
         perform kl_internal.require_locked_state(environment_id, name, p_permission);
     end if;
@@ -161,7 +161,8 @@ create or replace function kl_internal.require_grant(
     p_grants         kl_internal.access_grant[],
     p_environment_id uuid,
     p_name           text,
-    p_database       text
+    p_database       text,
+    p_permission     text
 )
 returns text
 language plpgsql stable
@@ -195,9 +196,13 @@ begin
             detail = json_build_object('principal', v_principal, 'slice', v_missing);
     end if;
     -- The same message whether the state exists or not.
+    p_permission := case p_permission when 'finish' then 'state:write' else p_permission end;
     raise exception using
-        errcode = 'KL102', message = format('%s may not use this state', v_principal),
-        detail = json_build_object('principal', v_principal);
+        errcode = 'KL102',
+        message = format(
+            '%s may not use this state: it lacks the permission %s there', v_principal, p_permission
+        ),
+        detail = json_build_object('permission', p_permission, 'principal', v_principal);
 end;
 $$;
 
