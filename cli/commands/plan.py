@@ -21,7 +21,6 @@ from cli.commands.terraform_options import (
     terraform_flags,
 )
 from cli.configuration.addresses import parse_target
-from cli.configuration.expressions import CONFIGURATION
 from cli.output import escaped, print_notice, print_output
 from cli.planning.entry import plan_request
 from cli.planning.plain import run_whole
@@ -34,6 +33,7 @@ from cli.planning.summary import as_markdown
 from cli.terraform import flags
 from cli.terraform.plan_file import read_plan
 from pyengine.errors import EXIT_FAILED, KilolockError
+from pyengine.module_directory import configuration_files
 
 _SWITCHES: Final = {
     "-with-dependents": "With -f or -target: also plan the blocks that the changes affect.",
@@ -212,7 +212,7 @@ def run_plain(ctx: click.Context, name: str, *args: str) -> int:
     binary = binary_of(ctx)
     print_notice(f"running {binary.name} {name}")
     code = _run_relayed(ctx, (name, *flags_of(ctx), *args))
-    if code and not any(path.name.endswith(CONFIGURATION) for path in Path.cwd().iterdir()):
+    if code and not configuration_files(Path.cwd()):
         print_notice("this directory is not a root module; for those below it, use -recursive")
     return code
 

@@ -134,7 +134,7 @@ def status(ctx: click.Context, name: str | None) -> None:
 def _warn_if_unfinished() -> None:
     """Print a notice if a `kl plan` or `kl apply` in this directory was interrupted."""
     from cli.planning.runs import ERRORED, is_applying, unfinished_runs
-    from cli.terraform.binary import data_directory
+    from pyengine.module_directory import data_directory
 
     directory, data = Path.cwd(), data_directory(Path.cwd())
     if not is_applying(data) and ((directory / ERRORED).exists() or unfinished_runs(data)):

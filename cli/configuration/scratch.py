@@ -60,9 +60,9 @@ class Scratch:
             if node.kind == "module":
                 self._kept.setdefault(node.called_module, set())
         for module in self._kept:
-            self._copy_of(module).mkdir(parents=True, exist_ok=True)
+            self.copy_of(module).mkdir(parents=True, exist_ok=True)
             for file in configuration.module(module).files:
-                (self._copy_of(module) / file.name).write_bytes(self._cut(module, file))
+                (self.copy_of(module) / file.name).write_bytes(self._cut(module, file))
         self._write_overrides(cut.create_first, held)
         self._write_data()
 
@@ -76,7 +76,8 @@ class Scratch:
 
         return re.sub(copies + rb"/([^/\s]+)/", real, output)
 
-    def _copy_of(self, module: str) -> Path:
+    def copy_of(self, module: str) -> Path:
+        """Return the directory with the cut files of a module."""
         return self._modules / module if module else self.mirror.root
 
     def _cut(self, module: str, file: File) -> bytes:
@@ -145,8 +146,8 @@ class Scratch:
             texts.setdefault((node.module, name), []).extend(self._stub(node))
         for (module, name), lines in texts.items():
             if not module and name not in plain:
-                self._require_unseen(name)
-            with (self._copy_of(module) / name).open("a", encoding="utf-8") as file:
+                self.require_unseen(name)
+            with (self.copy_of(module) / name).open("a", encoding="utf-8") as file:
                 file.write("\n".join([*lines, ""]))
 
     def _stub(self, provider: Node) -> list[str]:
@@ -156,7 +157,7 @@ class Scratch:
         lines += ["for_each = {}"] if self._configuration.repetition(provider) else []
         return [f'provider "{name}" {{', *lines, f"{CUT_PROVIDER} = true", "}"]
 
-    def _require_unseen(self, name: str) -> None:
+    def require_unseen(self, name: str) -> None:
         """Raise FallbackError if `fileset` could list a file that kl adds to the root module."""
         configuration = self._configuration
         for node in self._keep:
@@ -173,7 +174,7 @@ class Scratch:
             if entry.name not in ("modules", "terraform.tfstate", "kl"):
                 (self.data / entry.name).symlink_to(entry.path)
         installed = [
-            msgspec.structs.replace(module, dir=str(self._copy_of(key)) if key else ".")
+            msgspec.structs.replace(module, dir=str(self.copy_of(key)) if key else ".")
             for key, module in self._configuration.installed.items()
             if key in self._kept
         ]

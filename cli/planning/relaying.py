@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import Final
 from zipfile import BadZipFile, ZipFile
 
-from cli.configuration.expressions import CONFIGURATION
 from cli.configuration.graph import Configuration
 from cli.output import print_notice
 from cli.planning.root_module import RootModule
 from cli.terraform.relay.plugins import find_plugins, is_enabled
 from pyengine.errors import KilolockError
+from pyengine.module_directory import configuration_files
 
 # Runs Terraform with more environment variables. Returns its errors if it has failed.
 Attempt = Callable[[Mapping[str, str]], bytes]
@@ -84,6 +84,6 @@ def texts_of_file(plan: Path) -> list[bytes] | None:
 def _files(configuration: Configuration) -> Iterator[bytes]:
     paths = {".", *(module.dir for module in configuration.installed.values())}
     for directory in (configuration.directory / path for path in paths):
-        for path in directory.iterdir() if directory.is_dir() else ():
-            if path.name.endswith(CONFIGURATION) and path.is_file():
+        for path in configuration_files(directory) if directory.is_dir() else ():
+            if path.is_file():
                 yield path.read_bytes()

@@ -164,7 +164,9 @@ class Workplace:
         scratch: Scratch | None = None,
         *,
         relayed: bool = True,
+        texts: Texts | None = None,
     ) -> None:
+        self._texts = texts or self._read_texts
         self.run, self._root, self._scratch, self._relayed = run, root, scratch, relayed
         self._flags = terraform_flags.without(flags, "-auto-approve", "-detailed-exitcode")
         self._directory = scratch.mirror.root if scratch else None
@@ -253,7 +255,7 @@ class Workplace:
         else:
             attempt({})
 
-    def _texts(self) -> list[bytes] | None:
+    def _read_texts(self) -> list[bytes] | None:
         root, scratch = self._root, self._scratch
         if scratch is None:
             return texts_of_plan(root, root.configuration, root.state.slice_name)

@@ -197,8 +197,7 @@ def _has_readers(root: RootModule) -> bool:
 
 def _read_plan_file(root: RootModule, path: Path, given: Sequence[str]) -> Plan:
     binary = root.binary
-    variables = [flag for flag in given if flag.startswith(("-var=", "-var-file="))]
-    shown = ["show", "-json", *(variables if binary.is_tofu else ()), str(path)]
+    shown = ["show", *flags.of_show(given, tofu=binary.is_tofu), str(path)]
     return read_plan(
         path, lambda: binary.output(shown, variables={"TF_CLI_ARGS": None}), tofu=binary.is_tofu
     )

@@ -48,7 +48,7 @@ class RootOutcome:
     detail: str = ""
     rows: list[str] = field(default_factory=list)
     notices: list[str] = field(default_factory=list)
-    outputs: dict[str, Output | None] = field(default_factory=dict)
+    outputs: dict[str, Output] = field(default_factory=dict)
     changes_objects: bool = False
     early_reads: set[tuple[Node, str]] = field(default_factory=set, repr=False)
     could_skip: bool = False

@@ -6,6 +6,8 @@ from typing import Any, Final
 
 import msgspec
 
+from pyengine.errors import KilolockError
+from pyengine.module_directory import init_record
 from pyengine.state_url import with_slice
 
 RECORD: Final = "terraform.tfstate"  # in the directory `.terraform`
@@ -24,7 +26,10 @@ class BackendRecord:
 
     def __init__(self, data: Path) -> None:
         """Read the record. data: the directory `.terraform`."""
-        self._record = msgspec.json.decode((data / RECORD).read_bytes())
+        record = init_record(data)
+        if record is None:
+            raise KilolockError("invalid_configuration", f"cannot read {data / RECORD}; run init")
+        self._record = record
 
     def address(self, name: str) -> str | None:
         """Return "address", "lock_address" or "unlock_address" of the backend."""
@@ -45,12 +50,3 @@ class BackendRecord:
         changed["retry_max"] = max(RETRIES, config.get("retry_max") or 0)
         backend = self._record["backend"] | {"config": config | changed}
         return msgspec.json.encode(self._record | {"backend": backend})
-
-
-def is_recorded_by_tofu(data: Path) -> bool:
-    """Return whether OpenTofu ran `init`. Only its `http` backend has `headers`, set or not."""
-    try:
-        backend = msgspec.json.decode((data / RECORD).read_bytes())["backend"]
-        return bool(backend["type"] == "http" and "headers" in backend["config"])
-    except (OSError, ValueError, LookupError, TypeError):
-        return False

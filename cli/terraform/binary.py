@@ -14,9 +14,9 @@ from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, Final
 
-from cli.terraform.backend import is_recorded_by_tofu
 from cli.terraform.signals import STOP_SIGNALS, TerraformProcess, Witness
 from pyengine.errors import KilolockError
+from pyengine.module_directory import data_directory, uses_tofu
 from pyengine.provider.cli_config import read_cli_config
 from pyengine.settings import Settings
 
@@ -192,14 +192,9 @@ class TerraformBinary:
             return file.read()
 
 
-def data_directory(directory: Path) -> Path:
-    """Return the directory `.terraform` of a configuration."""
-    return directory / (os.environ.get("TF_DATA_DIR") or ".terraform")
-
-
 def find_binary(directory: Path, started_in: Path, settings: Settings) -> TerraformBinary:
     """Return the binary for a root module: KL_IAC_BIN, tofu or terraform."""
-    name = os.environ.get("KL_IAC_BIN") or ("tofu" if _needs_tofu(directory) else "terraform")
+    name = os.environ.get("KL_IAC_BIN") or ("tofu" if uses_tofu(directory) else "terraform")
     path = shutil.which(name)
     if path is None:
         raise KilolockError(
@@ -215,17 +210,6 @@ def _version_files(directory: Path) -> tuple[tuple[str, bytes], ...]:
     above = _version_files(directory.parent) if directory != directory.parent else ()
     files = (directory / name for name in _VERSION_FILES)
     return (*above, *((file.name, file.read_bytes()) for file in files if file.is_file()))
-
-
-def _needs_tofu(directory: Path) -> bool:
-    """Return whether a root module has files of OpenTofu, or was initialized by it."""
-    lock_file = directory / ".terraform.lock.hcl"
-    return (
-        any(directory.glob("*.tofu"))
-        or any(directory.glob("*.tofu.json"))
-        or (lock_file.is_file() and b"registry.opentofu.org/" in lock_file.read_bytes())
-        or is_recorded_by_tofu(data_directory(directory))
-    )
 
 
 def _credentials(settings: Settings) -> dict[str, str | None]:

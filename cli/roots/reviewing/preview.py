@@ -11,6 +11,7 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from decimal import Decimal
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -21,6 +22,7 @@ from cli.configuration.addresses import Node, is_root_output
 from cli.configuration.cut import Cut, Scope, cut
 from cli.configuration.directory import ModuleDirectory
 from cli.configuration.evaluation import arguments
+from cli.configuration.graph import Configuration
 from cli.configuration.items import FallbackError
 from cli.configuration.scratch import Scratch
 from cli.configuration.syntax import NativeFile, edited
@@ -31,6 +33,7 @@ from cli.planning.rounds import PlanFailedError, Round, Workplace
 from cli.planning.runs import Runs
 from cli.roots.outcome import Output
 from cli.terraform.backend import RECORD
+from pyengine.quoting import quoted
 
 Json = Any
 
@@ -51,13 +54,11 @@ class UnknownValueError(PlanFailedError):
 class PlannedState:
     """The outputs of a state after a plan. unknown: expressions for those with unknown parts."""
 
-    def __init__(self, stored: Mapping[str, Json], changes: Mapping[str, Output | None]) -> None:
-        """stored: as kl.read_outputs returns them. Raises FallbackError."""
+    def __init__(self, stored: Mapping[str, Json], changes: Mapping[str, Output]) -> None:
+        """stored: as kl.read_outputs returns them."""
         self.outputs = dict(stored)
         self.unknown: dict[str, str] = {}
         for name, output in changes.items():
-            if output is None:
-                raise FallbackError("kl cannot read the output types in the upstream plan file")
             self.outputs.pop(name, None)
             kind, value = _split(output.typed)
             if value is not None:  # a state has no null outputs
@@ -67,7 +68,7 @@ class PlannedState:
                     "type": kind,
                     "sensitive": output.is_sensitive,
                 }
-                if expression := _with_unknown(kind, value, f"\0[{_quoted(name)}]"):
+                if expression := _with_unknown(kind, value, f"\0[{quoted(name)}]"):
                     self.unknown[name] = expression
 
     def document(self, number: int) -> bytes:
@@ -76,7 +77,7 @@ class PlannedState:
         return _encode({"version": 4, "serial": 1, "lineage": _MARKER, "outputs": outputs})
 
 
-def changed_outputs(module: RootModule, last: Round) -> dict[str, Output | None]:
+def changed_outputs(module: RootModule, last: Round) -> dict[str, Output]:
     """Return the outputs that a plan changes."""
     return {
         change.node.name: Output(
@@ -105,12 +106,14 @@ def preview(
         tempfile.TemporaryDirectory(prefix="kl-") as place,
         tempfile.TemporaryDirectory(prefix="kl-") as others,
     ):
-        copy = _Copy(configuration, whole, set(), Path(place).resolve())
+        copy = Scratch(configuration, whole, set(), Path(place).resolve())
         paths = [Path(others, f"{number}.tfstate") for number in range(len(states))]
         for number, state in enumerate(states.values()):
             paths[number].write_bytes(state.document(number))
         for name in {node.module for node in nodes}:
-            copy.redirect(name, [node for node in nodes if node.module == name], states, paths)
+            _redirect(
+                copy, configuration, [node for node in nodes if node.module == name], states, paths
+            )
         shutil.copy(module.binary.data / RECORD, copy.data)
         try:
             last = _plan(module, copy, whole, flags)
@@ -130,7 +133,9 @@ def _plan(module: RootModule, copy: Scratch, whole: Cut, flags: Sequence[str]) -
     real, module.runs = module.runs, Runs(copy.data, module.state)  # the plan file stays inside
     run = module.runs.new()
     try:
-        workplace = _Workplace(module, run, [*flags, "-lock=false"], copy)
+        # The copy has no slice of its own, and no other types than the real configuration.
+        texts = partial(texts_of_plan, module, module.configuration, module.state.slice_name)
+        workplace = Workplace(module, run, [*flags, "-lock=false"], copy, texts=texts)
         workplace.plan()
         last = workplace.read()
     finally:
@@ -159,35 +164,29 @@ def _needs_known_values(module: RootModule, nodes: Sequence[Node], output: bytes
     )
 
 
-class _Workplace(Workplace):
-    def _texts(self) -> list[bytes] | None:
-        """The copy has no slice of its own, and no other types than the real configuration."""
-        return texts_of_plan(self._root, self._root.configuration, self._root.state.slice_name)
-
-
-class _Copy(Scratch):
-    def redirect(
-        self,
-        module: str,
-        nodes: Sequence[Node],
-        states: Mapping[str, PlannedState],
-        paths: Sequence[Path],
-    ) -> None:
-        """Make the given data sources of one module return the planned outputs."""
-        place, names = self._copy_of(module), {node.name.encode() for node in nodes}
-        for file in self._configuration.module(module).files:
-            path = place / file.name
-            path.write_bytes(_rewritten(path.read_bytes(), names, is_json=file.is_json))
-        if not module:
-            self._require_unseen(_FILE)
-            self._require_unseen(_OVERRIDE)
-        # The arguments of the copy, whose paths and references are rewritten.
-        tofu = any(".tofu" in file.name for file in self._configuration.module(module).files)
-        directory = ModuleDirectory(place, None, tofu=tofu)
-        overrides = [_override(node, arguments(directory, node.key)) for node in nodes]
-        values = [_replacement(node, self._configuration.repetition(node)) for node in nodes]
-        (place / _OVERRIDE).write_text("\n".join(overrides), "utf-8")
-        (place / _FILE).write_text("\n".join([*_tables(states, paths), *values]), "utf-8")
+def _redirect(
+    copy: Scratch,
+    configuration: Configuration,
+    nodes: Sequence[Node],
+    states: Mapping[str, PlannedState],
+    paths: Sequence[Path],
+) -> None:
+    """Make some data sources, all of one module, return the planned outputs."""
+    module = nodes[0].module
+    place, names = copy.copy_of(module), {node.name.encode() for node in nodes}
+    files = configuration.module(module).files
+    for file in files:
+        path = place / file.name
+        path.write_bytes(_rewritten(path.read_bytes(), names, is_json=file.is_json))
+    if not module:
+        copy.require_unseen(_FILE)
+        copy.require_unseen(_OVERRIDE)
+    # The arguments of the copy, whose paths and references are rewritten.
+    directory = ModuleDirectory(place, None, tofu=any(".tofu" in file.name for file in files))
+    overrides = [_override(node, arguments(directory, node.key)) for node in nodes]
+    values = [_replacement(node, configuration.repetition(node)) for node in nodes]
+    (place / _OVERRIDE).write_text("\n".join(overrides), "utf-8")
+    (place / _FILE).write_text("\n".join([*_tables(states, paths), *values]), "utf-8")
 
 
 def _rewritten(source: bytes, names: set[bytes], *, is_json: bool) -> bytes:
@@ -206,10 +205,10 @@ def _tables(states: Mapping[str, PlannedState], paths: Sequence[Path]) -> list[s
     """Return the blocks that have the path of each local state, and its unknown values."""
     blocks, files, unknown = [], [], ['"" = {}']
     for number, (url, state) in enumerate(states.items()):
-        path, name = _quoted(str(paths[number])), f"kl_preview_{number}"
-        files.append(f"{_quoted(url)} = {path}")
+        path, name = quoted(str(paths[number])), f"kl_preview_{number}"
+        files.append(f"{quoted(url)} = {path}")
         outputs = f"data.terraform_remote_state.{name}.outputs"
-        elements = (f"{_quoted(key)} = {text}" for key, text in state.unknown.items())
+        elements = (f"{quoted(key)} = {text}" for key, text in state.unknown.items())
         unknown.append(f'"{number}" = {{ {", ".join(elements)} }}'.replace("\0", outputs))
         if "\0" in "".join(state.unknown.values()):
             blocks.append(
@@ -285,17 +284,13 @@ def _with_unknown(kind: Json, value: Json, known: str) -> str | None:
         return None
     parts = {}
     for key, inner, each in _elements(kind, value):
-        path = f"{known}[{_quoted(key) if isinstance(key, str) else key}]"
+        path = f"{known}[{quoted(key) if isinstance(key, str) else key}]"
         parts[key] = (_with_unknown(inner, each, path), path)
     if not any(expression for expression, _ in parts.values()):
         return None
     if kind[0] == "set":  # its unknown elements may turn out to be equal
         return _UNKNOWN
     if isinstance(value, dict):
-        elements = (f"{_quoted(key)} = {text or path}" for key, (text, path) in parts.items())
+        elements = (f"{quoted(key)} = {text or path}" for key, (text, path) in parts.items())
         return f"{{ {', '.join(elements)} }}"
     return f"[{', '.join(text or path for text, path in parts.values())}]"
-
-
-def _quoted(text: str) -> str:
-    return re.sub(r"([$%])\{", r"\1\1{", msgspec.json.encode(text).decode())
