@@ -105,6 +105,15 @@ def progress_bar() -> Iterator[Progress]:
     from rich.console import Console
     from rich.progress import Progress as Bars
 
-    with Bars(console=Console(stderr=True), transient=True) as bars:
-        bar = bars.add_task("refreshing", total=None)
-        yield lambda done, total: bars.update(bar, completed=done, total=total)
+    bars = Bars(console=Console(stderr=True), transient=True)
+    bar = bars.add_task("refreshing", total=None)
+
+    def update(done: int, total: int) -> None:
+        bars.update(bar, completed=done, total=total)
+        if done:  # before that, the bar could erase the prompt of a credential program
+            bars.start()
+
+    try:
+        yield update
+    finally:
+        bars.stop()
