@@ -11,7 +11,13 @@ from cli.applying.apply import apply_saved
 from cli.applying.scope import apply_request
 from cli.client import call
 from cli.commands.plan import prompt_variable, request_of, run_plain, scope_options, summary_option
-from cli.commands.recursive import is_recursive, recursive_options, run_recursive
+from cli.commands.recursive import (
+    accept_deletions_option,
+    is_recursive,
+    is_review,
+    recursive_options,
+    run_recursive,
+)
 from cli.commands.terraform_options import (
     TerraformCommand,
     flags_of,
@@ -34,6 +40,7 @@ from pyengine.errors import KilolockError
 @click.argument("names", metavar="[PLANFILE]", nargs=-1)
 @scope_options
 @recursive_options
+@accept_deletions_option
 @summary_option
 @click.option(
     "-plan-spec", metavar="PLANFILE", help="Apply this saved plan, like the argument PLANFILE."
@@ -58,7 +65,9 @@ def apply(
     apply other scopes of the state at the same time. Outputs that also read resources outside the
     scope may be computed afterward, from this checkout.
 
-    PLANFILE is a plan that kl plan -out saved. It is applied without confirmation.
+    PLANFILE is a plan that kl plan -out saved. It is applied without confirmation. With
+    -recursive, it is a review file: each root module is planned again, and is applied only if all
+    of its changes are in that file.
 
     Examples:
       kl apply                        # the whole root module
@@ -66,11 +75,13 @@ def apply(
       kl apply -f network.tf          # only the blocks of one file
       kl apply network.plan           # a saved plan
       kl apply -recursive -changed    # all root modules below this directory
+      kl apply -recursive review.json # only the changes that were reviewed
     """
     if is_recursive(ctx):
-        if names or plan_spec is not None:
-            raise click.UsageError("-recursive takes no file and no saved plan", ctx)
-        return run_recursive(ctx, scope, summary, approve=None if auto_approve else _is_approved)
+        if len(names) > 1 or "" in names or plan_spec is not None:
+            raise click.UsageError("-recursive takes at most one review file", ctx)
+        approve = None if auto_approve else _is_approved
+        return run_recursive(ctx, scope, summary, approve=approve, review_file=(*names, None)[0])
     if summary:
         raise click.UsageError("-summary needs -recursive", ctx)
     if plan_spec is not None or (names and not scope["files"]):
@@ -114,6 +125,9 @@ def _apply_saved(ctx: click.Context, name: str) -> int:
         raise click.UsageError(f"to apply a file, add -f: {kl_command('apply', '-f', name)}", ctx)
     if not Path(name).is_file():
         raise click.UsageError(f"there is no saved plan {name}", ctx)
+    if is_review(Path(name)):
+        command = kl_command("apply", "-recursive", name)
+        raise click.UsageError(f"to apply a review file, add -recursive: {command}", ctx)
     manifest = saved_plan.read_manifest(Path(name))
     if manifest is None:
         return run_plain(ctx, "apply", name)

@@ -10,7 +10,14 @@ from typing import Any, Final
 import click
 
 from cli.applying import saved_plan
-from cli.commands.recursive import is_recursive, recursive_options, run_recursive
+from cli.commands.recursive import (
+    is_recursive,
+    is_review,
+    plan_json_option,
+    recursive_options,
+    run_recursive,
+    show_review,
+)
 from cli.commands.terraform_options import (
     F,
     TerraformCommand,
@@ -22,14 +29,14 @@ from cli.commands.terraform_options import (
 )
 from cli.configuration.addresses import parse_target
 from cli.output import escaped, print_notice, print_output
-from cli.planning.entry import plan_request
+from cli.planning.entry import Planned, plan_request
 from cli.planning.plain import run_whole
 from cli.planning.planner import Planner
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import CHANGES, PlanFailedError, Round
 from cli.planning.state_reads import run_observed
-from cli.planning.summary import as_markdown
+from cli.planning.summary import Section, as_markdown, code, records_of, totals
 from cli.terraform import flags
 from cli.terraform.plan_file import read_plan
 from pyengine.errors import EXIT_FAILED, KilolockError
@@ -120,6 +127,7 @@ def prompt_variable(name: str, description: str, is_secret: bool) -> str | None:
 @click.argument("more_files", metavar="", nargs=-1)
 @scope_options
 @recursive_options
+@plan_json_option
 @click.option(
     "-verify",
     is_flag=True,
@@ -127,7 +135,10 @@ def prompt_variable(name: str, description: str, is_secret: bool) -> str | None:
 )
 @summary_option
 @click.option(
-    "-out", metavar="FILE", callback=_in_a_directory, help="Save the plan, for kl apply FILE."
+    "-out",
+    metavar="FILE",
+    callback=_in_a_directory,
+    help="Save the plan, for kl apply FILE. With -recursive: a review file, without values.",
 )
 @click.option("-detailed-exitcode", is_flag=True, help="Exit with status 2 if there are changes.")
 @terraform_flags
@@ -155,13 +166,14 @@ def plan(
       kl plan -f network.tf -out=network.plan    # one file; save the plan
       kl plan -target=module.app -with-dependents
       kl plan -recursive -changed                # all root modules below here
+      kl plan -recursive -out=review.json        # a bound for kl apply -recursive
       kl plan -recursive -list                   # only list them, in order
     """
     if more_files and not scope["files"]:
         raise click.UsageError(f"unexpected argument {more_files[0]!r}; a file needs -f", ctx)
     if is_recursive(ctx):
         return run_recursive(
-            ctx, scope, summary, verify=verify, detailed_exitcode=detailed_exitcode
+            ctx, scope, summary, verify=verify, detailed_exitcode=detailed_exitcode, review_file=out
         )
     request = request_of(ctx, more_files, scope, will_apply=bool(out))
     if request is None:
@@ -182,10 +194,7 @@ def _plan_scope(
     try:
         planned = plan_request(planner, request, prompt_variable)
         if summary:
-            notices = [*filter(None, [planned.objection]), *planned.notices]
-            Path(summary).write_text(
-                as_markdown(root.state.name, planned.last, notices), encoding="utf-8"
-            )
+            Path(summary).write_text(_summary_of(root, planned), encoding="utf-8")
         if verify and not planned.strategy.verify(planned.last):
             return EXIT_FAILED
     except PlanFailedError as exc:
@@ -198,6 +207,12 @@ def _plan_scope(
     if out:
         _save(root, planned.last, planner.fallback, request.flags, out)
     return CHANGES if planned.last.has_changes else 0
+
+
+def _summary_of(root: RootModule, planned: Planned) -> str:
+    changes = records_of(planned.last.plan)
+    section = Section("", [*filter(None, [planned.objection]), *planned.notices], changes)
+    return as_markdown(f"Plan for {code(root.state.name)}", totals(changes).capitalize(), [section])
 
 
 def _save(root: RootModule, last: Round, reason: str | None, args: Sequence[str], out: str) -> None:
@@ -256,7 +271,10 @@ def _plan_whole(root: RootModule, args: Sequence[str]) -> int:
 @click.option("-no-color", is_flag=True, help="Print without colors.")
 @click.pass_context
 def show(ctx: click.Context, file: str, *, as_json: bool, no_color: bool) -> int:
-    """Show the saved plan PLANFILE, as terraform show does."""
+    """Show the saved plan PLANFILE, as terraform show does, or a review file."""
+    if is_review(Path(file)):
+        show_review(Path(file), as_json=as_json)
+        return 0
     flags = {"-json": as_json, "-no-color": no_color}
     return _run_relayed(ctx, ["show", *(name for name in flags if flags[name]), file])
 

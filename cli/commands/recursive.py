@@ -1,10 +1,12 @@
 """The -recursive mode of kl plan and kl apply, with its options."""
 
 import os
+import re
 import sys
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -12,12 +14,14 @@ import click
 
 from cli.commands.terraform_options import F, flags_of
 from cli.options import format_of
-from cli.output import print_json, print_notice
+from cli.output import kl_command, print_json, print_notice
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import EXIT_FAILED, KilolockError
 
 if TYPE_CHECKING:
     from cli.roots.finding.repository import Repository
+    from cli.roots.reviewing.review_file import Review
+    from cli.roots.running.planning import Planning
 
 _KEY: Final = "kilolock.recursive"
 _MOST_JOBS: Final = 4  # by default: a large provider takes a gigabyte of memory
@@ -55,12 +59,40 @@ def recursive_options(function: F) -> F:
     return selection_options(function)
 
 
+plan_json_option = _option(
+    "-plan-json",
+    metavar="DIRECTORY",
+    help="With -recursive: write each plan's JSON, which has secrets, to this new directory.",
+)
+accept_deletions_option = _option(
+    "-accept-deletions",
+    is_flag=True,
+    help="With -recursive: continue although a refresh finds no object of a provider.",
+)
+
+
 def is_recursive(ctx: click.Context) -> bool:
     """Return whether -recursive is given. Raises a usage error for its options without it."""
     given = ctx.meta.get(_KEY, {})
     if given and "recursive" not in given:
         raise click.UsageError(f"-{min(given).replace('_', '-')} needs -recursive", ctx)
     return bool(given)
+
+
+def is_review(path: Path) -> bool:
+    """Return whether a file looks like a review file, and not like a saved plan."""
+    if not path.is_file():
+        return False
+    with path.open("rb") as file:
+        return re.match(rb'\s*\{[^[]*"format":\s*"kilolock-review"', file.read(4096)) is not None
+
+
+def show_review(path: Path, *, as_json: bool) -> None:
+    """Print a review file."""
+    from cli.roots.reviewing.report import print_review
+    from cli.roots.reviewing.review_file import read_review
+
+    (print_json if as_json else print_review)(read_review(path))
 
 
 @contextmanager
@@ -95,60 +127,109 @@ def run_recursive(
     approve: Callable[[], bool] | None = None,
     verify: bool = False,
     detailed_exitcode: bool = False,
+    review_file: str | None = None,
 ) -> int:
-    """Plan or apply all root modules. approve: prompts the user; None for -auto-approve."""
+    """Plan or apply all root modules. approve: prompts the user; None for -auto-approve.
+
+    review_file: the one that a plan writes, or that bounds an apply.
+    """
     from cli.planning.request import Request
-    from cli.roots.outcome import Status
-    from cli.roots.reviewing import report
+    from cli.roots.reviewing import report, review_run
+    from cli.roots.reviewing.plan_json import PlanDirectory
     from cli.roots.running.jobs import Jobs
-    from cli.roots.running.planning import Planning
+    from cli.roots.running.planning import Planning, RunOptions
     from cli.roots.running.scheduler import run_roots
 
     given, command = ctx.meta[_KEY], str(ctx.command.name)
-    flags = _checked_flags(ctx, scope, verify=verify)
+    review = _read_review(ctx, review_file, scope) if review_file and command == "apply" else None
+    changed = review.changed if review else scope["changed"]
+    flags = _checked_flags(ctx, {**scope, "changed": changed}, verify=verify)
     request = Request(
         command,
         [*terraform_flags.without(flags, "-json"), "-input=false"],
         changed=True,
         explain=scope["explain"],
-        allow_removed=scope["allow_removed"] or not scope["changed"],
+        allow_removed=scope["allow_removed"] or not changed or bool(review_file),
         will_apply=command == "apply",
-        full=not scope["changed"],
+        full=not changed,
     )
+    is_approved = review or approve is None or terraform_flags.is_on(flags, "-auto-approve")
     with opened_repository(ctx, flags) as repository:
-        auto_approve = approve is None or terraform_flags.is_on(flags, "-auto-approve")
-        planning = Planning(repository, request, verify=verify, auto_approve=auto_approve)
+        directory = PlanDirectory(Path(given["plan_json"])) if "plan_json" in given else None
+        missing = review_run.find_missing(review, repository) if review else []
+        options = RunOptions(
+            verify, not is_approved, "accept_deletions" in given, review, directory
+        )
+        planning = Planning(repository, request, options)
         if "list" in given:
-            rows = report.describe(repository, planning.order, planning.survey)
-            is_json = terraform_flags.is_on(flags, "-json") or format_of(ctx) == "json"
-            (print_json if is_json else report.print_list)(rows)
-            for warning in repository.warnings:
-                print_notice(warning)
-            return EXIT_FAILED if any(row["action"] == "error" for row in rows) else 0
-        outcomes = planning.outcomes
+            return _print_list(ctx, planning, flags)
+        digests = review_run.digests(repository) if review_file and not review else {}
         jobs = Jobs(approve or bool, sys.stdout.buffer)
         run_roots(
             repository,
             planning.decide,
-            outcomes,
+            planning.outcomes,
             jobs,
             most_jobs=given.get("jobs") or min(os.cpu_count() or 1, _MOST_JOBS),
             fail_fast="fail_fast" in given,
             on_end=planning.conclude,
         )
-    notes = report.notes(repository, planning.survey, outcomes)
-    report.print_outcomes(repository, outcomes, explain=request.explain)
+    outcomes = {root: planning.outcomes[root] for root in repository.roots}
+    if review_file and not review:
+        selection = (given.get("only", ()), given.get("exclude", ()))
+        review_run.review_of(outcomes, digests, *selection, changed=changed).write(
+            Path(review_file)
+        )
+    if directory:
+        directory.write_index(outcomes, changed=changed)
+    again = partial(_command_with, ctx, review_file)
+    notes = report.notes(repository, planning.order, planning.survey, outcomes, again) + missing
+    named = {root.name: outcome for root, outcome in outcomes.items()}
+    report.print_outcomes(command, named, explain=request.explain)
     for note in notes:
         print_notice(note)
     if summary:
-        text = report.as_markdown(command.capitalize(), repository, outcomes, notes)
-        Path(summary).write_text(text, encoding="utf-8")
-    found = {outcome.status for outcome in outcomes.values()}
-    errors = {Status.FAILED, Status.NOT_RUN} | ({Status.WAITING} if request.will_apply else set())
-    if jobs.is_interrupted or found & errors:
+        Path(summary).write_text(report.as_markdown(command, named, notes), encoding="utf-8")
+    if jobs.is_interrupted or missing:
         return EXIT_FAILED
-    detailed_exitcode = detailed_exitcode or terraform_flags.is_on(flags, "-detailed-exitcode")
-    return _CHANGES if detailed_exitcode and found & {Status.CHANGED, Status.WAITING} else 0
+    code = report.exit_code(command, named)
+    is_detailed = detailed_exitcode or terraform_flags.is_on(flags, "-detailed-exitcode")
+    return 0 if code == _CHANGES and not is_detailed else code
+
+
+def _read_review(ctx: click.Context, name: str, scope: Mapping[str, Any]) -> "Review":
+    """Read a review file, and select its roots. The command line can narrow that selection."""
+    from cli.roots.reviewing.review_file import read_review
+
+    try:
+        review, given = read_review(Path(name)), ctx.meta[_KEY]
+    except KilolockError as exc:
+        exc.exit_code = EXIT_FAILED
+        raise
+    if scope["changed"] and not review.changed:
+        raise click.UsageError(f"{name} was planned without -changed; leave it out", ctx)
+    given["only"] = given.get("only") or review.only
+    given["exclude"] = [*review.exclude, *given.get("exclude", ())]
+    return review
+
+
+def _print_list(ctx: click.Context, planning: "Planning", flags: Sequence[str]) -> int:
+    from cli.roots.reviewing import report
+
+    rows = report.describe(planning.repository, planning.order, planning.survey)
+    is_json = terraform_flags.is_on(flags, "-json") or format_of(ctx) == "json"
+    (print_json if is_json else report.print_list)(rows)
+    for warning in planning.repository.warnings:
+        print_notice(warning)
+    return EXIT_FAILED if any(row["action"] == "error" for row in rows) else 0
+
+
+def _command_with(ctx: click.Context, review_file: str | None, selection: list[str]) -> str:
+    """Return this command for other roots. The values of variables may be secret."""
+    switches = [name for name in ("changed", "allow_removed", "auto_approve") if ctx.params[name]]
+    flags = ["-var=..." if flag.startswith("-var=") else flag for flag in flags_of(ctx)]
+    words = [*(f"-{name.replace('_', '-')}" for name in switches), *flags, *selection]
+    return kl_command("apply", "-recursive", *words, *filter(None, [review_file]))
 
 
 def _checked_flags(ctx: click.Context, scope: Mapping[str, Any], *, verify: bool) -> list[str]:
@@ -156,8 +237,8 @@ def _checked_flags(ctx: click.Context, scope: Mapping[str, Any], *, verify: bool
     command = str(ctx.command.name)
     if any(scope[name] for name in ("files", "targets", "with_dependents", "allow_incomplete")):
         raise click.UsageError("-recursive takes whole root modules; select them with -only", ctx)
-    if ctx.params.get("out"):
-        raise click.UsageError("a plan with -recursive cannot be saved; leave out -out", ctx)
+    if "list" in ctx.meta[_KEY] and (ctx.params.get("out") or "plan_json" in ctx.meta[_KEY]):
+        raise click.UsageError("-list plans nothing; leave out -out and -plan-json", ctx)
     if (verify or scope["allow_removed"]) and not scope["changed"]:
         raise click.UsageError("-verify and -allow-removed need -changed", ctx)
     flags = [*terraform_flags.from_environment(command), *flags_of(ctx)]

@@ -65,6 +65,10 @@ def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
     return planned
 
 
+def no_input(_name: str, _description: str, _is_secret: bool) -> None:
+    """Do not prompt, so that Terraform reports a variable that has no value."""
+
+
 def _prompt_for_missing(root: RootModule, variables: Variables, prompt: Prompt) -> None:
     """Prompt once for the variables that Terraform would prompt for in every round."""
     configuration = root.configuration

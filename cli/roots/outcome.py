@@ -1,10 +1,14 @@
 """The outcome of one root module's run."""
 
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
 from cli.configuration.addresses import Node
+from cli.output import shorten
+from cli.planning.summary import ChangeRecord
+from cli.roots.root import DiscoveredRoot
 
 
 class Status(Enum):
@@ -13,15 +17,21 @@ class Status(Enum):
     CHANGED = "changes"
     APPLIED = "applied"
     FAILED = "failed"
-    WAITING = "waiting"
+    STOPPED = "stopped"
+    INCOMPLETE = "incomplete"
     NOT_RUN = "not run"
     UNCHANGED = "unchanged"
     SKIPPED = "skipped"
 
     @property
+    def is_failure(self) -> bool:
+        """Return whether the root itself is the cause of exit status 1."""
+        return self in (Status.FAILED, Status.STOPPED)
+
+    @property
     def is_unfinished(self) -> bool:
         """Return whether readers cannot know what the root's outputs will be."""
-        return self in (Status.FAILED, Status.WAITING, Status.NOT_RUN)
+        return self.is_failure or self in (Status.INCOMPLETE, Status.NOT_RUN)
 
 
 @dataclass(frozen=True)
@@ -39,17 +49,49 @@ class Output:
 class RootOutcome:
     """The result of one root. Only `outputs` has values.
 
-    rows: the changes in Markdown. outputs: those that change; None stands for a value that kl
-    cannot read. early_reads: unexpected reads of roots that must come first, by data source.
-    could_skip: `skip_unedited` would skip it next time. refreshed: the row of `kl refresh`.
+    plan: "full", "partial" or "preview", or None if it has no plan. outputs: those that change.
+    certain_outputs: of an incomplete root, those that will be as planned all the same. early_reads:
+    unexpected reads of roots that must come first, by data source. failed_to_destroy: its apply
+    failed, and had objects to destroy. could_skip: `skip_unedited` would skip it next time.
+    refreshed: the row of `kl refresh`.
     """
 
     status: Status
     detail: str = ""
-    rows: list[str] = field(default_factory=list)
+    plan: str | None = None
+    changes: list[ChangeRecord] = field(default_factory=list)
     notices: list[str] = field(default_factory=list)
     outputs: dict[str, Output] = field(default_factory=dict)
-    changes_objects: bool = False
+    certain_outputs: set[str] = field(default_factory=set)
     early_reads: set[tuple[Node, str]] = field(default_factory=set, repr=False)
+    failed_to_destroy: bool = False
     could_skip: bool = False
     refreshed: Any = None
+
+    @property
+    def changes_objects(self) -> bool:
+        """Return whether its plan changes more than outputs."""
+        return any(change.changes_object for change in self.changes)
+
+    def leaves_open(self, used: set[str] | None) -> bool:
+        """Return whether one of these outputs may differ from its plan. None: any output."""
+        return self.status.is_unfinished and (used is None or not used <= self.certain_outputs)
+
+    def mark_incomplete(self, reason: str) -> None:
+        """Say that the root may change in more ways than its plan shows."""
+        if not self.status.is_unfinished:
+            self.detail = f"{self.detail}; {reason}" if self.changes else reason
+            self.status = Status.INCOMPLETE
+
+
+def name_unfinished(
+    roots: Iterable[DiscoveredRoot], outcomes: Mapping[DiscoveredRoot, RootOutcome]
+) -> str:
+    """Return a phrase such as "network failed, dns was not run", or "" for no roots."""
+    phrases = {
+        Status.FAILED: "failed",
+        Status.STOPPED: "was stopped",
+        Status.INCOMPLETE: "is incomplete",
+        Status.NOT_RUN: "was not run",
+    }
+    return shorten([f"{root.name} {phrases[outcomes[root].status]}" for root in roots])

@@ -50,7 +50,7 @@ _ACTIONS: Final = {
 class PlannedChange:
     """The planned change of one object or root output.
 
-    attributes: the names whose value or sensitivity changes, or ALL. forced_by: the names that
+    updated: the names whose value or sensitivity an update changes. forced_by: the names that
     force a replacement. after: the planned value; an output's is a pair of its type in JSON and its
     value. detail: equal in two plans of one binary if they plan the same values.
     """
@@ -61,7 +61,7 @@ class PlannedChange:
     moved_from: str | None
     is_import: bool
     is_tainted: bool
-    attributes: frozenset[str]
+    updated: frozenset[str]
     forced_by: frozenset[str]
     after: Json
     detail: object
@@ -79,8 +79,13 @@ class PlannedChange:
     @property
     def action(self) -> str:
         """Return a description such as "move and update"."""
-        verbs = ["move"] * bool(self.moved_from) + ["import"] * self.is_import
-        return " and ".join(verbs + [action for action in self.actions if action != "no-op"])
+        return name_action(self.actions, is_move=bool(self.moved_from), is_import=self.is_import)
+
+    @property
+    def attributes(self) -> frozenset[str]:
+        """Return the names that readers must consider changed, or ALL."""
+        is_plain = self.actions == ("update",) and not (self.moved_from or self.is_import)
+        return self.updated if is_plain and self.is_managed else frozenset([ALL])
 
     @property
     def destroys(self) -> bool:
@@ -125,6 +130,16 @@ class Plan:
     def managed(self) -> list[PlannedChange]:
         """Return the changes of resources."""
         return [change for change in self.changes if change.is_managed]
+
+
+def name_action(actions: tuple[str, ...], *, is_move: bool, is_import: bool) -> str:
+    """Return the words of Terraform's plan for some actions, such as "move and replace"."""
+    verbs = [verb for verb, is_given in (("move", is_move), ("import", is_import)) if is_given]
+    if set(actions) == {"create", "delete"}:
+        verbs.append("replace")
+    else:
+        verbs += ["destroy" if each == "delete" else each for each in actions if each != "no-op"]
+    return " and ".join(verbs)
 
 
 def read_plan(path: Path, show: Callable[[], bytes], *, tofu: bool) -> Plan:
@@ -175,9 +190,8 @@ def _read_change(entry: proto.ResourceChange) -> PlannedChange | None:
     packed = [value.msgpack for value in change.values]
     values = [msgpack.unpackb(value) for value in packed]
     before, after = map(_marked_attributes, (change.sensitive_before, change.sensitive_after))
-    attributes = {ALL}
-    is_output = entry.address.startswith("output.")
-    if actions == ("update",) and not (is_output or moved_from or is_import):
+    attributes = set()
+    if actions == ("update",) and not entry.address.startswith("output."):
         attributes = _differing(values[0], values[1], msgpack.packb)
         attributes.update(name for _, name in before ^ after)
     return PlannedChange(
@@ -226,8 +240,8 @@ def read_shown(
         actions, is_import = tuple(change["actions"]), change.get("importing") is not None
         if actions == ("no-op",) and not moved_from and not is_import:
             continue
-        attributes = {ALL}
-        if actions == ("update",) and "mode" in entry and not moved_from and not is_import:
+        attributes = set()
+        if actions == ("update",) and "mode" in entry:
             marks = set(marked(change["before_sensitive"])) ^ set(marked(change["after_sensitive"]))
             marks.update(marked(change["after_unknown"]))
             attributes = _differing(change["before"], change["after"], repr)

@@ -60,9 +60,9 @@ def test_roots_that_read_each_other(repository):
     assert repository.plan().results == {"west": "changes"}
 
     repository.edit("west/main.tf", '= "west"', '= "moved"')
-    assert repository.plan().results == dict.fromkeys(["east", "west", "app"], "waiting")
+    assert repository.plan().results == dict.fromkeys(["east", "west", "app"], "incomplete")
     done = repository.apply(code=1)
-    assert done.results == {"west": "applied", "east": "waiting", "app": "not run"}
+    assert done.results == {"west": "applied", "east": "incomplete", "app": "not run"}
     assert repository.apply().results == {"east": "applied"}
 
 

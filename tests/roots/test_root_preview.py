@@ -101,7 +101,7 @@ def test_preview_equals_the_apply(repository, service):
     repository.apply(f"-summary {applied}")
     assert summarized(planned) == summarized(applied)
     assert summarized(planned)["app"] == {
-        "terraform_data.id": "delete and create",
+        "terraform_data.id": "replace",
         'terraform_data.zone["b"]': "create",
         'terraform_data.all["net"]': "update",
         "terraform_data.password": "update",
@@ -111,7 +111,7 @@ def test_preview_equals_the_apply(repository, service):
 
 
 @pytest.mark.opentofu
-def test_readers_that_fail_or_wait(repository):
+def test_readers_that_fail_or_are_incomplete(repository):
     repository.root(
         "net",
         'R "a" { triggers_replace = 1 }\noutput "id" { value = T.a.id }\n'
@@ -123,7 +123,7 @@ def test_readers_that_fail_or_wait(repository):
         "keys", 'READ(net)\nR "a" { for_each = toset([O.net.id]) }\noutput "v" { value = 1 }'
     )
     repository.root("last", 'READ(keys)\nR "a" { input = O.keys.v }')
-    repository.apply()
+    repository.settle()
     repository.edit("net/main.tf", '"old"', '"new"')
     done = repository.plan("-detailed-exitcode", 1)
     assert done.results == {"net": "changes", "strict": "failed"}
@@ -132,10 +132,13 @@ def test_readers_that_fail_or_wait(repository):
     repository.edit("net/main.tf", "triggers_replace = 1", "triggers_replace = 2")
     done = repository.plan("-exclude strict -exclude lenient -detailed-exitcode", 2)
     assert done.table["keys"] == (
-        "waiting",
+        "incomplete",
         "it needs a value that is known only after the apply of net",
     )
-    assert (done.table["last"], "last" in done.planned) == (("waiting", "keys is waiting"), False)
+    assert (done.table["last"], "last" in done.planned) == (
+        ("incomplete", "keys is incomplete"),
+        False,
+    )
 
 
 def test_a_downloaded_module_reads_another_output_of_a_known_state(repository):

@@ -3,13 +3,12 @@
 import json
 import shutil
 import signal
-from types import SimpleNamespace
 
 import pytest
 
+from cli.planning.summary import ChangeRecord
 from cli.roots.outcome import RootOutcome, Status
 from cli.roots.reviewing import report
-from cli.roots.root import DiscoveredRoot
 from tests.support.network_mirror import network_mirror
 from tests.support.waiting import wait_for
 
@@ -163,21 +162,21 @@ def test_nothing_is_applied_after_an_interrupt_that_terraform_misses(repository,
     assert (log.read_text().split()[-1], stored(service, repository, "a")) == (command, None)
 
 
-def test_the_summary_fits_into_a_comment(tmp_path):
-    rows = [f"| create | `terraform_data.größe[{number}]` |  |" for number in range(500)]
+def test_the_summary_fits_into_a_comment():
+    changes = [ChangeRecord(f"terraform_data.größe[{n}]", ("create",)) for n in range(500)]
     outcomes = {
-        DiscoveredRoot(f"apps/service-{number}", tmp_path): RootOutcome(
-            Status.CHANGED, "500 to create", rows
-        )
-        for number in range(1000)
+        f"apps/service-{number}": RootOutcome(Status.CHANGED, "500 to create", changes=changes)
+        for number in range(200)
     }
-    outcomes[DiscoveredRoot("last", tmp_path)] = RootOutcome(Status.FAILED, "the plan | failed")
-    text = report.as_markdown(
-        "Plan", SimpleNamespace(roots=list(outcomes)), outcomes, ["x" * 999] * 99
-    )
+    destroyed = [ChangeRecord('aws_db_instance.a["x|y"]', ("delete", "create"), (), ("engine",))]
+    outcomes["db"] = RootOutcome(Status.CHANGED, "1 to replace", changes=destroyed)
+    outcomes["last"] = RootOutcome(Status.FAILED, "the plan | of @team failed")
+    text = report.as_markdown("plan", outcomes, ["x" * 999] * 99)
     assert 25_000 < len(text.encode()) < 32_000
-    assert "**1,001 roots: 1,000 with changes, 1 failed**" in text
-    assert "| `last` | failed | `the plan \\| failed` |" in text
+    assert text.startswith("### Plan: 1 to destroy, 100,001 to add; more may change in 1 root\n")
+    assert "**202 roots: 201 with changes, 1 failed**" in text
+    assert "| `last` | failed | the plan \\| of `@team` failed |" in text
+    assert '| replace | `aws_db_instance.a["x\\|y"]` | forced by `engine` |' in text
     assert "more root modules are in the log" in text
 
 

@@ -87,7 +87,7 @@ def test_from_s3_to_a_pull_request(repository, newest_cluster, monkeypatch):
         summary, before = repository.terraform.folder / "plan.md", server.call("list_states")
         flags = "-only apps -detailed-exitcode"
         done = repository.plan(f"{flags} -summary {summary}", 2, KL_TOKEN=reader)
-        replaced = {"terraform_data.a": "delete and create", "output.id": "update"}
+        replaced = {"terraform_data.a": "replace", "output.id": "update"}
         assert summarized(summary) == dict.fromkeys(["apps/net", "apps/db", "apps/api"], replaced)
         assert "preview after apps/db" in done.table["apps/api"][1]
         assert done.planned == {"apps/net", "apps/db", "apps/api"}

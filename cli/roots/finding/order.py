@@ -44,11 +44,6 @@ class Order:
                 if writer is not root:
                     yield read, writer
 
-    def upstream(self, root: DiscoveredRoot) -> list[DiscoveredRoot]:
-        """Return the roots that a root reads, and that end before it starts."""
-        writers = {writer for _, writer in self.sources(root)}
-        return [other for other in self.follows[root] if other in writers]
-
     def _sort(self) -> None:
         roots = self._repository.roots
         edges = {root: [w for _, w in self.sources(root)] + self._after[root] for root in roots}

@@ -6,7 +6,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from pathlib import Path, PurePosixPath
+from typing import Any
 
+from cli.client import call_server
 from cli.output import shorten
 from cli.roots.finding.discovery import discover
 from cli.roots.finding.servers import Servers, StateHead, Wanted, recorded_path
@@ -115,6 +117,20 @@ class Repository:
             if isinstance(head, StateHead):
                 self.upstream[address] = head
                 self._names[address.server, address.state] = head.name
+
+    def read_outputs(self, reader: DiscoveredRoot, address: StateUrl) -> dict[str, Any]:
+        """Return the stored outputs of a state, or none if it is missing or on another server."""
+        root = self._client_for(reader, address)
+        if root is None:
+            return {}
+        settings = self.servers.settings(root)
+        try:
+            found = call_server(settings, "read_outputs", state=address.state, slice=address.slice)
+        except KilolockError as exc:
+            if exc.code not in ("state_not_found", "slice_not_found", "environment_not_found"):
+                raise
+            return {}
+        return dict(found)
 
     def unchanged_head(self, root: DiscoveredRoot) -> StateHead | None:
         """Return a root's state, unless it or an upstream state changed since it was read."""

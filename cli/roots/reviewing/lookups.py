@@ -1,12 +1,26 @@
 """Data sources look up objects, so they can see an upstream change that no output shows."""
 
 from collections.abc import Iterable, Mapping
+from typing import Final
 
 from cli.configuration.addresses import Node
 from cli.configuration.checkout import Checkout
+from cli.configuration.graph import Configuration
 from cli.roots.finding.order import Order
 from cli.roots.outcome import RootOutcome
 from cli.roots.root import DiscoveredRoot
+from cli.roots.skipping.inputs import find_lookups
+
+# These describe the caller or the cloud, and no object that a root could manage.
+_IDENTITIES: Final = (
+    *("aws_caller_identity", "aws_region", "aws_partition", "aws_availability_zones"),
+    *("google_client_config", "azurerm_client_config", "azuread_client_config"),
+)
+
+
+def find_object_lookups(configuration: Configuration) -> set[Node]:
+    """Return the blocks that may look up an object."""
+    return {node for node in find_lookups(configuration) if node.type not in _IDENTITIES}
 
 
 def find_changing(

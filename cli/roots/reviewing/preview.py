@@ -8,7 +8,7 @@ references go through a local value that adds them. The copy and its plan file a
 import re
 import shutil
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from decimal import Decimal
 from functools import partial
@@ -38,17 +38,10 @@ from pyengine.quoting import quoted
 Json = Any
 
 _UNKNOWN: Final = "jsondecode(timestamp())"  # of any type, at plan time
-_MARKER: Final = "kl_preview"  # the output that identifies which local state was read
 _FILE: Final = "~kl_preview.tf"
 _OVERRIDE: Final = "~kl_preview_override.tf"
 _REFERENCE: Final = re.compile(rb"\bdata\s*\.\s*terraform_remote_state\s*\.\s*([\w\x80-\xff-]+)")
-_NOT_KNOWN_YET: Final = re.compile(rb"(?:until|after)[\s\xe2\x94\x82]+apply|unknown|not yet known")
-_MISSING: Final = re.compile(rb"Unsupported attribute|Invalid index")
 _encode: Final = msgspec.json.Encoder(decimal_format="number").encode
-
-
-class UnknownValueError(PlanFailedError):
-    """Terraform needs a value that only the apply of an upstream root gives."""
 
 
 class PlannedState:
@@ -71,10 +64,9 @@ class PlannedState:
                 if expression := _with_unknown(kind, value, f"\0[{quoted(name)}]"):
                     self.unknown[name] = expression
 
-    def document(self, number: int) -> bytes:
+    def document(self) -> bytes:
         """Return a state with the known values."""
-        outputs = self.outputs | {_MARKER: {"value": str(number), "type": "string"}}
-        return _encode({"version": 4, "serial": 1, "lineage": _MARKER, "outputs": outputs})
+        return _encode({"version": 4, "serial": 1, "lineage": "preview", "outputs": self.outputs})
 
 
 def changed_outputs(module: RootModule, last: Round) -> dict[str, Output]:
@@ -94,10 +86,12 @@ def preview(
     flags: Sequence[str],
     nodes: Sequence[Node],
     states: Mapping[str, PlannedState],
+    save_json: Callable[[bytes], None] | None,
 ) -> tuple[Round, set[str]]:
     """Plan all of a root module. Return the plan, and the URLs of `states` that it has read.
 
-    nodes: the data sources that may read them. Raises FallbackError and PlanFailedError.
+    nodes: the data sources that may read them. save_json: gets the output of `show -json`. Raises
+    FallbackError and PlanFailedError.
     """
     configuration = module.configuration
     everything = Scope(frozenset(), also=frozenset(configuration.nodes()))
@@ -109,25 +103,27 @@ def preview(
         copy = Scratch(configuration, whole, set(), Path(place).resolve())
         paths = [Path(others, f"{number}.tfstate") for number in range(len(states))]
         for number, state in enumerate(states.values()):
-            paths[number].write_bytes(state.document(number))
+            paths[number].write_bytes(state.document())
         for name in {node.module for node in nodes}:
             _redirect(
                 copy, configuration, [node for node in nodes if node.module == name], states, paths
             )
         shutil.copy(module.binary.data / RECORD, copy.data)
         try:
-            last = _plan(module, copy, whole, flags)
+            last = _plan(module, copy, whole, flags, save_json)
         except PlanFailedError as exc:
-            output = _as_written(exc.output)
-            is_early = any(state.unknown for state in states.values()) and _needs_known_values(
-                module, nodes, output
-            )
-            raise (UnknownValueError if is_early else PlanFailedError)(output) from None
+            raise PlanFailedError(_as_written(exc.output)) from None
     read = repr([values.get("config") for n in nodes for values in last.plan.state.values(n)])
     return last, {url for url, path in zip(states, paths, strict=True) if str(path) in read}
 
 
-def _plan(module: RootModule, copy: Scratch, whole: Cut, flags: Sequence[str]) -> Round:
+def _plan(
+    module: RootModule,
+    copy: Scratch,
+    whole: Cut,
+    flags: Sequence[str],
+    save_json: Callable[[bytes], None] | None,
+) -> Round:
     scratch_checks.before_plan(module.configuration, whole, copy)
     copy.mirror.seal()
     real, module.runs = module.runs, Runs(copy.data, module.state)  # the plan file stays inside
@@ -138,6 +134,8 @@ def _plan(module: RootModule, copy: Scratch, whole: Cut, flags: Sequence[str]) -
         workplace = Workplace(module, run, [*flags, "-lock=false"], copy, texts=texts)
         workplace.plan()
         last = workplace.read()
+        if save_json:
+            save_json(workplace.show())
     finally:
         module.runs.abandon(run)
         module.runs = real
@@ -151,17 +149,6 @@ def _as_written(output: bytes) -> bytes:
     """Remove the preview's generated names from Terraform's messages."""
     output = re.sub(rb"(?m)^.*data\.terraform_remote_state\.kl_preview_\d+: Read.*\n", b"", output)
     return output.replace(b"local.kl_preview_of_", b"data.terraform_remote_state.")
-
-
-def _needs_known_values(module: RootModule, nodes: Sequence[Node], output: bytes) -> bool:
-    """Return whether unknown values explain every error. A provider's wording is unknown."""
-    configuration = module.configuration
-    in_provider = not configuration.closure(configuration.nodes("provider")).isdisjoint(nodes)
-    errors = re.split(rb"\bError: ", re.sub(rb"\x1b\[[0-9;]*m", b"", output))[1:]
-    return bool(errors) and all(
-        not _MISSING.match(error) and (in_provider or _NOT_KNOWN_YET.search(error))
-        for error in errors
-    )
 
 
 def _redirect(
@@ -209,7 +196,7 @@ def _tables(states: Mapping[str, PlannedState], paths: Sequence[Path]) -> list[s
         files.append(f"{quoted(url)} = {path}")
         outputs = f"data.terraform_remote_state.{name}.outputs"
         elements = (f"{quoted(key)} = {text}" for key, text in state.unknown.items())
-        unknown.append(f'"{number}" = {{ {", ".join(elements)} }}'.replace("\0", outputs))
+        unknown.append(f"{path} = {{ {', '.join(elements)} }}".replace("\0", outputs))
         if "\0" in "".join(state.unknown.values()):
             blocks.append(
                 f'data "terraform_remote_state" "{name}" {{\n'
@@ -235,8 +222,9 @@ def _override(node: Node, given: Mapping[str, str]) -> str:
 
 def _replacement(node: Node, repetition: str) -> str:
     """Return the local value that stands for a data source."""
-    unknown = f'local.kl_preview_unknown[lookup(d.outputs, "{_MARKER}", "")]'
-    outputs = f'merge({{ for n, v in d.outputs : n => v if n != "{_MARKER}" }}, {unknown})'
+    path = 'try(nonsensitive(d.config.path), d.config.path, "")'
+    key = f'contains(values(local.kl_preview_paths), {path}) ? {path} : ""'
+    outputs = f"merge(d.outputs, local.kl_preview_unknown[{key}])"
     one = f"merge(d, {{ backend = {_UNKNOWN}, config = {_UNKNOWN}, outputs = {outputs} }})"
     value = {
         "": f"[for d in [{node.key}] : {one}][0]",

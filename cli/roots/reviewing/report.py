@@ -1,41 +1,44 @@
 """The table at the end of a run, its Markdown summary, and the output of `-list`."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import click
 
-from cli.output import print_table, shorten
-from cli.planning.summary import HEADER, code
+from cli.output import escaped, print_table, shorten
+from cli.planning import summary
+from cli.planning.rounds import CHANGES
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import RootOutcome, Status
+from cli.roots.reviewing.review_file import Review
 from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping.survey import Survey
+from pyengine.errors import EXIT_FAILED
 from pyengine.wording import count
 
-_MOST_BYTES: Final = 31_500  # a comment on Bitbucket takes 32,000 characters
+Outcomes = Mapping[str, RootOutcome]  # by name, in order
+
 _QUIET: Final = (Status.UNCHANGED, Status.SKIPPED)
 
 
-def print_outcomes(
-    repository: Repository, outcomes: Mapping[DiscoveredRoot, RootOutcome], *, explain: bool
-) -> None:
-    """Print the roots with changes first. Only count the unchanged ones, unless `explain`."""
+def print_outcomes(command: str, outcomes: Outcomes, *, explain: bool) -> None:
+    """Print the totals and the table. Only count the unchanged roots, unless `explain`."""
     click.echo()
-    listed = _listed(repository, outcomes)
-    listed += [
-        (r, outcomes[r]) for r in repository.roots if explain and outcomes[r].status in _QUIET
-    ]
+    listed = _listed(outcomes)
     if listed:
-        rows = [(root.name, each.status.value, each.detail or None) for root, each in listed]
+        click.echo(f"{_headline(command, outcomes)}\n")
+    if explain:
+        listed += [(name, each) for name, each in outcomes.items() if each.status in _QUIET]
+    if listed:
+        rows = [(name, each.status.value, each.detail or None) for name, each in listed]
         print_table(("root", "result", "details"), rows, optional=())
         click.echo()
     click.echo(totals(outcomes))
 
 
-def totals(outcomes: Mapping[DiscoveredRoot, RootOutcome]) -> str:
+def totals(outcomes: Outcomes) -> str:
     """Return a sentence such as "10 roots: 1 with changes, 9 unchanged (8 skipped)"."""
     found = Counter(outcome.status for outcome in outcomes.values())
     skipped = found.pop(Status.SKIPPED, 0)
@@ -49,15 +52,35 @@ def totals(outcomes: Mapping[DiscoveredRoot, RootOutcome]) -> str:
     return f"{count(len(outcomes), 'root')}: {', '.join(parts)}{note}"
 
 
+def exit_code(command: str, outcomes: Outcomes) -> int:
+    """Return the exit status of -detailed-exitcode."""
+    found = {outcome.status for outcome in outcomes.values()}
+    if command == "plan" and Status.INCOMPLETE in found:
+        found = found - {Status.INCOMPLETE} | {Status.CHANGED}
+    if any(status.is_unfinished for status in found):
+        return EXIT_FAILED
+    return CHANGES if Status.CHANGED in found else 0
+
+
 def notes(
-    repository: Repository, survey: Survey, outcomes: Mapping[DiscoveredRoot, RootOutcome]
+    repository: Repository,
+    order: Order,
+    survey: Survey,
+    outcomes: Mapping[DiscoveredRoot, RootOutcome],
+    command: Callable[[list[str]], str],
 ) -> list[str]:
-    """Return the warnings and hints that follow the table."""
+    """Return the hints that follow the table. command: this one, with another selection."""
     warned = defaultdict(list)  # a root without changes has no section for its notices
-    for root in (root for root in repository.roots if not outcomes[root].rows):
+    for root in (root for root in repository.roots if not outcomes[root].changes):
         for notice in outcomes[root].notices:
             warned[notice].append(root.name)
     found = [f"{shorten(names)}: {notice}" for notice, names in warned.items()]
+    for root, readers in _blocked_readers(order, outcomes):
+        only = [word for name in readers for word in ("-only", name)]
+        found.append(
+            f"if {shorten(readers)} must first stop using what {root.name} destroys, run:"
+            f" {command(only)}; then apply again"
+        )
     found += repository.warnings
     if unknown := [
         r.name for r in repository.roots if r.has_unknown_reads and r not in repository.errors
@@ -77,51 +100,45 @@ def notes(
     return found
 
 
-def as_markdown(
-    title: str,
-    repository: Repository,
-    outcomes: Mapping[DiscoveredRoot, RootOutcome],
-    notices: Sequence[str],
-) -> str:
-    """Return the table, the notices, and as many changes of each root as there is room for."""
-    listed = _listed(repository, outcomes)
-    lines = [f"### {title}", "", f"**{totals(outcomes)}**", ""]
-    rows = [
-        f"| {_cell(root.name)} | {each.status.value} | {_cell(each.detail[:300])} |"
-        for root, each in listed
-    ]
-    if rows:
-        # If the table is truncated, keep the failures.
-        order = sorted(range(len(rows)), key=lambda n: listed[n][1].status is not Status.FAILED)
-        kept = len(_fitting([rows[n] for n in order], _MOST_BYTES // 2))
-        lines += ["| Root | Result | Details |", "|---|---|---|"]
-        lines += [rows[n] for n in sorted(order[:kept])]
-        lines += [f"| and {len(rows) - kept:,} more | | |"] * (kept < len(rows)) + [""]
-    bullets = [f"- {code(notice[:500])}" for notice in notices]
-    shown = _fitting(bullets, 4000)
-    lines += shown + [f"- and {len(bullets) - len(shown):,} more"] * (len(shown) < len(bullets))
-    detailed = [(root, each) for root, each in listed if each.rows]
-    room = _MOST_BYTES - _size(lines)
-    for number, (root, outcome) in enumerate(detailed):
-        section = list(
-            _section(root, outcome, min(room, max(room // (len(detailed) - number), 1000)))
-        )
-        if (room := room - _size(section)) < 0:
-            rest = count(len(detailed) - number, "more root module")
-            lines += ["", f"The changes of {rest} are in the log."]
-            break
-        lines += section
-    return "\n".join([*lines, ""])
+def _blocked_readers(
+    order: Order, outcomes: Mapping[DiscoveredRoot, RootOutcome]
+) -> Iterator[tuple[DiscoveredRoot, list[str]]]:
+    """A cloud refuses to delete an object in use, and its users come later in the order."""
+    for root in (root for root, outcome in outcomes.items() if outcome.failed_to_destroy):
+        if readers := [other.name for other, before in order.follows.items() if root in before]:
+            yield root, readers
 
 
-def _section(root: DiscoveredRoot, outcome: RootOutcome, room: int) -> Iterator[str]:
-    top = ["", f"#### {code(root.name)}", ""]
-    if notices := _fitting([f"- {code(notice[:500])}" for notice in outcome.notices], room // 2):
-        top += [*notices, ""]
-    rows = _fitting(outcome.rows, room - _size(top) - 100)
-    yield from (*top, *HEADER, *rows)
-    if more := len(outcome.rows) - len(rows):
-        yield f"| | and {more:,} more | |"
+def as_markdown(command: str, outcomes: Outcomes, notices: Sequence[str]) -> str:
+    """Return the totals, the table, the notices and the changes of each root."""
+    listed = _listed(outcomes)
+    # If the table is truncated, it keeps the destructions and the failures.
+    listed.sort(key=lambda pair: not (_destroys(pair[1]) or pair[1].status.is_failure))
+    return summary.as_markdown(
+        _headline(command, outcomes),
+        totals(outcomes),
+        [
+            summary.Section(name, each.notices, each.changes)
+            for name, each in listed
+            if each.changes
+        ],
+        [(name, each.status.value, each.detail) for name, each in listed],
+        notices,
+    )
+
+
+def print_review(review: Review) -> None:
+    """Print a review file as the plan did, with each root's changes."""
+    outcomes = {
+        root.name: RootOutcome(Status(root.result), root.detail, changes=root.changes)
+        for root in review.roots
+    }
+    for name, outcome in _listed(outcomes):
+        if outcome.changes:
+            click.echo(f"\n=== {escaped(name)}")
+            rows = [(each.action, each.address, each.details() or None) for each in outcome.changes]
+            print_table(("action", "address", "details"), rows, optional=())
+    print_outcomes("plan", outcomes, explain=False)
 
 
 def describe(repository: Repository, order: Order, survey: Survey) -> list[dict[str, Any]]:
@@ -175,24 +192,22 @@ def print_list(rows: Sequence[Mapping[str, Any]]) -> None:
     )
 
 
-def _listed(
-    repository: Repository, outcomes: Mapping[DiscoveredRoot, RootOutcome]
-) -> list[tuple[DiscoveredRoot, RootOutcome]]:
-    found = [(root, outcomes[root]) for root in repository.roots]
+def _headline(command: str, outcomes: Outcomes) -> str:
+    """Return Terraform's totals for all roots."""
+    changes = (change for outcome in outcomes.values() for change in outcome.changes)
+    text = f"{command.capitalize()}: {summary.totals(changes, is_applied=command == 'apply')}"
+    unknown = sum(outcome.status.is_unfinished for outcome in outcomes.values())
+    if unknown and command == "plan":
+        text += f"; more may change in {count(unknown, 'root')}"
+    return text
+
+
+def _listed(outcomes: Outcomes) -> list[tuple[str, RootOutcome]]:
+    """Return the roots that are not unchanged, those that destroy objects first."""
     rank = {status: number for number, status in enumerate(Status)}
-    return sorted((p for p in found if p[1].status not in _QUIET), key=lambda p: rank[p[1].status])
+    found = [(name, each) for name, each in outcomes.items() if each.status not in _QUIET]
+    return sorted(found, key=lambda pair: (not _destroys(pair[1]), rank[pair[1].status]))
 
 
-def _fitting(lines: Sequence[str], room: int) -> list[str]:
-    for number, line in enumerate(lines):
-        if (room := room - _size([line])) < 0:
-            return list(lines[:number])
-    return list(lines)
-
-
-def _size(lines: Sequence[str]) -> int:
-    return sum(len(line.encode()) + 1 for line in lines)
-
-
-def _cell(text: str) -> str:
-    return code(text).replace("|", "\\|") if text else ""
+def _destroys(outcome: RootOutcome) -> bool:
+    return any(change.destroys for change in outcome.changes)

@@ -1,7 +1,6 @@
 """Decide whether `-recursive` skips, plans, previews or applies each root module."""
 
-from dataclasses import replace
-from typing import Final
+from dataclasses import dataclass, replace
 
 from cli.configuration.addresses import Node
 from cli.configuration.state_reads import StateRead
@@ -9,30 +8,40 @@ from cli.output import shorten
 from cli.planning.request import Request
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
-from cli.roots.outcome import RootOutcome, Status
+from cli.roots.outcome import RootOutcome, Status, name_unfinished
+from cli.roots.reviewing.guards import find_other_files
 from cli.roots.reviewing.lookups import find_changing
+from cli.roots.reviewing.plan_json import PlanDirectory
+from cli.roots.reviewing.review_file import Review
 from cli.roots.root import DiscoveredRoot
+from cli.roots.running.apply_root import apply_root
 from cli.roots.running.jobs import Work
+from cli.roots.running.plan_root import RootPlan
 from cli.roots.running.work import Job, PreviewSource
 from cli.roots.skipping.receipts import Basis
 from cli.roots.skipping.survey import Survey
 
-_UNFINISHED: Final = {
-    Status.FAILED: "failed",
-    Status.WAITING: "is waiting",
-    Status.NOT_RUN: "was not run",
-}
+
+@dataclass(frozen=True)
+class RunOptions:
+    """review: the bound of an apply. plan_json: where a plan writes Terraform's JSON."""
+
+    verify: bool = False
+    is_attended: bool = False
+    accept_deletions: bool = False
+    review: Review | None = None
+    plan_json: PlanDirectory | None = None
 
 
 class Planning:
     """Decides in the main process. `outcomes` has the roots that have ended, in that order."""
 
-    def __init__(
-        self, repository: Repository, request: Request, *, verify: bool, auto_approve: bool
-    ) -> None:
-        self.repository, self._request = repository, request
-        self._verify, self._auto_approve = verify, auto_approve
+    def __init__(self, repository: Repository, request: Request, options: RunOptions) -> None:
+        self.repository, self._request, self._options = repository, request, options
         self._is_apply = request.command == "apply"
+        self._reviewed = (
+            {each.name: each for each in options.review.roots} if options.review else {}
+        )
         self.order = Order(repository)
         self.survey = Survey(repository, changed=not request.full)
         self.outcomes: dict[DiscoveredRoot, RootOutcome] = {}
@@ -41,21 +50,55 @@ class Planning:
         """Return a root's job, or its outcome if it needs none. None: its turn has not come."""
         if not self._is_ready(root):
             return None
-        before = self.order.follows[root] if self._is_apply else self.order.upstream(root)
+        return self._decide_apply(root) if self._is_apply else self._decide_plan(root)
+
+    def _decide_apply(self, root: DiscoveredRoot) -> RootOutcome | Work:
+        options, reviewed = self._options, self._reviewed.get(root.name)
+        before = self.order.follows[root]
         if unfinished := [each for each in before if self.outcomes[each].status.is_unfinished]:
-            status = Status.NOT_RUN if self._is_apply else Status.WAITING
-            return RootOutcome(status, self._name_unfinished(unfinished))
-        sources = {} if self._is_apply else self._preview_sources(root)
-        reason = self._find_reason(root, sources)
-        if reason is None and not self._verify:
+            return RootOutcome(Status.NOT_RUN, name_unfinished(unfinished, self.outcomes))
+        if options.review and (refusal := find_other_files(root, root.checkout, reviewed)):
+            return RootOutcome(Status.STOPPED, refusal)
+        job = self._job(root, {})
+        if job.reason is None:
             return RootOutcome(Status.SKIPPED)
+        return lambda confirm: job.run(
+            lambda module: apply_root(
+                job,
+                module,
+                confirm if options.is_attended else None,
+                reviewed,
+                accept_deletions=options.accept_deletions,
+            )
+        )
+
+    def _decide_plan(self, root: DiscoveredRoot) -> RootOutcome | Work:
+        options, job = self._options, self._job(root, self._preview_sources(root))
+        uncertain = {
+            writer
+            for read, writer in self.order.sources(root)
+            if self._is_previewed_on(root, writer)
+            and self.outcomes[writer].leaves_open(read.outputs)
+        }
+        unfinished = [each for each in self.order.follows[root] if each in uncertain]
+        if job.reason is None and not options.verify:
+            outcome = RootOutcome(Status.SKIPPED)  # its receipt is a plan on the stored outputs
+            if unfinished:
+                outcome.mark_incomplete(name_unfinished(unfinished, self.outcomes))
+            return outcome
+        changing = find_changing(root, self.order, self.outcomes)
+        return lambda _: job.run(
+            lambda module: RootPlan(
+                job, module, unfinished, changing, options.verify, options.plan_json
+            ).run()
+        )
+
+    def _job(self, root: DiscoveredRoot, sources: dict[str, PreviewSource]) -> Job:
         request = replace(self._request, flags=[*root.flags, *self._request.flags])
-        job = Job(
+        reason = self._find_reason(root, sources)
+        return Job(
             root, self.repository, self.order, self.survey, request, reason, self.outcomes, sources
         )
-        if self._is_apply:
-            return lambda confirm: job.apply(None if self._auto_approve else confirm)
-        return lambda _: job.plan(verify=self._verify)
 
     def conclude(self, root: DiscoveredRoot) -> None:
         """Run a root again if it started too early, and judge a cycle that has ended with it."""
@@ -112,7 +155,7 @@ class Planning:
     def _will_change(self, writer: DiscoveredRoot, used: set[str] | None) -> bool:
         """Return whether a root's plan creates its state, or changes one of the used outputs."""
         outcome = self.outcomes[writer]
-        if outcome.status is Status.CHANGED and not self.repository.heads[writer].version_no:
+        if outcome.changes and not self.repository.heads[writer].version_no:
             return True
         return any(used is None or name in used for name in outcome.outputs)
 
@@ -125,8 +168,8 @@ class Planning:
                 return False
             if self._is_apply and ended.index(writer) < ended.index(root):
                 return False
-            is_unfinished = self.outcomes[writer].status.is_unfinished
-            return is_unfinished or self._will_change(writer, read.outputs)
+            is_open = self.outcomes[writer].leaves_open(read.outputs)
+            return is_open or self._will_change(writer, read.outputs)
 
         outdated = [
             (root, writer)
@@ -142,10 +185,5 @@ class Planning:
             marked = set(cycle) if outdated else set()
             detail = f"it is in a cycle, in which the outputs of {names} may change"
         for root in marked:
-            if not self.outcomes[root].status.is_unfinished:
-                self.outcomes[root] = replace(
-                    self.outcomes[root], status=Status.WAITING, detail=detail
-                )
-
-    def _name_unfinished(self, roots: list[DiscoveredRoot]) -> str:
-        return shorten([f"{root.name} {_UNFINISHED[self.outcomes[root].status]}" for root in roots])
+            self.outcomes[root].certain_outputs = set()
+            self.outcomes[root].mark_incomplete(detail)

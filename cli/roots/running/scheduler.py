@@ -51,7 +51,7 @@ def run_roots(
 
 def _has_failed(repository: Repository, outcomes: dict[DiscoveredRoot, RootOutcome]) -> bool:
     return any(root in repository.errors for root in repository.roots) or any(
-        outcome.status is Status.FAILED for outcome in outcomes.values()
+        outcome.status.is_failure for outcome in outcomes.values()
     )
 
 

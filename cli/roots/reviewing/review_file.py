@@ -1,0 +1,131 @@
+"""The file of `kl plan -recursive -out`: a bound for the apply, and not a saved plan.
+
+A reader's real plan exists only after its upstream root is applied. So the apply plans each root
+again, and compares that plan with the addresses, actions and attribute names in this file.
+"""
+
+import hashlib
+import os
+from collections import defaultdict
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from cli.configuration.checkout import Checkout
+from cli.planning.summary import ChangeRecord
+from cli.roots.files import files_digest
+from cli.roots.root import DiscoveredRoot
+from pyengine.errors import KilolockError
+from pyengine.state_url import state_path
+
+FORMAT: Final = "kilolock-review"
+_VERSION: Final = 1
+_CREATE_FIRST: Final = ("create", "delete")
+_REPLACEMENTS: Final = (("delete", "create"), _CREATE_FIRST)
+
+
+class ReviewedRoot(Struct, frozen=True):
+    """One root of a review. state: its URL. digest: see `digest_of`. result: as in the table."""
+
+    name: str
+    state: str
+    digest: str
+    result: str
+    detail: str
+    changes: list[ChangeRecord]
+
+    def find_unreviewed(self, changes: Iterable[ChangeRecord]) -> list[ChangeRecord]:
+        """Return the changes that go beyond this root's review."""
+        reviewed = defaultdict(list)
+        for change in self.changes:
+            reviewed[change.address].append(change)
+        return [
+            change
+            for change in changes
+            if change.kind != "data"
+            and not any(_covers(each, change) for each in reviewed[change.address])
+        ]
+
+
+class Review(Struct, frozen=True, kw_only=True):
+    """changed, only, exclude: the options of the plan. checksum: reveals damage, not forgery."""
+
+    format: str = FORMAT
+    version: int = _VERSION
+    changed: bool
+    only: list[str]
+    exclude: list[str]
+    roots: list[ReviewedRoot]
+    checksum: str = ""
+
+    def write(self, path: Path) -> None:
+        """Write the file as indented JSON."""
+        signed = msgspec.structs.replace(self, checksum=self.expected_checksum())
+        path.write_bytes(msgspec.json.format(msgspec.json.encode(signed), indent=2) + b"\n")
+
+    def expected_checksum(self) -> str:
+        """Hash the content, whatever the layout of the file."""
+        content = msgspec.json.encode(msgspec.structs.replace(self, checksum=""))
+        return hashlib.sha256(content).hexdigest()
+
+
+def read_review(path: Path) -> Review:
+    """Raises `invalid_request`."""
+    try:
+        found = msgspec.json.decode(path.read_bytes())
+        if not isinstance(found, dict) or found.get("format") != FORMAT:
+            problem = "is not a review file"
+        elif found.get("version") != _VERSION:
+            problem = "is from a newer release of kl"
+        elif (review := msgspec.convert(found, Review)).checksum != review.expected_checksum():
+            problem = "was edited or is corrupt"
+        else:
+            return review
+    except OSError as exc:
+        problem = f"cannot be read: {exc.strerror}"
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        problem = "is not a review file, or is corrupt"
+    raise KilolockError(
+        "invalid_request", f"{path} {problem}; write one with: kl plan -recursive -out FILE"
+    )
+
+
+def state_of(root: DiscoveredRoot) -> str:
+    """Return the URL of a root's state without credentials, or "" if it has none."""
+    if root.address is None:
+        return ""
+    url = root.address.server + state_path(root.address.state)
+    return f"{url}?slice={root.address.slice}" if root.address.slice else url
+
+
+def digest_of(root: DiscoveredRoot, checkout: Checkout | None) -> str:
+    """Hash a root's configuration, local modules, variable files and [[root]] table."""
+    if checkout is None:
+        return ""
+    variables = [flag for flag in root.flags if flag.startswith("-var=")]
+    after = [os.path.relpath(path, root.directory) for path in root.after]
+    table = b"\0".join(map(os.fsencode, [*variables, "", *after]))
+    return hashlib.sha256(files_digest(checkout) + table).hexdigest()
+
+
+def _covers(reviewed: ChangeRecord, change: ChangeRecord) -> bool:
+    """Besides itself, a change covers whatever is left of it after a failed apply."""
+    if change.kind == "output":
+        return True
+    if change.moved_from not in (None, reviewed.moved_from) or (
+        change.is_import and not reviewed.is_import
+    ):
+        return False
+    if change.deposed != reviewed.deposed:
+        is_left_over = change.deposed and not reviewed.deposed and change.actions == ("delete",)
+        return bool(is_left_over and reviewed.actions in _REPLACEMENTS)
+    if change.actions == reviewed.actions == ("update",):
+        return set(change.attributes) <= set(reviewed.attributes)
+    if change.actions in (reviewed.actions, ("no-op",)):
+        return True
+    if reviewed.actions in _REPLACEMENTS:  # but destroying first was not reviewed
+        return change.actions in (("update",), ("create",), _CREATE_FIRST)
+    return reviewed.actions == ("create",) and change.actions in _REPLACEMENTS and change.is_tainted

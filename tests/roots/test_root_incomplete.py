@@ -1,0 +1,141 @@
+"""A review is complete, or says where it is not."""
+
+import pytest
+
+from cli.roots.reviewing.masking import without_secrets
+from tests.support.monorepo import summarized
+from tests.support.scoped_plans import install_providers
+
+
+@pytest.fixture
+def summary(repository):
+    return repository.terraform.folder / "plan.md"
+
+
+@pytest.mark.slow
+@pytest.mark.opentofu
+def test_a_root_without_a_preview_shows_its_own_changes(repository, summary):
+    repository.root("net", 'R "a" { count = 1 }\noutput "ids" { value = T.a[*].id }')
+    routes = 'READ(net)\nR "route" { for_each = toset(O.net.ids) }\n'
+    repository.root("app", routes + 'R "db" {}\noutput "v" { value = 1 }')
+    repository.root("edge", 'READ(app)\nR "a" { input = O.app.v }\nR "old" {}')
+    repository.root("early", routes)
+    repository.apply()
+    repository.edit("net/main.tf", "count = 1", "count = 2")
+    repository.edit("net/main.tf", "output", 'output "added" { value = 1 }\noutput')
+    repository.edit("app/main.tf", '"db"', '"orders"')
+    repository.edit("edge/main.tf", '"old"', '"new"')
+    repository.root("early", routes + 'R "a" { input = O.net.added }')
+    review = summary.with_suffix(".json")
+    done = repository.plan(f"-summary {summary} -out {review}")
+    incomplete = dict.fromkeys(["app", "edge", "early"], "incomplete")
+    assert done.results == {"net": "changes"} | incomplete
+    assert "needs an output that net has not stored yet" in done.table["early"][1]
+    assert "-target" not in done.out
+    assert summarized(summary)["app"]["terraform_data.db"] == "destroy"
+    assert summarized(summary)["edge"]["terraform_data.old"] == "destroy"
+
+    done = repository.kl(f"apply -recursive {review}", 1)
+    assert done.results == {
+        "net": "applied",
+        "app": "stopped",
+        "early": "stopped",
+        "edge": "not run",
+    }
+    assert "its review was incomplete" in done.table["app"][1]
+
+
+@pytest.mark.slow
+def test_a_mistake_in_a_root_without_a_preview_still_fails(repository):
+    repository.root("net", 'R "a" {}\noutput "id" { value = T.a.id }')
+    repository.root("new", 'READ(net)\nR "a" { for_each = toset([O.net.id]) }')
+    repository.root("typo", 'READ(net)\nR "a" { for_each = toset([O.net.idd]) }')
+    done = repository.plan(code=1)
+    assert done.results == {"net": "changes", "typo": "failed", "new": "incomplete"}
+    assert "needs a state that net has not stored yet" in done.table["new"][1]
+
+
+@pytest.mark.slow
+def test_data_sources_that_look_up_upstream_objects(repository):
+    install_providers(repository.terraform, "local")
+    file = 'resource "local_file" "{0}" {{\nfilename = "../{0}"\ncontent = "one"\n}}\n'
+    output = 'output "{0}" {{ value = local_file.{0}.filename }}\n'
+    lookup = 'READ(net)\ndata "local_file" "f" { filename = O.net.%s }\n'
+    repository.root("net", (file + output).format("image"))
+    outputs = 'output "image" { value = data.local_file.f.content }\noutput "name" { value = 1 }'
+    repository.root("app", lookup % "image" + outputs)
+    for name in ("image", "name"):
+        repository.root(f"of-{name}", f'READ(app)\nR "a" {{ input = O.app.{name} }}')
+    repository.settle()
+    changed = (file + output).format("image").replace("one", "two")
+    repository.root("net", changed + (file + output).format("setting"))
+    repository.root("new", lookup % "setting")
+    done = repository.plan()
+    assert done.results == {"net": "changes"} | dict.fromkeys(
+        ["app", "new", "of-image"], "incomplete"
+    )
+    assert done.table["app"][1] == "its data sources may see the changes of net"
+    assert "a data source failed" in done.out
+
+
+@pytest.mark.slow
+def test_a_preview_prints_no_secret_and_no_marker(repository):
+    secrets = 'output "%s" {\nvalue = %s\nsensitive = true\n}\n'
+    repository.root(
+        "db",
+        secrets % ("password", '"oldest-secret"')
+        + secrets % ("login", 'jsonencode({ pin = "p<1" , key = "a&b&oldest" })'),
+    )
+    repository.root("middle", 'READ(db)\noutput "passed" { value = O.db.password }')
+    repository.root(
+        "app",
+        'data "terraform_remote_state" "db" {\nbackend = "http"\n'
+        'config = { address = "STATES/db" }\nlifecycle {\npostcondition {\n'
+        'condition = length(self.outputs) == 2\nerror_message = "Other outputs."\n}\n}\n}\n'
+        'R "a" { triggers_replace = O.db.login }',
+    )
+    repository.root("far", 'READ(middle)\nR "a" { input = O.middle.passed }')
+    repository.apply()
+    repository.edit("db/main.tf", "oldest", "newest")
+    done = repository.plan()
+    assert done.results == dict.fromkeys(["db", "middle", "app", "far"], "changes")
+    assert [word for word in ("oldest", "newest", "p<1") if word in done.out] == []
+
+
+@pytest.mark.parametrize(
+    ("secret", "printed", "expected"),
+    [
+        ("abc", 'abc = "abc"', 'abc = "***"'),
+        ("a b c d", "  a b c d\n", "  ***\n"),
+        ({"pin": 12345678}, "pin = 12345678", "pin = ***"),
+        ('{"a":"x\\u003cy"}', 'a = "x<y"', 'a = "***"'),
+        (True, "true", "true"),
+    ],
+)
+def test_masks(secret, printed, expected):
+    assert without_secrets(printed.encode(), [secret]).decode() == expected
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("before_apply", "detail"),
+    [
+        ("{program} taint terraform_data.a", "the state changed after the plan"),
+        ("touch errored.tfstate; exit 1", "first run: kl -chdir="),
+        ("kill -INT $PPID; exit 1", "it was interrupted"),
+    ],
+)
+def test_a_failed_apply_names_its_cause(repository, before_apply, detail):
+    repository.root("a", 'R "a" { input = 1 }')
+    repository.apply()
+    repository.edit("a/main.tf", "1", "2")
+    program = " ".join(repository.terraform.program)
+    wrapper = repository.terraform.folder / "racing" / "terraform"
+    wrapper.parent.mkdir()
+    step = before_apply.format(program=program)
+    wrapper.write_text(f'#!/bin/sh\nif [ $1 = apply ]; then {step}; fi\nexec {program} "$@"\n')
+    wrapper.chmod(0o755)
+    done = repository.client(KL_IAC_BIN=str(wrapper)).attempt(
+        "apply", "-recursive", "-auto-approve"
+    )
+    assert detail in done.out.rpartition("\nROOT ")[2]
