@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 from msgspec import Struct
@@ -25,7 +25,7 @@ from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import CHANGES, Round
 from cli.terraform import flags
-from cli.terraform.plan_file import Plan, marked, read_plan
+from cli.terraform.plan_file import Plan, read_plan
 from cli.terraform.prior_state import PriorState
 from pyengine.errors import KilolockError
 from pyengine.settings import split_state_url
@@ -232,34 +232,23 @@ def planned_urls(configuration: Configuration, plan: Plan) -> set[tuple[Node, st
     return {
         (node, url)
         for node in reading_blocks(configuration)
-        for _, url, _ in _urls_read(plan.state, node)
+        for _, url in _urls_read(plan.state, node)
     }
 
 
 def _states_read(state: PriorState, node: Node) -> Iterator[tuple[str, str]]:
     """Yield the address of each instance that reads from Kilolock, with the name of that state."""
-    for address, url, is_secret in _urls_read(state, node):
+    for address, url in _urls_read(state, node):
         with suppress(KilolockError):  # another server
-            if not is_secret and (name := split_state_url(url)[1]):
+            if name := split_state_url(url)[1]:
                 yield address, name
 
 
-def _urls_read(state: PriorState, node: Node) -> Iterator[tuple[str, str, bool]]:
-    """Yield each instance with an `http` backend, its URL, and whether that is sensitive."""
-    for address, values, marks in state.instances(node):
+def _urls_read(state: PriorState, node: Node) -> Iterator[tuple[str, str]]:
+    """Yield each instance with an `http` backend, and its URL."""
+    for address, values in state.instances(node):
         config = values.get("config") or {}
         if config.keys() == {"value", "type"}:  # as a state stores a value of any type
             config = config["value"] or {}
         if values.get("backend") == "http":
-            is_secret = any(path == ("config", "address")[: len(path)] for path in _paths(marks))
-            yield address, str(config.get("address")), is_secret
-
-
-def _paths(marks: Iterable[Any]) -> Iterator[tuple[object, ...]]:
-    """Yield the sensitive paths, as a state lists them or as `show -json` marks them."""
-    for mark in marks:
-        if isinstance(mark, list):
-            steps = (step["value"] for step in mark)
-            yield tuple(step["value"] if isinstance(step, dict) else step for step in steps)
-        else:
-            yield from marked(mark)
+            yield address, str(config.get("address"))

@@ -132,10 +132,10 @@ class PriorState:
         for instance in self._fresh.get(node, {}).values():
             yield msgspec.json.Decoder(float_hook=str).decode(instance.attributes)
 
-    def instances(self, node: Node) -> Iterator[tuple[str, dict[str, Any], list[Any]]]:
-        """Yield the address, attributes and sensitive marks of each instance of a data source."""
+    def instances(self, node: Node) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yield the address and the attributes of each instance of a data source."""
         for each, values in zip(self._fresh.get(node, {}).values(), self.values(node), strict=True):
-            yield each.address, values, each.sensitive_attributes or []
+            yield each.address, values
 
     def dynamic_attributes(self, node: Node) -> set[str]:
         """Return the attributes of a block that may be of any type."""

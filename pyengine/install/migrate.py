@@ -120,7 +120,7 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
     has_states = is_format_1 or "0001_schemas" not in applied
     has_flagged = (
         has_states
-        and "0022_output_secrets" in applied
+        and "0023_mark_origins" in applied
         and (await db.fetch_value(conn, "select kl_internal.review_stored_secrets()"))
     )
     if is_format_1 or has_flagged:  # it first ran without these versions or flags

@@ -83,7 +83,10 @@ def test_an_empty_plan_records_and_removes_reads(terraform, backend, hubs, scope
         f'{text}locals {{ a = {REMOTE}.net.outputs.a }}\nresource "terraform_data" "a" {{}}'
     )
     assert "No changes" in run(terraform, f"plan {scope}").out
-    assert reads(backend) == {f"{REMOTE}.net": (hubs[1].name, ["a"])}
+    assert reads(backend) == {
+        f"{REMOTE}.net": (hubs[1].name, ["a"]),
+        f"{REMOTE}.secret": (hubs[0].name, []),
+    }
     terraform.write('resource "terraform_data" "a" {}')
     run(terraform, f"plan {scope}")
     assert (reads(backend), backend.versions()) == ({}, 1)

@@ -57,8 +57,6 @@ def test_derived_masks_stay(newest_cluster, old_database, tmp_path):
         with database.connect("postgres") as conn:
             reads = [{"block": BLOCK, "outputs": ["host"], "instances": {BLOCK: "upstream"}}]
             conn.execute("select kl.record_state_reads('reader', %s, true)", [json.dumps(reads)])
-            assert set(conn.execute(SHOWN).fetchall()) <= {("encoded",)}
-            conn.execute("select kl_internal.review_stored_secrets()")
             assert conn.execute(SHOWN).fetchall() == []
             assert conn.execute(ORIGINS).fetchall() == [
                 ("terraform_data.current", "upstream", "password"),

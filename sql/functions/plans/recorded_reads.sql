@@ -13,7 +13,8 @@ begin
             on s.environment_id = p.environment_id and s.name = p.name and s.deleted_at is null
     ),
     found as materialized (
-        select r.state_id, json_object_agg(r.address, coalesce(t.short_name, r.reads_state)) as reads
+        select
+            r.state_id, json_object_agg(r.address, coalesce(t.short_name, r.reads_state)) as reads
         from kl.remote_state_reads as r
         left join kl.states as t on t.state_id = r.reads_state_id
         where r.state_id = any (array(select w.id from wanted as w))
