@@ -129,12 +129,12 @@ def test_an_unreviewed_change_stops_its_root_and_the_readers(repository, file):
     )
 
     done = repository.kl(f"apply -recursive {file}", 1)
+    tainted = "replace terraform_data.b (it is tainted)"
     assert done.table == {
         "dns": ("applied", "1 to update"),
         "net": (
             "stopped",
-            "these changes were not reviewed: replace terraform_data.b (it is tainted);"
-            " review again",
+            f"these changes were not reviewed: {tainted}; review again",
         ),
         "app": ("not run", "net was stopped"),
     }
