@@ -69,26 +69,63 @@ def test_workflow(server, issuer, tmp_path, service_name):
     repository = Repository(tmp_path, server.url, issuer, state)
     run = getattr(repository, service_name)
     first = repository.commit(configuration("prod", 1))
-    for event in ("push", "schedule"):
-        job = run(event, first)
+    review = run("push", first)
+    assert "terraform_data.database" in review.summary, review.log
+    for job in (review.approve(), run("schedule", first)):
         assert job.exit_code == 0, job.log
     history = server.call("state_history", state=state)
     assert [(row["source"], row["git_commit"]) for row in history] == [
         ("refresh", first),
         ("apply", first),
     ]
+    unchanged = run("push", first)
+    assert (unchanged.exit_code, unchanged.approve) == (0, None), unchanged.log
 
     second = repository.commit(configuration("prod", 2))
     job = run("pull_request", second, "refs/heads/topic")
-    assert job.exit_code == 0, job.log
+    assert (job.exit_code, job.approve) == (0, None), job.log
     assert "1 of 2 blocks" in job.log
     assert "terraform_data.service" in job.summary
     assert "release-" not in job.summary
 
-    branch, outdated = run("push", second, "refs/heads/topic"), run("push", first)
+    branch = run("push", second, "refs/heads/topic")
+    if branch.approve:  # on GitLab, every branch can plan
+        branch = branch.approve()
     assert (branch.exit_code, "rule" in branch.log) == (1, True), branch.log
-    assert (outdated.exit_code, "1 file changed" in outdated.log) == (1, True), outdated.log
+    late = review.approve()
+    assert (late.exit_code, "1 file changed" in late.log) == (1, True), late.log
+    broken = run("push", repository.commit('output "a" { value = var.missing }'))
+    assert (broken.exit_code, broken.approve) == (1, None), broken.log
     assert server.call("state_history", state=state) == history
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("service_name", ["github", "gitlab"])
+def test_a_workflow_applies_only_what_was_reviewed(server, issuer, tmp_path, service_name):
+    state = f"app-bounded-{service_name}"
+    repository = Repository(tmp_path, server.url, issuer, state)
+    run, backend = getattr(repository, service_name), server.backend(state)
+    job = run("push", repository.commit(configuration("prod", 1))).approve()
+    assert job.exit_code == 0, job.log
+    removal = repository.commit('resource "terraform_data" "service" { input = "release-1" }')
+    proposal = run("pull_request", removal, "refs/heads/topic")
+    assert "terraform_data.database" in proposal.summary
+    assert "-allow-removed" not in proposal.summary
+    review = run("push", removal)
+
+    document = backend.get().json()  # a colleague adds a resource before the approval
+    document["resources"].append(document["resources"][0] | {"name": "theirs"})
+    document["serial"] += 1
+    assert server.client.post(f"/v1/states/{state}", json=document).is_success
+    job = review.approve()
+    assert job.exit_code == 1, job.log
+    assert "review again" in job.log
+    assert "terraform_data.theirs" in job.log
+    assert backend.get().json()["serial"] == document["serial"]
+
+    job = run("push", removal).approve()
+    assert job.exit_code == 0, job.log
+    assert [each["name"] for each in backend.get().json()["resources"]] == ["service"]
 
 
 @pytest.mark.slow
@@ -122,7 +159,7 @@ def test_from_s3_through_ci_and_back(server, issuer, tmp_path, monkeypatch):
 
         repository = Repository(tmp_path / "ci", server.url, issuer, "apps/0@prod")
         commit = repository.commit(configuration("prod", 3))
-        job = repository.github("push", commit)
+        job = repository.github("push", commit).approve()
         assert job.exit_code == 0, job.log
         change = kl("history", "apps/0@prod")[0]
         assert (change["git_commit"], change["person"], change["changed"]) == (commit, "ann", 1)
