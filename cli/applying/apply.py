@@ -62,7 +62,7 @@ def apply_plan(
         raise
     run.apply_id.write_text(apply_id, encoding="ascii")
     state_reads.record(root, manifest.reads, is_applied=False)  # the apply may end halfway
-    print_notice(f"{manifest.lane}: applying as run {apply_id}")
+    print_notice(f"applying as run {apply_id}")
     with apply_run.watching(root, apply_id) as watch:
         code = _run(root, plan, manifest, flags, watch=watch)
     if _is_unsaved(root, run):

@@ -132,11 +132,8 @@ def _apply_saved(ctx: click.Context, name: str) -> int:
     if manifest is None:
         return run_plain(ctx, "apply", name)
     root = root_module_of(ctx)
-    if Planner(root).fallback and manifest.lane == NATIVE:
-        raise KilolockError(
-            "invalid_request",
-            f"{name} uses the {NATIVE} lane, but {Planner(root).fallback}; plan again",
-        )
+    if (reason := Planner(root).fallback) and manifest.lane == NATIVE:
+        raise KilolockError("invalid_request", f"{name} is a scoped plan, but {reason}; plan again")
     return apply_saved(root, name, manifest, flags.collect("apply", flags_of(ctx)))
 
 

@@ -17,11 +17,12 @@ from cli.configuration.cut import Cut
 from cli.configuration.items import FallbackError
 from cli.output import print_notice, print_output
 from cli.planning.root_module import RootModule
-from cli.planning.rounds import FALLBACK, NATIVE, Progress, Round, plan_cut, plan_directory
+from cli.planning.rounds import Progress, Round, plan_cut, plan_directory
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
 
 _PROTOCOLS: Final = ("state-engine", "http")
+_NOT_A_FALLBACK: Final = "-changed is not given"  # the user has asked for the full plan
 _VERSION_LINE: Final = re.compile(rb'(?m)^\{.*"type":"version".*\n')
 
 
@@ -88,15 +89,16 @@ class Planner:
         if self.fallback is None:
             try:
                 cut = strategy.cut()
-                held = " with pending dependencies held" if strategy.held else " with a wider scope"
-                self._announce(f"{NATIVE}: planning{f' again{held}' if is_again else ''}")
+                how = "with pending dependencies held" if strategy.held else "with a wider scope"
+                self._announce(f"planning again {how}" if is_again else "running a scoped plan")
                 return plan_cut(self.root, cut, strategy.held, flags(native=True), progress)
             except FallbackError as reason:
                 self.fallback = str(reason)
         strategy.held.clear()  # the real files stay as they are
         args = flags(native=False)
         what = "planning with -target" if args != strategy.flags else "running a full plan"
-        self._announce(f"{FALLBACK}: {what}, because {self.fallback}")
+        if self.fallback != _NOT_A_FALLBACK:
+            self._announce(f"{what}, because {self.fallback}")
         return plan_directory(self.root, args, progress)
 
     def _announce(self, message: str) -> None:

@@ -95,7 +95,7 @@ def _compare(terraform):
 @pytest.mark.parametrize("text", EDITS.values(), ids=EDITS)
 def test_edits(terraform, text):
     with_receipts(terraform, text)
-    assert "(native-slice)" in _compare(terraform).err
+    assert is_native(_compare(terraform).err)
     run(terraform, "plan -changed -verify")  # the first plan has left no wrong receipt
 
 
@@ -129,7 +129,7 @@ R "formatted" {
         "reader: it reads",
         "tainted: its state changed",
         "clock: always planned",
-        "planned 4 of 6 blocks",
+        "planned 4 of 6 blocks (native-slice)",
     ):
         assert line in done.err
 

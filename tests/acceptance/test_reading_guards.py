@@ -50,7 +50,7 @@ def test_the_plain_scan_finds_what_the_parser_misses(terraform):
     run(terraform, "plan -changed -detailed-exitcode", fault=DEAF_PARSER)
     write_version(terraform, f'R "idle" {{}}\n{text}', 2)
     done = run(terraform, "plan -changed -detailed-exitcode", 2, fault=DEAF_PARSER)
-    assert "planned 1 of 2 blocks (native-slice)" in done.err
+    assert "planned 1 of 2 blocks (scoped plan)" in done.err
 
 
 def test_an_address_in_a_string_only_widens_a_plan(terraform):

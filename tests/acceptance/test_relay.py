@@ -119,7 +119,7 @@ def test_every_lane_is_relayed(pet):
         for scope in ("-changed", "-target=random_pet.a"):
             done = relaying(pet, **variables).attempt("plan", scope, "-detailed-exitcode")
             assert (done.exit_code, was_relayed(done, "random")) == (2, True), done.err
-            assert ("full-trunk-fallback" in done.err) == bool(variables)
+            assert ("(scoped plan)" in done.err) == (not variables)
 
 
 def test_applies_and_the_full_plan_of_verify_are_not_relayed(pet):

@@ -93,7 +93,7 @@ def test_a_scoped_apply_masks_what_it_reads(service, backend, terraform, scope, 
         run(terraform, "plan -changed")
     terraform.write(_SOURCE % address.replace("URL", source.address))
     terraform.write(_SCOPED % source.address, "app.tf")
-    assert "native-slice: applying" in run(terraform, f"apply -auto-approve {scope}").err
+    assert "(scoped plan)" in run(terraform, f"apply -auto-approve {scope}").err
     stored = backend.get().text
     assert "made-up" in stored
     assert ('"type":"terraform_remote_state"' in stored) == (scope == "-changed")

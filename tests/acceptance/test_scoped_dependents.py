@@ -128,7 +128,8 @@ output "id" { value = T.bucket.id }
 """
     applied(terraform, text)
     done = run(terraform, "plan -f main.tf", 1)
-    assert done.err.count("native-slice: planning") == 1
+    assert "running a scoped plan" in done.err
+    assert "planning again" not in done.err
     run(terraform, f"apply -auto-approve -f main.tf {done.err.rpartition(' add ')[2]}")
     assert "No changes" in terraform("plan")
 

@@ -208,7 +208,7 @@ def test_the_plan_of_a_file_equals_the_full_plan(prod, lane, text):
     applied(prod, text)
     done = run(prod, "plan -f main.tf -refresh=false -out=kl.plan")
     assert effects(saved_plan(prod, "kl.plan")) == effects(full_plan(prod))
-    assert ("full-trunk-fallback" in done.err) == (lane == "fallback"), done.err
+    assert ("(scoped plan)" in done.err) == (lane != "fallback"), done.err
     run(prod, "apply kl.plan")
     assert "No changes" in prod("plan")
 
@@ -217,7 +217,7 @@ def test_the_plan_of_a_file_equals_the_full_plan(prod, lane, text):
 @pytest.mark.parametrize("path", ["../x.zip", "../../build/x.zip", ".terraform/tmp/x.zip"])
 def test_what_the_plan_writes_exists_for_the_apply(prod, path):
     write_version(prod, ARCHIVE % (path, ""), 1)
-    assert "native-slice: applying" in run(prod, "apply -f main.tf -auto-approve").err
+    assert "(scoped plan)" in run(prod, "apply -f main.tf -auto-approve").err
     (uploaded,) = prod.folder.glob("uploaded-*.zip")
     assert uploaded.read_bytes() == (prod.folder / path).read_bytes()
 
@@ -294,7 +294,7 @@ def test_a_file_that_only_terraform_can_read(terraform, backend):
     applied(terraform, 'R "a" { input = {{1=>2}} }\n-- odd.tf --\n\nR "\\u0062" { input = 1 }')
     assert "cannot read odd.tf:2" in run(terraform, "plan -f odd.tf", 1).err
     done = run(terraform, "apply -f main.tf -auto-approve", 1)
-    assert "full-trunk-fallback" in done.err
+    assert "planning with -target, because" in done.err
     assert "dependents are unknown: cannot read odd.tf:2" in done.err
     assert "odd.tf:2" in run(terraform, "provider configure -from .", 1).err
     run(terraform, "apply -f main.tf -auto-approve -allow-incomplete")

@@ -42,8 +42,11 @@ def _runs(backend, columns):
 def test_an_apply_is_a_row(terraform, backend, lane):
     applied(terraform, TWO)
     head, serial = commit(terraform), backend.get().json()["serial"]
-    assert lane in run(terraform, "plan -f main.tf -out=saved").err
-    run(terraform, "apply --plan-spec saved -actor ci@example")
+    notices = run(terraform, "plan -f main.tf -out=saved").err
+    assert ("(scoped plan)" if lane == "native-slice" else "(with -target)") in notices
+    notices += run(terraform, "apply --plan-spec saved -actor ci@example").err
+    assert lane not in notices
+    assert "full plan" not in notices
     assert (inputs(backend)["a"], inputs(backend)["b"][0]) == (2, 1)
     assert _runs(backend, "lane, status, actor, git_commit") == [
         (lane, "committed", "ci@example", head)
@@ -104,7 +107,7 @@ def test_the_fallback_uses_a_permanent_slice(terraform, folder, backend):
     team = folder(backend.slice("team", "module.m"))
     write_version(team, text, 2)
     done = run(team, "apply -f m/main.tf -auto-approve")
-    assert "full-trunk-fallback" in done.err
+    assert "planning with -target, because" in done.err
     assert "2 changed" in done.out
     assert inputs(backend) == {"rest": 1, "x": 2}
 
@@ -195,3 +198,14 @@ def test_an_outage_after_the_apply_is_no_failure(folder, backend):
         proxy.unavailable = None
         run(terraform, "recover")
     assert _runs(backend, "status") == [("committed",)]
+
+
+def test_a_full_plan_is_announced_unless_it_was_requested(terraform, backend):
+    applied(terraform, 'R "a" {}')
+    notices = run(terraform, "plan -changed").err
+    assert "kl: running a full plan, because this is the first plan" in notices
+    assert "planned 1 of 1 blocks (full plan)" in notices
+    terraform.write(f'[[root]]\naddress = "{backend.address}"\n', ".kl.toml")
+    done = run(terraform, "plan -recursive")
+    assert "1 unchanged" in done.out
+    assert "because" not in done.out + done.err

@@ -67,7 +67,7 @@ R "b" {{ input = {REMOTE}.net[0].outputs.{{{{b=>c}}}} }}
     run(terraform, f"plan {scope}")
     assert second in reads(backend), "a plan with changes records nothing"
     done = run(terraform, f"apply -auto-approve {scope}")
-    assert ("native-slice" in done.err) == bool(scope)
+    assert ("(scoped plan)" in done.err) == bool(scope)
     assert reads(backend) == kept | {first: (two, ["c"])}
 
 

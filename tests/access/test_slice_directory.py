@@ -20,7 +20,7 @@ def test_plan_and_apply(guarded, tmp_path, name):
 
     terraform.write(block % "first")
     done = apply_scope(terraform, "-f", "main.tf")
-    assert "full-trunk-fallback" in done.err
+    assert "planning with -target, because" in done.err
     assert "cannot" not in done.err
     terraform.write(block % "second")
     kl(terraform)("plan", "-changed", "-out=saved")

@@ -243,10 +243,10 @@ def is_native(notices, allowed=()):
 
     The fallback is Terraform's own plan, so comparing it with the full plan proves nothing.
     """
-    if "(native-slice)" in notices:
+    reason = re.search(r"kl: (?:running a full plan|planning with -target), because (.*)", notices)
+    if not reason:
+        assert re.search(r"blocks \((scoped plan|native-slice)\)", notices), notices
         return True
-    reason = re.search(r"full-trunk-fallback: .*, because (.*)", notices)
-    assert reason, notices
     assert any(re.search(pattern, reason[1]) for pattern in allowed), f"it fell back: {reason[1]}"
     return False
 

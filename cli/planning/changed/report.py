@@ -18,16 +18,15 @@ if TYPE_CHECKING:
 
 
 def notices(changed: "ChangedScope", last: Round, *, explain: bool) -> Iterator[str]:
-    """Yield the summary and the warnings. explain: also why each block was planned."""
+    """Yield the summary and the warnings. explain: also the lane, and each block's reason."""
     root, deleted = changed.root, changed.orphans.deleted
     objects = root.configuration.objects
     planned = sum(node.is_object for node in last.cut.keep) if last.cut else len(objects)
     if explain and last.cut:
         yield from map(RoutineNotice, _explain(changed, last.cut.keep))
-    yield RoutineNotice(
-        f"{root.binary.name} planned {planned + len(deleted)} of {len(objects) + len(deleted)}"
-        f" blocks ({last.lane})"
-    )
+    share = f"{planned + len(deleted)} of {len(objects) + len(deleted)} blocks"
+    kind = "scoped plan" if last.cut else "full plan"
+    yield RoutineNotice(f"{root.binary.name} planned {share} ({last.lane if explain else kind})")
     if last.cut and (checks := root.configuration.nodes("check")):
         yield f"check blocks were not evaluated: {names(checks)}"
     if not changed.outline.may_write:

@@ -23,7 +23,8 @@ def notices(named: "NamedScope", last: Round, *, of_files: bool) -> Iterator[str
     root, scope = named.root, named.scope
     planned = sum(node.is_object for node in scope.nodes) + len(scope.removed)
     total = len(root.configuration.objects) + len(scope.removed)
-    summary = f"{root.binary.name} planned {planned} of {total} blocks ({last.lane})"
+    kind = "scoped plan" if last.cut else "with -target"
+    summary = f"{root.binary.name} planned {planned} of {total} blocks ({kind})"
     if last.cut and (held := named.held & last.cut.keep):
         summary += f"; not changed, although a change is pending: {names(held)}"
     if last.cut and last.cut.skipped_outputs:
