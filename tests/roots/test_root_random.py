@@ -1,13 +1,18 @@
-"""Random repositories: the preview is what the ordered apply does, and nothing else is planned."""
+"""Random repositories: the preview is what the ordered apply does, and a review bounds an apply."""
 
+import json
 import os
 import random
 import re
+from collections import Counter
+from copy import deepcopy
 from dataclasses import dataclass, field
+from itertools import count
 
 import pytest
 
 from tests.support.monorepo import summarized
+from tests.support.state_changes import outside_of
 
 pytestmark = pytest.mark.slow
 
@@ -34,6 +39,8 @@ class Model:
             value = f"O.{name}.{output}"
             if output == "keys":
                 lines.append(f'R "r{number}" {{ for_each = {value} }}')
+            elif way == "key":  # no preview is possible while the value is unknown
+                lines.append(f'R "r{number}" {{ for_each = toset([{value}]) }}')
             elif way == "pass":
                 passed.append(value)
             elif way == "constant":  # unknown in a preview, but the same after the apply
@@ -46,6 +53,7 @@ class Model:
             *lines,
             f'R "own" {{ triggers_replace = {values["id"]} }}',
             f'R "private" {{ input = {values["private"]} }}',
+            "moved {\nfrom = T.former\nto = T.private\n}",
             'output "id" { value = T.own.id }',
             f'output "text" {{ value = "t{values["text"]}" }}',
             f'output "keys" {{ value = toset(["k", "k{values["keys"]}"]) }}',
@@ -56,8 +64,8 @@ class Model:
 EDITS = ("id", "text", "keys", "private")
 
 
-def generate(rng):
-    names, models = [f"r{number}" for number in rng.sample(range(ROOTS), ROOTS)], {}
+def generate(rng, roots=ROOTS):
+    names, models = [f"r{number}" for number in rng.sample(range(roots), roots)], {}
     for name in names:
         outputs = ("id", "text", "keys", "passed", "passed.name")
         ways = ("input", "triggers_replace", "pass", "pass", "constant")
@@ -127,3 +135,132 @@ def test_random_repository(repository, seed):
     }
     for name in models:
         assert "No changes." in repository.plain(name, "plan")
+
+
+class Team:
+    """A repository with a history, and what can happen between a review and its apply."""
+
+    def __init__(self, repository, server, rng):
+        self.repository, self.server, self.rng = repository, server, rng
+        self.file = repository.terraform.folder / "review.json"
+        self.flags = rng.choice(["-changed", "-changed", ""])
+        self.models, self.commits, self.numbers = generate(rng, 4), [], count(2)
+        self.counts = Counter()
+        first, *_, last = self.models.values()
+        if rng.random() < 0.3:
+            last.reads.append((first.name, "id", "key"))
+        repository.write("modules/m/main.tf", MODULE % "one")
+        self.commit()
+
+    def commit(self):
+        self.commits.append(deepcopy(self.models))
+        for model in self.models.values():
+            self.repository.root(model.name, model.text())
+
+    def any_root(self):
+        return self.rng.choice(list(self.models))
+
+    def edit(self):
+        self.models[self.any_root()].values[self.rng.choice(EDITS)] = next(self.numbers)
+        self.commit()
+
+    def older_commit(self):
+        """Check out a commit that is older than the applied one."""
+        self.models = deepcopy(self.rng.choice(self.commits[:-2]))
+        self.commit()
+
+    def colleague(self):
+        """Apply one root from another branch."""
+        name = self.any_root()
+        branch = deepcopy(self.rng.choice(self.commits[-2:])[name])
+        branch.values[self.rng.choice(EDITS)] = next(self.numbers)
+        self.repository.root(name, branch.text())
+        self.repository.plain(name, "apply", "-auto-approve")
+        self.repository.root(name, self.models[name].text())
+
+    def drift(self):
+        """Store what a refresh would: terraform_data has no remote object that could drift."""
+        backend = self.backend(self.any_root())
+        state, name = backend.get().json(), self.rng.choice(["own", "private"])
+        block = next(each for each in state["resources"] if each["name"] == name)
+        if attribute := self.rng.choice(["input", "triggers_replace", None]):
+            block["instances"][0]["attributes"][attribute] = {"value": 0, "type": "number"}
+        else:
+            state["resources"].remove(block)
+        assert backend.post(state | {"serial": state["serial"] + 1}).is_success
+
+    def move(self):
+        """No review has the result: a move back by the `moved` block, or a deletion."""
+        target = f"terraform_data.{self.rng.choice(['former', 'stray'])}"
+        self.repository.plain(self.any_root(), "state", "mv", "terraform_data.private", target)
+
+    def backend(self, name):
+        return self.server.backend(f"{self.repository.prefix}/{name}")
+
+    def states(self):
+        responses = {name: self.backend(name).get() for name in self.models}
+        return {
+            name: got.json() if got.status_code == 200 else {} for name, got in responses.items()
+        }
+
+    def review(self):
+        self.repository.kl(f"plan -recursive {self.flags} -out {self.file}")
+        return json.loads(self.file.read_text())
+
+    def apply(self, review):
+        """Apply the file, and check the bound. Return whether no root was stopped."""
+        before = self.states()
+        done = self.repository.client().attempt("apply", "-recursive", str(self.file))
+        assert outside_of(review, before, self.states()) == []
+        assert done.exit_code == (1 if "review again" in done.out else 0), done.out + done.err
+        return done.exit_code == 0
+
+    def finish(self):
+        """Review and apply without interference, until everything is applied."""
+        for _ in self.models:
+            review = self.review()
+            is_applied = self.apply(review)
+            if is_complete(review):
+                assert is_applied
+                self.counts["completely reviewed and applied"] += 1
+            if is_applied:
+                return
+            self.counts["incomplete and stopped"] += 1
+        pytest.fail("reviewing again does not finish the apply")
+
+    def apply_despite(self, interfere):
+        self.edit()
+        review, reviewed = self.review(), self.commits[-1]
+        interfere()
+        before = self.states()
+        is_applied = self.apply(review)
+        after = self.states()
+        edited = [name for name in self.models if self.models[name] != reviewed[name]]
+        assert [name for name in edited if before[name] != after[name]] == []
+        if is_applied:
+            assert not edited
+            self.repository.kl("plan -recursive -detailed-exitcode")
+            self.counts["applied despite interference"] += 1
+            return
+        # The changes that were left show whether there was a reason to stop.
+        self.finish()
+        if outside_of(review, after, self.states()):
+            self.counts["stopped before a change outside the file"] += 1
+        else:
+            assert edited or not is_complete(review)
+
+
+def is_complete(review):
+    return all(root["result"] != "incomplete" for root in review["roots"])
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_no_change_outside_the_review_is_applied(repository, service, seed):
+    team = Team(repository, service, random.Random(seed))
+    team.finish()
+    # Two consecutive seeds have all five kinds.
+    others = (team.edit, team.drift) if seed % 2 else (team.colleague, team.older_commit)
+    for interfere in (team.move, *others):
+        team.apply_despite(interfere)
+    assert team.counts["completely reviewed and applied"] >= 2, team.counts
+    assert team.counts["stopped before a change outside the file"] >= 1, team.counts
