@@ -1,0 +1,51 @@
+"""Record what an empty plan records, without Terraform, for copies of one root module.
+
+A real plan of each copy would take hours for 10,000 roots. Run this file in the environment of kl,
+with the repository's directory and the names of the copies.
+"""
+
+import sys
+import tempfile
+from pathlib import Path
+
+from cli.client import call_server
+from cli.configuration.addresses import show
+from cli.roots.finding.repository import Repository
+from cli.roots.finding.servers import Servers
+from cli.roots.skipping.receipts import Basis, digests_of
+from cli.roots.skipping.survey import Survey
+
+
+def record_empty_plans(repository, names):
+    survey = Survey(repository, changed=True)
+    for root in repository.roots:
+        if root.name not in names:
+            continue
+        head = repository.heads[root]
+        digests = digests_of(root, repository, survey.inputs[root], head)
+        receipts = [
+            {"address": f"root::{number}", "digest": digest, "reads": []}
+            for number, digest in enumerate([*digests.steps, digests.skips[Basis.EXACT]])
+        ]
+        reads = [
+            {
+                "block": show(read.node),
+                "outputs": sorted(read.outputs),
+                "instances": {show(read.node): read.address.state},
+            }
+            for read in root.reads
+        ]
+        calls = {
+            "record_root": {"repository": repository.id, "directory": root.name},
+            "record_state_reads": {"reads": reads, "complete": True},
+            "record_receipts": {"version_no": head.version_no, "receipts": receipts},
+        }
+        settings = repository.servers.settings(root)
+        for function, arguments in calls.items():
+            call_server(settings, function, state=root.address.state, **arguments)
+
+
+if __name__ == "__main__":
+    top, servers = Path(sys.argv[1]), Servers({}, runs_terraform=True)
+    with tempfile.TemporaryDirectory() as scratch:
+        record_empty_plans(Repository(top, top, servers, [], Path(scratch)), set(sys.argv[2:]))
