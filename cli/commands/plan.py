@@ -173,7 +173,11 @@ def plan(
         raise click.UsageError(f"unexpected argument {more_files[0]!r}; a file needs -f", ctx)
     if is_recursive(ctx):
         return run_recursive(
-            ctx, scope, summary, verify=verify, detailed_exitcode=detailed_exitcode, review_file=out
+            ctx,
+            scope,
+            summary,
+            verify=verify,
+            detailed_exitcode=detailed_exitcode,
         )
     request = request_of(ctx, more_files, scope, will_apply=bool(out))
     if request is None:

@@ -1,8 +1,6 @@
 """The -recursive mode of kl plan and kl apply, with its options."""
 
 import os
-import re
-import sys
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -21,7 +19,6 @@ from pyengine.errors import EXIT_FAILED, KilolockError
 if TYPE_CHECKING:
     from cli.roots.finding.repository import Repository
     from cli.roots.reviewing.review_file import Review
-    from cli.roots.running.planning import Planning
 
 _KEY: Final = "kilolock.recursive"
 _MOST_JOBS: Final = 4  # by default: a large provider takes a gigabyte of memory
@@ -84,7 +81,8 @@ def is_review(path: Path) -> bool:
     if not path.is_file():
         return False
     with path.open("rb") as file:
-        return re.match(rb'\s*\{[^[]*"format":\s*"kilolock-review"', file.read(4096)) is not None
+        is_json = file.read(1024).lstrip(b"\xef\xbb\xbf \t\r\n").startswith(b"{")
+    return is_json and b'"kilolock-review"' in path.read_bytes()
 
 
 def show_review(path: Path, *, as_json: bool) -> None:
@@ -131,68 +129,46 @@ def run_recursive(
 ) -> int:
     """Plan or apply all root modules. approve: prompts the user; None for -auto-approve.
 
-    review_file: the one that a plan writes, or that bounds an apply.
+    review_file: the bound of an apply.
     """
     from cli.planning.request import Request
-    from cli.roots.reviewing import report, review_run
-    from cli.roots.reviewing.plan_json import PlanDirectory
-    from cli.roots.running.jobs import Jobs
-    from cli.roots.running.planning import Planning, RunOptions
-    from cli.roots.running.scheduler import run_roots
+    from cli.roots.run import run_repository
+    from cli.roots.running.work import RunOptions
 
     given, command = ctx.meta[_KEY], str(ctx.command.name)
-    review = _read_review(ctx, review_file, scope) if review_file and command == "apply" else None
-    changed = review.changed if review else scope["changed"]
+    review = _read_review(ctx, review_file, scope) if review_file else None
+    changed, out = review.changed if review else scope["changed"], ctx.params.get("out")
     flags = _checked_flags(ctx, {**scope, "changed": changed}, verify=verify)
+    if review:  # a saved plan would have kept these
+        planned = terraform_flags.from_environment("plan")
+        kept = (f for f in planned if f.partition("=")[0] in ("-var", "-var-file", "-refresh"))
+        flags = [*(flag for flag in kept if flag not in flags), *flags]
     request = Request(
         command,
         [*terraform_flags.without(flags, "-json"), "-input=false"],
         changed=True,
         explain=scope["explain"],
-        allow_removed=scope["allow_removed"] or not changed or bool(review_file),
+        allow_removed=bool(scope["allow_removed"] or not changed or review or out),
         will_apply=command == "apply",
         full=not changed,
     )
-    is_approved = review or approve is None or terraform_flags.is_on(flags, "-auto-approve")
+    options = RunOptions(
+        verify=verify,
+        confirm=None if review or terraform_flags.is_on(flags, "-auto-approve") else approve,
+        accept_deletions="accept_deletions" in given,
+        review=review,
+        out=Path(out) if out else None,
+        plan_json=Path(given["plan_json"]).absolute() if "plan_json" in given else None,
+        summary=summary,
+        most_jobs=given.get("jobs") or min(os.cpu_count() or 1, _MOST_JOBS),
+        fail_fast="fail_fast" in given,
+    )
     with opened_repository(ctx, flags) as repository:
-        directory = PlanDirectory(Path(given["plan_json"])) if "plan_json" in given else None
-        missing = review_run.find_missing(review, repository) if review else []
-        options = RunOptions(
-            verify, not is_approved, "accept_deletions" in given, review, directory
-        )
-        planning = Planning(repository, request, options)
         if "list" in given:
-            return _print_list(ctx, planning, flags)
-        digests = review_run.digests(repository) if review_file and not review else {}
-        jobs = Jobs(approve or bool, sys.stdout.buffer)
-        run_roots(
-            repository,
-            planning.decide,
-            planning.outcomes,
-            jobs,
-            most_jobs=given.get("jobs") or min(os.cpu_count() or 1, _MOST_JOBS),
-            fail_fast="fail_fast" in given,
-            on_end=planning.conclude,
+            return _print_list(ctx, repository, flags, changed=changed)
+        code = run_repository(
+            repository, request, options, partial(_command_with, ctx, review_file)
         )
-    outcomes = {root: planning.outcomes[root] for root in repository.roots}
-    if review_file and not review:
-        selection = (given.get("only", ()), given.get("exclude", ()))
-        review_run.review_of(outcomes, digests, *selection, changed=changed).write(
-            Path(review_file)
-        )
-    if directory:
-        directory.write_index(outcomes, changed=changed)
-    again = partial(_command_with, ctx, review_file)
-    notes = report.notes(repository, planning.order, planning.survey, outcomes, again) + missing
-    named = {root.name: outcome for root, outcome in outcomes.items()}
-    report.print_outcomes(command, named, explain=request.explain)
-    for note in notes:
-        print_notice(note)
-    if summary:
-        Path(summary).write_text(report.as_markdown(command, named, notes), encoding="utf-8")
-    if jobs.is_interrupted or missing:
-        return EXIT_FAILED
-    code = report.exit_code(command, named)
     is_detailed = detailed_exitcode or terraform_flags.is_on(flags, "-detailed-exitcode")
     return 0 if code == _CHANGES and not is_detailed else code
 
@@ -213,13 +189,17 @@ def _read_review(ctx: click.Context, name: str, scope: Mapping[str, Any]) -> "Re
     return review
 
 
-def _print_list(ctx: click.Context, planning: "Planning", flags: Sequence[str]) -> int:
+def _print_list(
+    ctx: click.Context, repository: "Repository", flags: Sequence[str], *, changed: bool
+) -> int:
+    from cli.roots.finding.order import Order
     from cli.roots.reviewing import report
+    from cli.roots.skipping.survey import Survey
 
-    rows = report.describe(planning.repository, planning.order, planning.survey)
+    rows = report.describe(repository, Order(repository), Survey(repository, changed=changed))
     is_json = terraform_flags.is_on(flags, "-json") or format_of(ctx) == "json"
     (print_json if is_json else report.print_list)(rows)
-    for warning in planning.repository.warnings:
+    for warning in repository.warnings:
         print_notice(warning)
     return EXIT_FAILED if any(row["action"] == "error" for row in rows) else 0
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from functools import cached_property
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from cli.configuration.addresses import Node, child, show
 from cli.configuration.directory import ModuleDirectory
@@ -15,6 +15,7 @@ from cli.configuration.graph import Configuration, InstalledModule
 from cli.configuration.variables import Variables
 from pyengine.module_directory import uses_tofu
 
+LOCAL_SOURCE: Final = re.compile(r"\.\.?[/\\]")
 Directories = dict[tuple[Path, bool], ModuleDirectory]
 
 
@@ -70,8 +71,8 @@ class Checkout(Configuration):
         for key in self.module(module).keys("module"):
             called = child(module, key)
             source, _ = self.source_of(called)
-            is_local = isinstance(source, str) and re.match(r"\.\.?/", source)
-            path = posixpath.normpath(f"{self.module_path(module)}/{source}") if is_local else ""
+            is_local = isinstance(source, str) and LOCAL_SOURCE.match(source)
+            path = self._locate(module, source) if is_local else ""
             self.installed[called] = InstalledModule(called, str(source), path)
             self._modules[called] = _NotDownloaded(self.directory, None, tofu=False)
             place = self.directory / path
@@ -84,6 +85,11 @@ class Checkout(Configuration):
             else:
                 self._modules[called] = self._read(place.resolve())
                 self._add_calls(called, [*callers, place.resolve()])
+
+    def _locate(self, caller: str, source: str) -> str:
+        """Return the path of a local module. Terraform resolves links at each level."""
+        joined = posixpath.normpath(f"{self.module_path(caller)}/{source}".replace("\\", "/"))
+        return os.path.relpath(os.path.realpath(self.directory / joined), self.directory.resolve())
 
     def _read(self, path: Path, cache: Path | None = None) -> ModuleDirectory:
         if (path, self._tofu) not in self._shared:

@@ -17,13 +17,12 @@ class StateRead:
     """One instance of a data source.
 
     url: the address of an `http` backend, None for another backend, or UNKNOWN. outputs: those
-    that are used, or None for all. config: the value of that argument.
+    that are used, or None for all.
     """
 
     node: Node
     url: Value
     outputs: set[str] | None = None
-    config: Value = UNKNOWN
 
     @cached_property
     def address(self) -> StateUrl | None:
@@ -47,7 +46,7 @@ def find_reads(configuration: Configuration, variables: Variables) -> list[State
             for values in module.instances(given):
                 backend = values.of(given.get("backend", "?"))
                 config = values.of(given.get("config", "?"))
-                found.append(StateRead(node, _url(backend, config), outputs, config))
+                found.append(StateRead(node, _url(backend, config), outputs))
     return found
 
 

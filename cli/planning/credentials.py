@@ -90,10 +90,14 @@ def _check_readers(root: "RootModule", values: Values) -> None:
         unknown = list(root.configuration.unreadable)
     except KilolockError:  # a module is not installed, so Terraform stops before it reads anything
         return
-    for node, url in _addresses_without_password(root.configuration, values):
-        if not isinstance(url, str):
+    for node, url, password in _http_readers(root.configuration, values):
+        if (password and password is not UNKNOWN) or (
+            isinstance(url, str) and _is_trusted(root, url)
+        ):
+            continue
+        if password is UNKNOWN or not isinstance(url, str):
             unknown.append(show(node))
-        elif not _is_trusted(root, url):
+        else:
             raise KilolockError(
                 "forbidden",
                 f"{root.binary.name} would send your token to the untrusted server that"
@@ -102,7 +106,7 @@ def _check_readers(root: "RootModule", values: Values) -> None:
             )
     if unknown:
         print_notice(
-            f"cannot tell which server is read in {shorten(sorted(set(unknown)))};"
+            f"cannot tell which server or password is used in {shorten(sorted(set(unknown)))};"
             f" {root.binary.name} sends your token to an http backend that has no password"
         )
 
@@ -114,10 +118,10 @@ def _is_trusted(root: "RootModule", url: str) -> bool:
     return False
 
 
-def _addresses_without_password(
+def _http_readers(
     configuration: Configuration, root_values: Values
-) -> Iterator[tuple[Node, Value]]:
-    """Yield the address, or UNKNOWN, of each instance that may use TF_HTTP_PASSWORD."""
+) -> Iterator[tuple[Node, Value, Value]]:
+    """Yield the address and the password of each instance that may have an `http` backend."""
     for node in remote_states(configuration):
         given = _arguments(configuration, node)
         for module in root_values.in_module(node.module):
@@ -126,10 +130,10 @@ def _addresses_without_password(
                 if backend not in ("http", UNKNOWN):
                     continue
                 if not isinstance(config, dict):
-                    yield node, UNKNOWN
+                    yield node, UNKNOWN, UNKNOWN
                 # Without an address, Terraform uses the user's own TF_HTTP_ADDRESS.
-                elif config.get("address") and not config.get("password"):
-                    yield node, config["address"]
+                elif config.get("address"):
+                    yield node, config["address"], config.get("password")
 
 
 def _arguments(configuration: Configuration, node: Node) -> dict[str, str]:

@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -63,15 +63,17 @@ class ChangeRecord(Struct, frozen=True, omit_defaults=True):
         """Return a description such as "move and update"."""
         return name_action(self.actions, is_move=bool(self.moved_from), is_import=self.is_import)
 
-    def details(self, quote: str = "") -> str:
+    def details(self, quote: Callable[[str], str] = str) -> str:
         """Return the attributes, or why the object is replaced."""
 
         def names(attributes: Iterable[str]) -> str:
-            return shorten([f"{quote}{name}{quote}" for name in attributes if name != ALL])
+            return shorten([quote(name) for name in attributes if name != ALL])
 
         parts = [names(self.attributes)]
         if forcing := names(self.forced_by):
             parts.append(f"forced by {forcing}")
+        if self.moved_from:
+            parts.append(f"from {quote(self.moved_from)}")
         if self.is_tainted:
             parts.append("it is tainted")
         if self.deposed:
@@ -105,7 +107,11 @@ def totals(changes: Iterable[ChangeRecord], *, is_applied: bool = False) -> str:
     for change in (change for change in changes if change.changes_object):
         found.update(change.actions)
         found.update({"import": int(change.is_import), "move": int(bool(change.moved_from))})
-    parts = [f"{found[key]:,} {words[is_applied]}" for key, words in _TOTALS.items() if found[key]]
+    parts = [
+        f"{found[key]:,} {applied if is_applied else planned}"
+        for key, (planned, applied) in _TOTALS.items()
+        if found[key]
+    ]
     return ", ".join(parts) or "no resource changes"
 
 
@@ -139,13 +145,18 @@ def as_markdown(
     rows = [_row(code(name), result, _prose(detail[:300])) for name, result, detail in results]
     lines += _table(("Root", "Result", "Details"), rows, _MOST_BYTES // 2)
     lines += _bullets(notices, 4000)
+    # Each section has a share, and the earlier ones also get what the later ones do not need.
+    room = _MOST_BYTES - _size(lines)
+    share = max(room // max(len(sections), 1), 1000)
+    needs = [_size(_section(section, share)) for section in sections]
     for number, section in enumerate(sections):
-        room = _MOST_BYTES - _size(lines)
-        if room < 1000:
+        if room < min(needs[number], 1000):
             rest = count(len(sections) - number, "more root module")
             lines += ["", f"The changes of {rest} are in the log."]
             break
-        lines += _section(section, max(room // (len(sections) - number), 1000))
+        added = _section(section, max(min(share, room), room - sum(needs[number + 1 :])))
+        lines += added
+        room -= _size(added)
     return "\n".join([*lines, ""])
 
 
@@ -158,7 +169,7 @@ def code(text: str) -> str:
 def _section(section: Section, room: int) -> list[str]:
     lines = ["", f"#### {code(section.name)}"] if section.name else []
     lines += _bullets(section.notices, room // 2)
-    rows = [_row(c.action, code(c.address), c.details("`")) for c in section.changes]
+    rows = [_row(c.action, code(c.address), c.details(code)) for c in section.changes]
     return lines + _table(("Action", "Address", "Details"), rows, room - _size(lines))
 
 

@@ -10,7 +10,9 @@ from typing import Final
 import msgspec
 
 from cli.configuration.checkout import Checkout
+from cli.configuration.data_files import repository_of
 from cli.configuration.named_files import content_digest
+from cli.roots.finding.discovery import configuration_directories
 
 # The files of either binary. `init` also reads test files, here and in the directory `tests`.
 _READ_BY_A_BINARY: Final = re.compile(
@@ -26,6 +28,11 @@ def files_digest(checkout: Checkout) -> bytes:
             directory = checkout.module(module)
             parsed = {file.name: file.digest for file in directory.files}
             found[f"./{checkout.module_path(module)}"] = list(_files_in(directory.path, parsed))
+    if checkout.problem:  # any directory may be one of its modules
+        top = repository_of(checkout.directory) or checkout.directory
+        for path, _ in configuration_directories(top, lambda _: None):
+            if files := list(_files_in(path, {})):
+                found[os.path.relpath(path, checkout.directory)] = files
     encoded = msgspec.msgpack.encode([sorted(found.items()), checkout.variables.file_digests])
     return hashlib.sha256(encoded).digest()
 

@@ -47,12 +47,17 @@ class Output:
 
 @dataclass
 class RootOutcome:
-    """The result of one root. Only `outputs` has values.
+    """The result of one root. Only `outputs` and `errors` have values.
 
-    plan: "full", "partial" or "preview", or None if it has no plan. outputs: those that change.
-    certain_outputs: of an incomplete root, those that will be as planned all the same. early_reads:
-    unexpected reads of roots that must come first, by data source. failed_to_destroy: its apply
-    failed, and had objects to destroy. could_skip: `skip_unedited` would skip it next time.
+    plan: "full", "partial" or "preview", or None if it has no plan.
+    masked_addresses: for the addresses with a secret key, the form that a summary shows.
+    outputs: those that change.
+    certain_outputs: of an incomplete root, those that will be as planned all the same.
+    early_reads: unexpected reads of roots that must come first, by data source.
+    errors: what Terraform printed if its plan failed.
+    has_lookups: its data sources may look up objects.
+    failed_to_destroy: its apply failed, and had objects to destroy.
+    could_skip: `skip_unedited` would skip it next time.
     refreshed: the row of `kl refresh`.
     """
 
@@ -60,10 +65,13 @@ class RootOutcome:
     detail: str = ""
     plan: str | None = None
     changes: list[ChangeRecord] = field(default_factory=list)
+    masked_addresses: dict[str, str] = field(default_factory=dict)
     notices: list[str] = field(default_factory=list)
     outputs: dict[str, Output] = field(default_factory=dict)
     certain_outputs: set[str] = field(default_factory=set)
     early_reads: set[tuple[Node, str]] = field(default_factory=set, repr=False)
+    errors: bytes = field(default=b"", repr=False)
+    has_lookups: bool = False
     failed_to_destroy: bool = False
     could_skip: bool = False
     refreshed: Any = None
@@ -73,7 +81,7 @@ class RootOutcome:
         """Return whether its plan changes more than outputs."""
         return any(change.changes_object for change in self.changes)
 
-    def leaves_open(self, used: set[str] | None) -> bool:
+    def is_uncertain(self, used: set[str] | None) -> bool:
         """Return whether one of these outputs may differ from its plan. None: any output."""
         return self.status.is_unfinished and (used is None or not used <= self.certain_outputs)
 

@@ -1,6 +1,7 @@
 """The state inside a plan file: objects and data sources as Terraform has just read them."""
 
 from collections.abc import Iterable, Iterator
+from collections.abc import Set as AbstractSet
 from hashlib import blake2b
 from typing import Any, Final, Self
 
@@ -42,39 +43,45 @@ _Blocks = dict[Node, dict[str, _Instance]]
 class PriorState:
     """The objects after Terraform's refresh, and as they were stored before it.
 
-    lost_providers: the provider configurations of whose objects the refresh has found none.
+    fates: for the stored objects, their block, their provider, and whether the refresh found them.
     """
 
     def __init__(
-        self, fresh: _Blocks, stored: _Blocks, lost: Iterable[str] = (), *, has_types: bool
+        self,
+        fresh: _Blocks,
+        stored: _Blocks,
+        fates: Iterable[tuple[Node, str, bool]] = (),
+        *,
+        has_types: bool,
     ) -> None:
         self._fresh, self._stored, self._has_types = fresh, stored, has_types
-        self.lost_providers = set(lost)
+        self._fates = fates
 
     @classmethod
     def from_documents(cls, fresh: bytes, stored: bytes = b'{"version":4}') -> Self:
         """Read the two state documents of a plan file, or a single state."""
         after, before = _blocks(fresh), _blocks(stored)
         fates = {
-            (instance.provider, key in after.get(node, ()))
+            (node, instance.provider, key in after.get(node, ()))
             for node, instances in before.items()
             if node.kind != "data"
             for key, instance in instances.items()
         }
-        lost = [provider for provider, _ in fates if (provider, True) not in fates]
-        return cls(after, before, lost, has_types=True)
+        return cls(after, before, fates, has_types=True)
 
     @classmethod
     def from_shown(cls, shown: dict[str, Any]) -> Self:
         """Read the output of `show -json`, which lacks the stored data sources."""
         fresh: _Blocks = {}
-        found = set()  # `show -json` names the provider, but not its configuration
+        fates = set()  # `show -json` names the provider, but not its configuration
         modules = [shown.get("prior_state", {}).get("values", {}).get("root_module", {})]
         for module in modules:
             modules += module.get("child_modules", ())
             for each in module.get("resources", ()):
                 if each["mode"] == "managed":
-                    found.add(each["provider_name"])
+                    fates.add(
+                        (node_of(each["address"]), f'provider["{each["provider_name"]}"]', True)
+                    )
                 fresh.setdefault(node_of(each["address"]), {})[each["address"]] = _Instance(
                     attributes=Raw(msgspec.json.encode(each.get("values", {}))),
                     sensitive_attributes=[each.get("sensitive_values")],
@@ -82,13 +89,17 @@ class PriorState:
                 )
         drifted = {node_of(each["address"]) for each in shown.get("resource_drift", ())}
         same = [node for node in fresh.keys() - drifted if node.kind != "data"]
-        deleted = {
-            each["provider_name"]
-            for each in shown.get("resource_drift", ())
-            if each["change"]["actions"] == ["delete"]
+        for each in shown.get("resource_drift", ()):
+            if each["change"]["actions"] == ["delete"]:
+                fates.add((node_of(each["address"]), f'provider["{each["provider_name"]}"]', False))
+        return cls(fresh, {node: fresh[node] for node in same}, fates, has_types=False)
+
+    def lost_providers(self, ignored: AbstractSet[Node]) -> set[str]:
+        """Return the provider configurations of whose objects the refresh has found none."""
+        fates = {
+            (provider, is_found) for node, provider, is_found in self._fates if node not in ignored
         }
-        lost = [f'provider["{name}"]' for name in deleted - found]
-        return cls(fresh, {node: fresh[node] for node in same}, lost, has_types=False)
+        return {provider for provider, _ in fates if (provider, True) not in fates}
 
     def has(self, node: Node) -> bool:
         """Return whether a block has objects after the refresh."""

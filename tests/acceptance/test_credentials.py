@@ -12,7 +12,7 @@ from tests.support.scoped_plans import kl
 from tests.support.service import running_server
 
 REFUSED = "would send your token to the untrusted server that"
-UNSURE = "cannot tell which server is read in data.terraform_remote_state.dns"
+UNSURE = "cannot tell which server or password is used in data.terraform_remote_state.dns"
 RESOURCE = 'resource "terraform_data" "a" {}\n'
 
 
@@ -123,6 +123,11 @@ def test_a_reader_with_its_own_password_gets_no_token(root, other):
     root.write(reader(f'{{ address = "{url}", username = "a", password = "b" }}'))
     assert "your token" not in root.attempt("plan").err
     assert set(received) == {"Basic YTpi"}
+
+
+def test_a_password_that_may_be_null_gets_a_warning(root, other):
+    root.write(reader(f'{{ address = "{other[0]}", password = trimspace("b") }}'))
+    assert UNSURE in root.attempt("plan").err
 
 
 def test_a_server_that_the_user_trusts_gets_the_token(root, other):

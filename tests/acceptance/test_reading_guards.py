@@ -184,5 +184,5 @@ R "a" {
     for fault in (None, untested):
         run(terraform, "plan -changed -summary=summary.md", fault=fault)
         summary = (terraform.folder / "summary.md").read_text()
-        assert "**1 to create, 1 to invoke**" in summary
+        assert "**1 to add, 1 to invoke**" in summary
         assert "| invoke | `action.local_command.notify` |" in summary

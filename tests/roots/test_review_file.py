@@ -1,11 +1,14 @@
 """kl plan -recursive -out FILE, and the apply that stays within that file."""
 
 import json
+import shutil
 import stat
 
 import pytest
 
+from cli.configuration.checkout import Checkout
 from cli.planning.summary import ChangeRecord
+from cli.roots.files import files_digest
 from cli.roots.reviewing.review_file import ReviewedRoot
 from tests.support.cloud import running_cloud
 from tests.support.company import PROVIDER, cloud_variables
@@ -56,6 +59,29 @@ def test_what_a_reviewed_change_covers(reviewed, planned, is_covered):
     assert root.find_unreviewed([planned]) == ([] if is_covered else [planned])
 
 
+def test_each_invocation_of_an_action_counts():
+    invoke = change("invoke", address="action.t.a")
+    root = ReviewedRoot("a", "", "", "changes", "", [invoke])
+    assert root.find_unreviewed([invoke] * 3) == [invoke] * 2
+
+
+@pytest.mark.parametrize("source", ['"..\\\\two"', '"./link"', '"../${lower("TWO")}"'])
+def test_the_digest_covers_a_module_however_it_is_reached(tmp_path, source):
+    files = {
+        "app/main.tf": f'module "m" {{ source = {source} }}',
+        "one/main.tf": 'module "m" { source = "../two" }',
+        "two/main.tf": "",
+        ".git/HEAD": "",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir()
+        (tmp_path / name).write_text(text)
+    (tmp_path / "app/link").symlink_to("../one")
+    before = files_digest(Checkout(tmp_path / "app"))
+    (tmp_path / "two/main.tf").write_text("# edited")
+    assert files_digest(Checkout(tmp_path / "app")) != before
+
+
 @pytest.fixture
 def file(repository):
     return repository.terraform.folder / "review.json"
@@ -84,6 +110,7 @@ def test_a_review_is_applied_in_another_checkout(repository, service, file):
     assert "a-value" not in file.read_text()
     results = {root["name"]: root["result"] for root in json.loads(file.read_text())["roots"]}
     assert results == {"net": "changes", "app": "changes", "dns": "skipped"}
+    file.write_text(json.dumps(json.loads(file.read_text()), sort_keys=True))
     shown = repository.kl(f"show {file}")
     assert "replace  terraform_data.a  forced by triggers_replace" in shown.out
     assert shown.table == done.table
@@ -139,6 +166,20 @@ def test_an_unreviewed_change_stops_its_root_and_the_readers(repository, file):
         "app": ("not run", "net was stopped"),
     }
     assert "apply" not in done.runs["net"]
+
+    shutil.rmtree(repository.top / "net")
+    repository.kl(f"apply -recursive -only dns {file}")
+    done = repository.kl(f"apply -recursive -exclude app {file}", 1)
+    assert "not in this checkout and not applied: net" in done.err
+
+
+@pytest.mark.slow
+def test_the_apply_has_the_variables_of_the_plan(repository, file):
+    repository.root("a", 'variable "v" { default = "default" }\noutput "v" { value = var.v }')
+    repository.write("a/given.tfvars", 'v = "given"')
+    repository.terraform.variables["TF_CLI_ARGS_plan"] = "-var-file=given.tfvars"
+    repository.plan(f"-out {file}")
+    assert 'v = "given"' in repository.kl(f"apply -recursive {file}").out
 
 
 @pytest.mark.slow
@@ -199,12 +240,15 @@ def test_an_unattended_apply_stops_in_the_wrong_account(repository, service):
     install_providers(repository.terraform, "aws", "local")
     user = 'resource "aws_iam_user" "a" { name = "app" }'
     files = 'resource "local_file" "f" {\nfilename = "f"\ncontent = ""\n}'
-    repository.root("app", f"{PROVIDER}\n{user}")
+    other = user.replace('"a"', '"b"')
+    repository.root("app", f"{PROVIDER}\n{user}\n{other.replace('app', 'other')}")
     repository.root("files", files)
     with running_cloud() as url:
         repository.terraform.variables.update(cloud_variables(url))
         repository.apply()
     (repository.top / "files/f").unlink()
+    forget = "removed {\nfrom = aws_iam_user.b\nlifecycle { destroy = false }\n}"
+    repository.root("app", f"{PROVIDER}\n{user}\n{forget}")
     before = service.backend(f"{repository.prefix}/app").get().json()
     with running_cloud() as url:  # an account without the user
         repository.terraform.variables.update(cloud_variables(url))
@@ -212,5 +256,7 @@ def test_an_unattended_apply_stops_in_the_wrong_account(repository, service):
         assert done.results == {"files": "applied", "app": "stopped"}
         assert "another account" in done.table["app"][1]
         assert service.backend(f"{repository.prefix}/app").get().json() == before
+        done = repository.kl("apply -recursive -only app", 1, answers="no\n")
+        assert "or answer yes" in done.out
         done = repository.kl("apply -recursive -auto-approve -only app -accept-deletions")
-        assert done.table == {"app": ("applied", "1 to create")}
+        assert done.table == {"app": ("applied", "1 to create, 1 to forget")}

@@ -251,5 +251,6 @@ def test_tokens(repository, newest_cluster):
 
         repository.edit("net/main.tf", "one", "two")
         repository.clean()
-        done = repository.plan("-detailed-exitcode", 2, KL_TOKEN=guarded.token("state:read"))
+        done = repository.plan("-out r -detailed-exitcode", 2, KL_TOKEN=guarded.token("state:read"))
         assert done.table["app"] == ("changes", "1 to update (preview after net)")
+        assert repository.kl("apply -recursive r").results == {"net": "applied", "app": "applied"}

@@ -46,6 +46,7 @@ def test_a_root_without_a_preview_shows_its_own_changes(repository, summary):
 
 
 @pytest.mark.slow
+@pytest.mark.opentofu
 def test_a_mistake_in_a_root_without_a_preview_still_fails(repository):
     repository.root("net", 'R "a" {}\noutput "id" { value = T.a.id }')
     repository.root("new", 'READ(net)\nR "a" { for_each = toset([O.net.id]) }')
@@ -79,7 +80,27 @@ def test_data_sources_that_look_up_upstream_objects(repository):
 
 
 @pytest.mark.slow
-def test_a_preview_prints_no_secret_and_no_marker(repository):
+def test_lookups_in_a_chain_and_in_a_cycle(repository):
+    install_providers(repository.terraform, "null")
+    own = 'R "a" { input = 1 }\noutput "name" { value = "constant" }\n'
+    lookup = 'READ({0})\ndata "null_data_source" "a" {{ inputs = {{ a = O.{0}.name }} }}'
+    repository.write(".kl.toml", "skip_unedited = true")
+    for name in "abcxy":
+        repository.root(name, own)
+    repository.apply()
+    for name, upstream in ("ba", "cb", "xy", "yx"):
+        repository.root(name, own + lookup.format(upstream))
+    repository.plan()
+    for name in "ay":
+        repository.edit(f"{name}/main.tf", "input = 1", "input = 2")
+    done = repository.plan()
+    assert done.results == {"a": "changes"} | dict.fromkeys("bcxy", "incomplete")
+    assert "c" not in done.planned
+    assert repository.apply().planned == {"a", "b", "x", "y"}
+
+
+@pytest.mark.slow
+def test_a_preview_prints_no_secret_and_no_marker(repository, summary):
     secrets = 'output "%s" {\nvalue = %s\nsensitive = true\n}\n'
     repository.root(
         "db",
@@ -94,10 +115,11 @@ def test_a_preview_prints_no_secret_and_no_marker(repository):
         'condition = length(self.outputs) == 2\nerror_message = "Other outputs."\n}\n}\n}\n'
         'R "a" { triggers_replace = O.db.login }',
     )
-    repository.root("far", 'READ(middle)\nR "a" { input = O.middle.passed }')
+    repository.root("far", 'READ(middle)\nR "a" { for_each = toset([O.middle.passed]) }')
     repository.apply()
     repository.edit("db/main.tf", "oldest", "newest")
-    done = repository.plan()
+    done = repository.plan(f"-summary {summary}")
+    assert summarized(summary)["far"].keys() == {'terraform_data.a["***"]'}
     assert done.results == dict.fromkeys(["db", "middle", "app", "far"], "changes")
     assert [word for word in ("oldest", "newest", "p<1") if word in done.out] == []
 
@@ -106,10 +128,12 @@ def test_a_preview_prints_no_secret_and_no_marker(repository):
     ("secret", "printed", "expected"),
     [
         ("abc", 'abc = "abc"', 'abc = "***"'),
+        ('ab"cd\\ef', 'url = "u:ab\\"cd\\\\ef@h"', 'url = "u:***@h"'),
+        ("S<&>2x", r'"x=\"S\\u003c\\u0026\\u003e2x\""', r'"x=\"***\""'),
         ("a b c d", "  a b c d\n", "  ***\n"),
         ({"pin": 12345678}, "pin = 12345678", "pin = ***"),
         ('{"a":"x\\u003cy"}', 'a = "x<y"', 'a = "***"'),
-        (True, "true", "true"),
+        ({"Key-12": True, "enabled": True}, "Key-12 = true, enabled", "*** = true, enabled"),
     ],
 )
 def test_masks(secret, printed, expected):
@@ -121,6 +145,10 @@ def test_masks(secret, printed, expected):
     ("before_apply", "detail"),
     [
         ("{program} taint terraform_data.a", "the state changed after the plan"),
+        (
+            """curl -sX LOCK -d '{{"ID":"other"}}' $(grep -om1 'http:[^"]*' backend.tf)""",
+            "the state is locked",
+        ),
         ("touch errored.tfstate; exit 1", "first run: kl -chdir="),
         ("kill -INT $PPID; exit 1", "it was interrupted"),
     ],
@@ -139,3 +167,4 @@ def test_a_failed_apply_names_its_cause(repository, before_apply, detail):
         "apply", "-recursive", "-auto-approve"
     )
     assert detail in done.out.rpartition("\nROOT ")[2]
+    assert "more may have changed in 1 failed root" in done.out

@@ -61,9 +61,16 @@ def test_roots_that_read_each_other(repository):
 
     repository.edit("west/main.tf", '= "west"', '= "moved"')
     assert repository.plan().results == dict.fromkeys(["east", "west", "app"], "incomplete")
-    done = repository.apply(code=1)
-    assert done.results == {"west": "applied", "east": "incomplete", "app": "not run"}
-    assert repository.apply().results == {"east": "applied"}
+    assert repository.apply().results == {"west": "applied", "east": "applied"}
+
+    repository.edit("west/main.tf", "unread", "added")
+    repository.edit("east/main.tf", "outputs.v", "outputs.added")
+    assert "needs an output that west has not" in repository.plan().table["east"][1]
+    assert repository.apply().results == {"west": "applied", "east": "applied"}
+
+    repository.edit("east/main.tf", "outputs.added", "outputs.mistyped")
+    assert repository.plan(code=1).results["east"] == "failed"
+    assert repository.apply(code=1).results == {"east": "failed", "app": "not run"}
 
 
 def test_a_cycle_of_declarations_is_an_error_except_for_a_refresh(repository):
@@ -73,6 +80,14 @@ def test_a_cycle_of_declarations_is_an_error_except_for_a_refresh(repository):
     repository.write(".kl.toml", table.format("a", "b") + table.format("b", "a"))
     assert "forms a cycle of a, b" in repository.listed(code=1)["a"]["reason"]
     repository.kl("refresh -recursive")
+
+
+def test_declared_order_holds_across_an_excluded_root(repository):
+    table = '[[root]]\ndirectory = "{}"\nafter = ["{}"]\n'
+    for name in "abc":
+        repository.root(name)
+    repository.write(".kl.toml", table.format("b", "a") + table.format("c", "b"))
+    assert repository.listed("-exclude b")["c"]["after"] == ["a"]
 
 
 def test_a_reader_is_judged_again_after_its_upstream_root_planned_empty(repository, service):
@@ -92,4 +107,15 @@ def test_a_reader_is_judged_again_after_its_upstream_root_planned_empty(reposito
     client = repository.client(KL_IAC_BIN=str(wrapper))
     printed = client("apply", "-recursive", "-changed", "-auto-approve")
     assert "2 roots: 1 applied, 1 unchanged" in printed
+    assert output_of(repository, service, "app") == "two"
+
+
+def test_a_root_is_not_skipped_after_an_earlier_one_wrote_its_file(repository, service):
+    writes = 'provisioner "local-exec" { command = "printf %s >../app/data" }'
+    repository.root("first", f'R "one" {{\n{writes % "one"}\n}}')
+    repository.root("app", 'output "v" { value = file("data") }')
+    repository.write(".kl.toml", '[[root]]\ndirectory = "app"\nafter = ["first"]')
+    repository.settle()
+    repository.edit("first/main.tf", "one", "two")
+    repository.apply("-allow-removed")
     assert output_of(repository, service, "app") == "two"

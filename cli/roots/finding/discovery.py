@@ -78,6 +78,9 @@ def discover(top: Path, flags: Sequence[str], scratch: Path) -> Discovery:
         elif text and (_PROVIDER.search(text) or "modules" not in name.split("/")):
             found.uncovered[name] = "no backend"
     found.roots = _refuse_shared_data(found.roots)
+    for checkout in filter(None, (root.checkout for root in found.roots)):  # computed sources
+        paths = (checkout.directory / module.dir for module in checkout.installed.values())
+        called.update(os.path.relpath(path, top) for path in paths)
     modules = {name for name in called if found.uncovered.get(name) == "no backend"}
     found.uncovered = {name: why for name, why in found.uncovered.items() if name not in modules}
     return found

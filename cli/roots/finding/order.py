@@ -110,7 +110,12 @@ def _declared_order(repository: Repository) -> _Graph:
                 repository.errors[root] = (
                     f'"after" in .kl.toml names {name}, which has no root module'
                 )
-            after[root] += [each for each in by_path[path] if each in after and each is not root]
+        found = [root]
+        for each in found:  # the order also holds across a root that is not selected
+            if each is root or each not in after:
+                named = (other for path in each.after for other in by_path[path])
+                found += [other for other in dict.fromkeys(named) if other not in found]
+        after[root] = [other for other in found[1:] if other in after]
     for root, cycle in _find_cycles(after).items():
         if len(cycle) > 1:
             after[root] = []

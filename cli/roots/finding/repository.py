@@ -40,12 +40,13 @@ class Repository:
         flags, scratch: as for `discover`.
         """
         self.top, self.started_in, self.servers = top, started_in, servers
-        self.flags = flags
+        self.flags, self.only, self.exclude = flags, list(only), list(exclude)
         found = discover(top, flags, scratch)
         self.discovered = found.roots
         if not found.roots:
-            others = "".join(f"; {line}" for line in _uncovered(found.uncovered, (), (), most=3))
-            others += "; to import them, run kl migrate from, then kl migrate switch" * bool(others)
+            others = "".join(f"; {line}" for line in _uncovered(found.uncovered, most=3))
+            if others:
+                others += "; to import them, run kl migrate from, then kl migrate switch"
             raise KilolockError(
                 "invalid_request", f"no root module below {top} has a Kilolock backend{others}"
             )
@@ -53,7 +54,9 @@ class Repository:
         _require_matches("-only", only, names)
         _require_matches("-exclude", exclude, [*names, *found.uncovered])
         self._all = [root for root in found.roots if not _matches(root.name, exclude)]
-        self.roots = [root for root in self._all if not only or _matches(root.name, only)]
+        self.roots = [root for root in self._all if self.selects(root.name)]
+        if not self.roots:
+            raise KilolockError("invalid_request", "-only and -exclude leave no root module")
         self.errors = {root: root.error for root in self._all if root.error}
         self.heads: dict[DiscoveredRoot, StateHead] = {}
         self.upstream: dict[StateUrl, StateHead] = {}
@@ -66,9 +69,15 @@ class Repository:
                 self._by_state[self.canonical(root.address).state].append(root)
         self._selected = set(self.roots)
         self._refuse_shared_states()
-        self.warnings = _uncovered(found.uncovered, only, exclude)
+        self.warnings = _uncovered(
+            {n: why for n, why in found.uncovered.items() if self.selects(n)}
+        )
         self.id, recorded = servers.siblings(self.heads)
         self.warnings += self._lost(recorded, found.roots)
+
+    def selects(self, name: str) -> bool:
+        """Return whether -only and -exclude select a root or a directory."""
+        return not _matches(name, self.exclude) and (not self.only or _matches(name, self.only))
 
     def canonical(self, address: StateUrl) -> StateUrl:
         """Return an address with the shortest name of its state."""
@@ -210,13 +219,10 @@ def _require_matches(flag: str, patterns: Sequence[str], names: Sequence[str]) -
             )
 
 
-def _uncovered(
-    found: dict[str, str], only: Sequence[str], exclude: Sequence[str], most: int = 0
-) -> list[str]:
+def _uncovered(found: dict[str, str], most: int = 0) -> list[str]:
     by_reason = defaultdict(list)
     for name, reason in found.items():
-        if not _matches(name, exclude) and (not only or _matches(name, only)):
-            by_reason[reason].append(name)
+        by_reason[reason].append(name)
     return [
         f"not covered ({reason}): {shorten(names, most or len(names))}"
         for reason, names in by_reason.items()

@@ -9,6 +9,8 @@ _UNKNOWN_VALUE: Final = re.compile(r"(?:until|after) apply|unknown|not yet known
 _MISSING_VALUE: Final = re.compile(r"Unsupported attribute|Invalid index")
 _IN_REMOTE_STATE: Final = re.compile(r'in data "terraform_remote_state"')
 _OF_DATA_SOURCE: Final = re.compile(r"\bwith (?:module\.\S+\.)?data\.(?!terraform_remote_state\.)")
+# OpenTofu adds this to the error of each failed read.
+_REPEATED: Final = re.compile(r"\S+: Unable to read remote state")
 # Only these summaries are repeated, because a provider's may have values.
 _CAUSES: Final = {
     "Saved plan is stale": "the state changed after the plan, so nothing was applied; apply again",
@@ -66,4 +68,5 @@ def _errors(output: bytes) -> list[str]:
     text = re.sub(r"\x1b\[[0-9;]*m", "", output.decode(errors="replace"))
     parts = re.split(r"(?m)^(?:│ )?(Error|Warning): ", text)[1:]
     pairs = zip(parts[::2], parts[1::2], strict=True)
-    return [" ".join(body.replace("│", "").split()) for kind, body in pairs if kind == "Error"]
+    errors = [" ".join(body.replace("│", "").split()) for kind, body in pairs if kind == "Error"]
+    return [error for error in errors if not _REPEATED.match(error)]

@@ -7,7 +7,7 @@ from cli.configuration.provider_graph import ProviderAddress
 from cli.output import shorten
 from cli.planning.summary import ChangeRecord
 from cli.roots.outcome import Status
-from cli.roots.reviewing.review_file import ReviewedRoot, digest_of, state_of
+from cli.roots.reviewing.review_file import Review, ReviewedRoot, digest_of, url_of
 from cli.roots.root import DiscoveredRoot
 from cli.terraform.plan_file import Plan
 
@@ -20,20 +20,19 @@ _WITHOUT_ACCOUNT: Final = (
 )
 
 
-def find_other_files(
-    root: DiscoveredRoot, checkout: Checkout | None, reviewed: ReviewedRoot | None
-) -> str | None:
+def find_difference(root: DiscoveredRoot, checkout: Checkout | None, review: Review) -> str | None:
     """Say how a root differs from the one that was reviewed."""
+    reviewed = review.by_name.get(root.name)
     if reviewed is None:
         return "it is not in the review; review again"
-    if reviewed.state != state_of(root):
+    if reviewed.state != url_of(root):
         return "its state address differs from the reviewed one; review again"
     if reviewed.digest != digest_of(root, checkout):
         return "its files differ from the reviewed ones; review again"
     return None
 
 
-def find_unreviewed(changes: list[ChangeRecord], reviewed: ReviewedRoot) -> str | None:
+def name_unreviewed(changes: list[ChangeRecord], reviewed: ReviewedRoot) -> str | None:
     """Name the changes that go beyond a review."""
     names = [
         f"{change.action} {change.address}" + (f" ({more})" if (more := change.details()) else "")
@@ -47,12 +46,13 @@ def find_unreviewed(changes: list[ChangeRecord], reviewed: ReviewedRoot) -> str 
 
 def find_wrong_account(plan: Plan) -> str | None:
     """With the credentials of another account, a refresh reports every object as deleted."""
-    lost = [
-        str(parsed or text)
-        for text in sorted(plan.state.lost_providers)
-        for parsed in [ProviderAddress.parse(text)]
-        if parsed is None or parsed.source not in _WITHOUT_ACCOUNT
-    ]
+    # Terraform does not refresh an object that it forgets.
+    forgotten = {change.node for change in plan.changes if change.actions == ("forget",)}
+    lost = []
+    for text in sorted(plan.state.lost_providers(forgotten)):
+        provider = ProviderAddress.parse(text)
+        if provider is None or provider.source not in _WITHOUT_ACCOUNT:
+            lost.append(str(provider or text))
     if not lost:
         return None
     return (

@@ -1,11 +1,12 @@
 """Data sources look up objects, so they can see an upstream change that no output shows."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from cli.configuration.addresses import Node
+from cli.configuration.addresses import Node, parent
 from cli.configuration.checkout import Checkout
 from cli.configuration.graph import Configuration
+from cli.output import shorten
 from cli.roots.finding.order import Order
 from cli.roots.outcome import RootOutcome
 from cli.roots.root import DiscoveredRoot
@@ -18,19 +19,36 @@ _IDENTITIES: Final = (
 )
 
 
-def find_object_lookups(configuration: Configuration) -> set[Node]:
-    """Return the blocks that may look up an object."""
-    return {node for node in find_lookups(configuration) if node.type not in _IDENTITIES}
+def mark_lookups(
+    outcome: RootOutcome, configuration: Configuration, changing: Sequence[DiscoveredRoot]
+) -> None:
+    """Mark a root as incomplete if it may look up an object of the `changing` roots."""
+    lookups = {node for node in find_lookups(configuration) if node.type not in _IDENTITIES}
+    if isinstance(configuration, Checkout):
+        lookups.update(map(parent, configuration.remote))
+    outcome.has_lookups = bool(lookups)
+    if lookups and changing and not outcome.status.is_unfinished:
+        names = shorten([root.name for root in changing])
+        outcome.mark_incomplete(f"its data sources may see the changes of {names}")
+        outcome.certain_outputs = {
+            output.name
+            for output in configuration.root("output")
+            if configuration.closure([output]).isdisjoint(lookups)
+        }
 
 
 def find_changing(
     root: DiscoveredRoot, order: Order, outcomes: Mapping[DiscoveredRoot, RootOutcome]
-) -> list[str]:
-    """Return the names of the roots with changing objects that a root could look up.
+) -> list[DiscoveredRoot]:
+    """Return the roots whose objects change, or may change, and that a root could look up.
 
     These are the roots that it follows, and those whose outputs reach it through other roots.
     """
-    changing = {other for other, outcome in outcomes.items() if outcome.changes_objects}
+    changing = {
+        other
+        for other, outcome in outcomes.items()
+        if outcome.changes_objects or outcome.status.is_unfinished
+    }
     if not changing:
         return []
     found, seen = set(order.follows[root]), set()
@@ -43,7 +61,7 @@ def find_changing(
             if step not in seen and _passes_on(writer.checkout, further.node, read.outputs):
                 seen.add(step)
                 todo.append((further, other))
-    return sorted(other.name for other in found & changing)
+    return sorted(found & changing - {root}, key=lambda other: other.name)
 
 
 def _passes_on(checkout: Checkout | None, node: Node, outputs: Iterable[str] | None) -> bool:

@@ -7,29 +7,50 @@ from contextlib import suppress
 from decimal import Decimal
 from typing import Final
 
-# Terraform prints these parts of a string as they are, also in a heredoc or in `jsonencode`.
-_WORD: Final = re.compile(r'[^\s"\\{]{6,}')
+_SHORTEST: Final = 6  # masking a shorter string without its quotes would also hit addresses
+_WORD: Final = re.compile(r'[^\s"\\{]+')
+_ATTRIBUTE_NAME: Final = re.compile(r"[a-z_]+")  # any other key of a map may be a secret itself
+# Terraform escapes such a character in a quoted string, and once more for each `jsonencode`.
+_ESCAPED: Final = re.compile(r"[^\w .:/+=-]")
 
 
 def without_secrets(text: bytes, secrets: Iterable[object]) -> bytes:
     """Mask the strings and the long numbers of some values in Terraform's output."""
+    shown = text.decode(errors="surrogateescape")
     parts = {part for secret in secrets for part in _parts(secret)}
     for part in sorted(parts, key=len, reverse=True):
-        mask = b'"***"' if part.startswith('"') else b"***"
-        text = text.replace(part.encode(errors="replace"), mask)
-    return text
+        pattern = "".join(map(_any_spelling, part))
+        if len(part) < _SHORTEST:
+            pattern = f'(?<="){pattern}(?=")'
+        shown = re.sub(pattern, "***", shown)
+    return shown.encode(errors="surrogateescape")
+
+
+def mask_keys(addresses: Iterable[str], secrets: Iterable[object]) -> dict[str, str]:
+    """Return the masked form of each address that has a secret in an instance key."""
+    keyed = [address for address in addresses if '["' in address]
+    masked = without_secrets("\n".join(keyed).encode(), secrets).decode().split("\n")
+    return {old: new for old, new in zip(keyed, masked, strict=False) if old != new}
 
 
 def _parts(value: object) -> Iterator[str]:
     if isinstance(value, dict | list):
         for inner in value.values() if isinstance(value, dict) else value:
             yield from _parts(inner)
-    elif isinstance(value, int | float | Decimal):
-        yield from _WORD.findall(str(value))
+        if isinstance(value, dict):
+            yield from (key for key in value if key and not _ATTRIBUTE_NAME.fullmatch(key))
+    elif isinstance(value, int | float | Decimal) and len(str(value)) >= _SHORTEST:
+        yield str(value)
     elif isinstance(value, str) and value:
-        # Masking a short string everywhere would also hit addresses, so it needs its quotes.
-        yield json.dumps(value, ensure_ascii=False)
-        yield from _WORD.findall(value)
-        yield from (line for line in map(str.strip, value.splitlines()) if len(line) >= 6)
+        yield value
+        # A heredoc or a diff separates the lines, and a template may use single words.
+        pieces = [*map(str.strip, value.splitlines()), *_WORD.findall(value)]
+        yield from (piece for piece in pieces if len(piece) >= _SHORTEST)
         with suppress(ValueError, RecursionError):  # Terraform shows such a string decoded
             yield from _parts(json.loads(value, parse_float=Decimal))
+
+
+def _any_spelling(character: str) -> str:
+    if not _ESCAPED.match(character):
+        return re.escape(character)
+    return rf"(?:\\++(?:[uUx][0-9a-f]{{2,8}}|[abfnrtv])|\\*{re.escape(character)})"

@@ -1,6 +1,5 @@
 """`-plan-json DIRECTORY`: each root's `show -json`, for policy and cost tools."""
 
-import os
 from collections.abc import Mapping
 from pathlib import Path
 from urllib.parse import quote
@@ -12,41 +11,39 @@ from cli.roots.root import DiscoveredRoot
 from pyengine.errors import KilolockError
 
 
-class PlanDirectory:
-    """A private directory, since plans have secrets."""
+def create_directory(path: Path) -> None:
+    """Plans have secrets. And a plan of an earlier run must not pass for one of this run."""
+    if path.exists() and (not path.is_dir() or any(path.iterdir())):
+        raise KilolockError("invalid_request", f"-plan-json needs a new or empty directory: {path}")
+    path.mkdir(parents=True, exist_ok=True)
+    path.chmod(0o700)
 
-    def __init__(self, path: Path) -> None:
-        """Create it. A plan of an earlier run must not pass for one of this run, so it is empty."""
-        self._path = path.absolute()
-        if path.exists() and (not path.is_dir() or any(path.iterdir())):
-            raise KilolockError(
-                "invalid_request", f"-plan-json needs a new or empty directory: {path}"
-            )
-        path.mkdir(parents=True, exist_ok=True)
-        path.chmod(0o700)
 
-    def write_plan(self, root: DiscoveredRoot, shown: bytes) -> None:
-        """Store the output of `show -json`."""
-        self._write(_file_of(root), shown)
+def write_plan(directory: Path, root: DiscoveredRoot, shown: bytes) -> None:
+    """Store the output of `show -json`."""
+    _write(directory / _file_of(root), shown)
 
-    def write_index(self, outcomes: Mapping[DiscoveredRoot, RootOutcome], *, changed: bool) -> None:
-        """Say for each root what its plan covers."""
-        roots = [
-            {
-                "name": root.name,
-                "result": outcome.status.value,
-                "plan": outcome.plan,
-                "file": outcome.plan and _file_of(root),
-            }
-            for root, outcome in outcomes.items()
-        ]
-        index = msgspec.json.encode({"version": 1, "changed": changed, "roots": roots})
-        self._write("index.json", msgspec.json.format(index, indent=2) + b"\n")
 
-    def _write(self, name: str, content: bytes) -> None:
-        flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
-        with os.fdopen(os.open(self._path / name, flags, 0o600), "wb") as file:
-            file.write(content)
+def write_index(
+    directory: Path, outcomes: Mapping[DiscoveredRoot, RootOutcome], *, changed: bool
+) -> None:
+    """Say for each root what its plan covers."""
+    roots = [
+        {
+            "name": root.name,
+            "result": outcome.status.value,
+            "plan": outcome.plan,
+            "file": outcome.plan and _file_of(root),
+        }
+        for root, outcome in outcomes.items()
+    ]
+    index = msgspec.json.encode({"version": 1, "changed": changed, "roots": roots})
+    _write(directory / "index.json", msgspec.json.format(index, indent=2) + b"\n")
+
+
+def _write(path: Path, content: bytes) -> None:
+    path.touch(0o600)
+    path.write_bytes(content)
 
 
 def _file_of(root: DiscoveredRoot) -> str:

@@ -74,7 +74,7 @@ def changed_outputs(module: RootModule, last: Round) -> dict[str, Output]:
     return {
         change.node.name: Output(
             None if change.actions == ("delete",) else change.after,
-            module.configuration.fact(change.node, "sensitive") == "true",
+            module.configuration.fact(change.node, "sensitive") not in (None, "false"),
         )
         for change in last.plan.changes
         if is_root_output(change.node)

@@ -5,8 +5,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import click
+from msgspec.structs import replace
 
-from cli.output import escaped, print_table, shorten
+from cli.output import escaped, print_notice, print_table, shorten
 from cli.planning import summary
 from cli.planning.rounds import CHANGES
 from cli.roots.finding.order import Order
@@ -35,16 +36,16 @@ def print_outcomes(command: str, outcomes: Outcomes, *, explain: bool) -> None:
         rows = [(name, each.status.value, each.detail or None) for name, each in listed]
         print_table(("root", "result", "details"), rows, optional=())
         click.echo()
-    click.echo(totals(outcomes))
+    click.echo(count_roots(outcomes))
 
 
-def totals(outcomes: Outcomes) -> str:
+def count_roots(outcomes: Outcomes) -> str:
     """Return a sentence such as "10 roots: 1 with changes, 9 unchanged (8 skipped)"."""
     found = Counter(outcome.status for outcome in outcomes.values())
     skipped = found.pop(Status.SKIPPED, 0)
     found[Status.UNCHANGED] += skipped
     parts = [
-        f"{found[status]:,} {'with ' * (status is Status.CHANGED)}{status.value}"
+        f"{found[status]:,} {'with changes' if status is Status.CHANGED else status.value}"
         for status in Status
         if found[status]
     ]
@@ -55,10 +56,10 @@ def totals(outcomes: Outcomes) -> str:
 def exit_code(command: str, outcomes: Outcomes) -> int:
     """Return the exit status of -detailed-exitcode."""
     found = {outcome.status for outcome in outcomes.values()}
-    if command == "plan" and Status.INCOMPLETE in found:
-        found = found - {Status.INCOMPLETE} | {Status.CHANGED}
-    if any(status.is_unfinished for status in found):
+    if any(status.is_failure for status in found) or Status.NOT_RUN in found:
         return EXIT_FAILED
+    if Status.INCOMPLETE in found:
+        return CHANGES if command == "plan" else EXIT_FAILED
     return CHANGES if Status.CHANGED in found else 0
 
 
@@ -75,6 +76,8 @@ def notes(
         for notice in outcomes[root].notices:
             warned[notice].append(root.name)
     found = [f"{shorten(names)}: {notice}" for notice, names in warned.items()]
+    if names := [root.name for root, each in outcomes.items() if each.status is Status.INCOMPLETE]:
+        found.append(f"not fully reviewed: {shorten(names)} may change in more ways than shown")
     for root, readers in _blocked_readers(order, outcomes):
         only = [word for name in readers for word in ("-only", name)]
         found.append(
@@ -116,12 +119,8 @@ def as_markdown(command: str, outcomes: Outcomes, notices: Sequence[str]) -> str
     listed.sort(key=lambda pair: not (_destroys(pair[1]) or pair[1].status.is_failure))
     return summary.as_markdown(
         _headline(command, outcomes),
-        totals(outcomes),
-        [
-            summary.Section(name, each.notices, each.changes)
-            for name, each in listed
-            if each.changes
-        ],
+        count_roots(outcomes),
+        [_section(name, each) for name, each in listed if each.changes],
         [(name, each.status.value, each.detail) for name, each in listed],
         notices,
     )
@@ -139,6 +138,9 @@ def print_review(review: Review) -> None:
             rows = [(each.action, each.address, each.details() or None) for each in outcome.changes]
             print_table(("action", "address", "details"), rows, optional=())
     print_outcomes("plan", outcomes, explain=False)
+    for root in review.roots:
+        for notice in root.notices:
+            print_notice(f"{root.name}: {notice}")
 
 
 def describe(repository: Repository, order: Order, survey: Survey) -> list[dict[str, Any]]:
@@ -182,7 +184,8 @@ def print_list(rows: Sequence[Mapping[str, Any]]) -> None:
             (
                 row["name"],
                 f"{row['state']}?slice={row['slice']}" if row["slice"] else row["state"],
-                shorten(row["after"] + ["(unknown)"] * (not row["order_known"]), 4) or None,
+                shorten(row["after"] if row["order_known"] else [*row["after"], "(unknown)"], 4)
+                or None,
                 row["action"],
                 row["reason"],
             )
@@ -196,10 +199,18 @@ def _headline(command: str, outcomes: Outcomes) -> str:
     """Return Terraform's totals for all roots."""
     changes = (change for outcome in outcomes.values() for change in outcome.changes)
     text = f"{command.capitalize()}: {summary.totals(changes, is_applied=command == 'apply')}"
-    unknown = sum(outcome.status.is_unfinished for outcome in outcomes.values())
-    if unknown and command == "plan":
+    statuses = [outcome.status for outcome in outcomes.values()]
+    if command == "plan" and (unknown := sum(status.is_unfinished for status in statuses)):
         text += f"; more may change in {count(unknown, 'root')}"
+    elif failed := statuses.count(Status.FAILED):
+        text += f"; more may have changed in {count(failed, 'failed root')}"
     return text
+
+
+def _section(name: str, outcome: RootOutcome) -> summary.Section:
+    masked = outcome.masked_addresses
+    changes = [replace(c, address=masked.get(c.address, c.address)) for c in outcome.changes]
+    return summary.Section(name, outcome.notices, changes)
 
 
 def _listed(outcomes: Outcomes) -> list[tuple[str, RootOutcome]]:

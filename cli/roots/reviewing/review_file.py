@@ -7,7 +7,8 @@ again, and compares that plan with the addresses, actions and attribute names in
 import hashlib
 import os
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
@@ -15,11 +16,14 @@ import msgspec
 from msgspec import Struct
 
 from cli.configuration.checkout import Checkout
+from cli.output import shorten
 from cli.planning.summary import ChangeRecord
 from cli.roots.files import files_digest
+from cli.roots.finding.repository import Repository
+from cli.roots.outcome import RootOutcome
 from cli.roots.root import DiscoveredRoot
 from pyengine.errors import KilolockError
-from pyengine.state_url import state_path
+from pyengine.state_url import state_path, with_slice
 
 FORMAT: Final = "kilolock-review"
 _VERSION: Final = 1
@@ -36,21 +40,24 @@ class ReviewedRoot(Struct, frozen=True):
     result: str
     detail: str
     changes: list[ChangeRecord]
+    notices: list[str] = []
 
     def find_unreviewed(self, changes: Iterable[ChangeRecord]) -> list[ChangeRecord]:
         """Return the changes that go beyond this root's review."""
         reviewed = defaultdict(list)
         for change in self.changes:
             reviewed[change.address].append(change)
-        return [
-            change
-            for change in changes
-            if change.kind != "data"
-            and not any(_covers(each, change) for each in reviewed[change.address])
-        ]
+        found = []
+        for change in (change for change in changes if change.kind != "data"):
+            candidates = reviewed[change.address]
+            if not any(_covers(each, change) for each in candidates):
+                found.append(change)
+            elif change.kind == "action":  # each invocation needs its own
+                candidates.pop()
+        return found
 
 
-class Review(Struct, frozen=True, kw_only=True):
+class Review(Struct, frozen=True, kw_only=True, dict=True):
     """changed, only, exclude: the options of the plan. checksum: reveals damage, not forgery."""
 
     format: str = FORMAT
@@ -61,6 +68,11 @@ class Review(Struct, frozen=True, kw_only=True):
     roots: list[ReviewedRoot]
     checksum: str = ""
 
+    @cached_property
+    def by_name(self) -> dict[str, ReviewedRoot]:
+        """Return the roots by name."""
+        return {root.name: root for root in self.roots}
+
     def write(self, path: Path) -> None:
         """Write the file as indented JSON."""
         signed = msgspec.structs.replace(self, checksum=self.expected_checksum())
@@ -70,6 +82,48 @@ class Review(Struct, frozen=True, kw_only=True):
         """Hash the content, whatever the layout of the file."""
         content = msgspec.json.encode(msgspec.structs.replace(self, checksum=""))
         return hashlib.sha256(content).hexdigest()
+
+
+def review_of(
+    repository: Repository,
+    outcomes: Mapping[DiscoveredRoot, RootOutcome],
+    digests: Mapping[DiscoveredRoot, str],
+    *,
+    changed: bool,
+) -> Review:
+    """Return the review of a plan. It omits the message of a failure, which may quote a value."""
+    roots = [
+        ReviewedRoot(
+            root.name,
+            url_of(root),
+            digests[root],
+            outcome.status.value,
+            "" if outcome.status.is_failure else outcome.detail,
+            outcome.changes,
+            outcome.notices,
+        )
+        for root, outcome in outcomes.items()
+    ]
+    return Review(changed=changed, only=repository.only, exclude=repository.exclude, roots=roots)
+
+
+def find_missing(review: Review, repository: Repository) -> list[str]:
+    """Return a notice if reviewed changes have no root here. Raises for another repository."""
+    present = {root.name: url_of(root) for root in repository.discovered}
+    if not any(each.state and present.get(each.name) == each.state for each in review.roots):
+        raise KilolockError(
+            "invalid_request",
+            "the review file is for another repository or directory: none of its root modules is"
+            f" here with the same state ({shorten(list(review.by_name), 3)})",
+        )
+    gone = [
+        each.name
+        for each in review.roots
+        if each.changes and each.name not in present and repository.selects(each.name)
+    ]
+    if not gone:
+        return []
+    return [f"reviewed, but not in this checkout and not applied: {shorten(gone)}; review again"]
 
 
 def read_review(path: Path) -> Review:
@@ -93,12 +147,12 @@ def read_review(path: Path) -> Review:
     )
 
 
-def state_of(root: DiscoveredRoot) -> str:
+def url_of(root: DiscoveredRoot) -> str:
     """Return the URL of a root's state without credentials, or "" if it has none."""
     if root.address is None:
         return ""
     url = root.address.server + state_path(root.address.state)
-    return f"{url}?slice={root.address.slice}" if root.address.slice else url
+    return with_slice(url, root.address.slice) if root.address.slice else url
 
 
 def digest_of(root: DiscoveredRoot, checkout: Checkout | None) -> str:

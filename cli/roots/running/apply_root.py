@@ -9,63 +9,50 @@ from cli.planning.rounds import Round
 from cli.planning.summary import records_of
 from cli.roots.outcome import RootOutcome, Status
 from cli.roots.reviewing import guards
-from cli.roots.reviewing.review_file import ReviewedRoot
 from cli.roots.running.jobs import Confirm
-from cli.roots.running.work import Job
+from cli.roots.running.work import RootTask
 
 
-def apply_root(
-    job: Job,
-    module: RootModule,
-    confirm: Confirm | None,
-    reviewed: ReviewedRoot | None,
-    *,
-    accept_deletions: bool,
-) -> RootOutcome:
-    """confirm: None if the apply is unattended. reviewed: the bound, if there is a review file."""
+def apply_root(task: RootTask, confirm: Confirm, module: RootModule) -> RootOutcome:
+    """confirm: prompts the user, if the apply is attended."""
+    is_attended = task.options.confirm is not None
     refusal: RootOutcome | None = None
 
     def approve(planned: Planned) -> bool:
         nonlocal refusal
         last = planned.last
-        job.check_reads(module, last)
-        lost = None if accept_deletions else guards.find_wrong_account(last.plan)
-        if lost and confirm:  # the user can overrule it
+        task.check_reads(module, last)
+        lost = None if task.options.accept_deletions else guards.find_wrong_account(last.plan)
+        if lost and is_attended:  # the user can overrule it
             print_notice(f"warning: {lost}, or answer yes")
-        reason = (None if confirm else lost) or _find_unreviewed(job, last, reviewed)
+        reason = (None if is_attended else lost) or _check_review(task, last)
         if reason:
             print_notice(reason)
             refusal = RootOutcome(Status.STOPPED, reason)
-        elif last.has_changes and confirm and not confirm():
+        elif last.has_changes and is_attended and not confirm():
             refusal = RootOutcome(Status.NOT_RUN, "the plan was not approved")
         return refusal is None
 
-    code, planned = apply_request(
-        module, job.request, no_input, approve, is_attended=confirm is not None
-    )
+    code, planned = apply_request(module, task.request, no_input, approve, is_attended=is_attended)
     if planned and not planned.last.needs_apply:  # it was not offered for approval
         approve(planned)
     if refusal:
-        job.end_skipping(module)
+        task.end_skipping(module)
         return refusal
     if planned is None:
-        return job.failed(module, "the plan failed")
+        return task.failed(module, "the plan failed")
     if code:
-        outcome = job.failed(module, "the apply failed")
-        is_plain = outcome.detail == "the apply failed"
-        outcome.failed_to_destroy = is_plain and bool(planned.last.plan.destroyed)
-        return outcome
-    outcome = job.conclude(module, planned)
+        return task.failed(module, "the apply failed", planned.last)
+    outcome = task.conclude(module, planned)
     if planned.last.needs_apply:
         outcome.status = Status.APPLIED
     return outcome
 
 
-def _find_unreviewed(job: Job, last: Round, reviewed: ReviewedRoot | None) -> str | None:
-    if reviewed is None or not last.needs_apply:
+def _check_review(task: RootTask, last: Round) -> str | None:
+    review, root = task.options.review, task.root
+    if review is None or not last.needs_apply:
         return None
     # An upstream apply, or anyone else, may have written a file since the run began.
-    checkout = Checkout(job.root.directory, job.request.flags)
-    return guards.find_other_files(job.root, checkout, reviewed) or guards.find_unreviewed(
-        records_of(last.plan), reviewed
-    )
+    difference = guards.find_difference(root, Checkout(root.directory, task.request.flags), review)
+    return difference or guards.name_unreviewed(records_of(last.plan), review.by_name[root.name])

@@ -24,9 +24,11 @@ def prepare_environment(started_in: Path) -> None:
     """Make the environment of this process fit every root module."""
     for name in _OF_ONE_ROOT:
         os.environ.pop(name, None)
-    for name in (*_PATHS, *["KL_IAC_BIN"] * ("/" in os.environ.get("KL_IAC_BIN", ""))):
+    for name in _PATHS:
         if os.environ.get(name):
             os.environ[name] = str(started_in / os.environ[name])
+    if "/" in os.environ.get("KL_IAC_BIN", ""):
+        os.environ["KL_IAC_BIN"] = str(started_in / os.environ["KL_IAC_BIN"])
 
 
 class _Module(RootModule):

@@ -17,12 +17,12 @@ from cli.planning.rounds import PlanFailedError, Workplace
 from cli.roots.outcome import RootOutcome, Status, name_unfinished
 from cli.roots.reviewing.failures import Pending
 from cli.roots.reviewing.guards import find_wrong_account
-from cli.roots.reviewing.lookups import find_object_lookups
-from cli.roots.reviewing.masking import without_secrets
-from cli.roots.reviewing.plan_json import PlanDirectory
+from cli.roots.reviewing.lookups import find_changing
+from cli.roots.reviewing.masking import mask_keys, without_secrets
+from cli.roots.reviewing.plan_json import write_plan
 from cli.roots.reviewing.preview import PlannedState, preview
 from cli.roots.root import DiscoveredRoot
-from cli.roots.running.work import Job, PreviewSource, outcome_of
+from cli.roots.running.work import PreviewSource, RootTask, outcome_of
 from pyengine.errors import KilolockError
 from pyengine.state_url import StateUrl
 
@@ -33,18 +33,15 @@ class _NoPreviewError(Exception):
 
 @dataclass(frozen=True)
 class RootPlan:
-    """unfinished: the upstream roots whose outputs are uncertain. changing: see `find_changing`."""
+    """unfinished: the upstream roots whose outputs are uncertain."""
 
-    job: Job
+    task: RootTask
     module: RootModule
     unfinished: list[DiscoveredRoot]
-    changing: list[str]
-    verify: bool
-    directory: PlanDirectory | None
 
     def run(self) -> RootOutcome:
         """Return the outcome, which is incomplete if the apply may do more than it shows."""
-        gap = name_unfinished(self.unfinished, self.job.outcomes)
+        gap = name_unfinished(self.unfinished, self.task.outcomes)
         try:
             outcome = self._preview() or self._plan_stored()
         except _NoPreviewError as reason:
@@ -53,38 +50,24 @@ class RootPlan:
             outcome = self._plan_stored()
         if gap:
             outcome.mark_incomplete(gap)
-        elif self.changing and not outcome.status.is_unfinished:
-            self._mark_lookups(outcome)
         return outcome
 
-    def _mark_lookups(self, outcome: RootOutcome) -> None:
-        configuration = self.module.configuration
-        if lookups := find_object_lookups(configuration):
-            outcome.mark_incomplete(
-                f"its data sources may see the changes of {shorten(self.changing)}"
-            )
-            outcome.certain_outputs = {
-                output.name
-                for output in configuration.root("output")
-                if configuration.closure([output]).isdisjoint(lookups)
-            }
-
     def _plan_stored(self) -> RootOutcome:
-        job, module, planned = self.job, self.module, None
+        task, module, planned = self.task, self.module, None
         try:
-            planned = plan_request(Planner(module), job.request, no_input)
-            job.check_reads(module, planned.last)
-            if self.verify and not planned.strategy.verify(planned.last):
-                return job.failed(module, "the plan differs from the full plan")
+            planned = plan_request(Planner(module), task.request, no_input)
+            task.check_reads(module, planned.last)
+            if task.options.verify and not planned.strategy.verify(planned.last):
+                return task.failed(module, "the plan differs from the full plan")
         except PlanFailedError as exc:
             print_output(exc.output if planned else b"")
             if reason := self._explain(exc.output, None):
                 print_notice(f"{reason}, so none of its changes can be reviewed yet")
                 return RootOutcome(Status.INCOMPLETE, f"it cannot be planned yet: {reason}")
-            return job.failed(module, "the plan failed")
+            return task.failed(module, "the plan failed")
         if save := self._save():
-            save(Workplace(module, planned.last.run, job.request.flags).show())
-        outcome = job.conclude(module, planned)
+            save(Workplace(module, planned.last.run, task.request.flags).show())
+        outcome = task.conclude(module, planned)
         for warning in filter(None, (planned.objection, find_wrong_account(planned.last.plan))):
             outcome.notices.insert(0, warning)
             print_notice(warning)
@@ -92,12 +75,12 @@ class RootPlan:
 
     def _preview(self) -> RootOutcome | None:
         """Return None if the root reads no planned outputs. Raises _NoPreviewError."""
-        job, module, sources = self.job, self.module, self.job.sources
+        task, module, sources = self.task, self.module, self.task.sources
         if not sources:
             return None
-        if not job.repository.heads[job.root].version_no:
+        if not task.repository.heads[task.root].version_no:
             Orphans(module)  # raises if the state was deleted
-        flags = [*job.request.flags, *([] if job.request.full else ["-refresh=false"])]
+        flags = [*task.request.flags, *([] if task.request.full else ["-refresh=false"])]
         is_certain = any(source.is_certain for source in sources.values())
         try:
             states = {url: self._planned_state(source) for url, source in sources.items()}
@@ -109,85 +92,94 @@ class RootPlan:
             raise _NoPreviewError(f"it cannot be previewed after {names}: {reason}") from None
         except PlanFailedError as exc:
             return self._failed_preview(exc.output, states)
-        job.check_reads(module, last)
+        task.check_reads(module, last)
         if not (used or is_certain):
             return None
         names = _names([sources[url] for url in used or sources])
         print_notice(f"a preview on the planned outputs of {names}; the apply plans it again")
-        print_output(without_secrets(last.output, self._secrets()))
+        secrets = list(self._secrets())
+        print_output(without_secrets(last.output, secrets))
         outcome = outcome_of(module, last, "preview")
         outcome.detail += f" (preview after {names})"
+        outcome.masked_addresses = mask_keys((each.address for each in outcome.changes), secrets)
+        if outcome.masked_addresses and task.options.out:
+            outcome.notices.append(
+                "a for_each key is a sensitive output, and is in the review file"
+            )
         outcome.notices += filter(None, [find_wrong_account(last.plan)])
+        for notice in outcome.notices:
+            print_notice(notice)
         return outcome
 
     def _failed_preview(self, output: bytes, states: dict[str, PlannedState]) -> RootOutcome:
         reason = self._explain(output, states)
         # Terraform's advice for an unknown value is to use -target, which would not help.
-        if not reason or self.job.request.explain or b"-target" not in output:
+        if not reason or self.task.request.explain or b"-target" not in output:
             print_output(without_secrets(output, self._secrets()))
         if reason:
             raise _NoPreviewError(reason)
-        names = _names(list(self.job.sources.values()))
-        return self.job.failed(self.module, f"the plan failed on the planned outputs of {names}")
+        names = _names(list(self.task.sources.values()))
+        return self.task.failed(self.module, f"the plan failed on the planned outputs of {names}")
 
     def _explain(self, output: bytes, states: dict[str, PlannedState] | None) -> str | None:
         """Return how pending applies explain a failure. states: of a preview."""
-        job, configuration = self.job, self.module.configuration
-        writers = [writer for source in job.sources.values() for writer in source.writers]
-        names = sorted({*self.changing, *(each.name for each in writers + self.unfinished)})
+        task, configuration = self.task, self.module.configuration
+        writers = [writer for source in task.sources.values() for writer in source.writers]
+        changing = find_changing(task.root, task.order, task.outcomes)
+        names = sorted({each.name for each in writers + self.unfinished or changing})
         if not names or self.module.binary.interrupts:
             return None
-        unplanned = [each for each in self.unfinished if job.outcomes[each].plan is None]
+        unplanned = [each for each in self.unfinished if task.outcomes[each].plan is None]
         unseen = unplanned if states else unplanned + writers
-        heads = job.repository.heads
+        heads = task.repository.heads
         of_providers = configuration.closure(configuration.nodes("provider"))
         return Pending(
             shorten(names),
             has_unknown_values=any(state.unknown for state in (states or {}).values()),
             in_provider=not of_providers.isdisjoint(self._reading_blocks()),
-            outputs=None if unplanned else {n for w in unseen for n in job.outcomes[w].outputs},
+            outputs=None if unplanned else {n for w in unseen for n in task.outcomes[w].outputs},
             lacks_state=any(not heads[each].version_no for each in unseen if each in heads),
         ).explain(output)
 
     def _reading_blocks(self) -> list[Node]:
         """Return the data sources that may read planned outputs."""
-        job = self.job
-        others = {read.node for read in job.root.reads} - {
+        task = self.task
+        others = {read.node for read in task.root.reads} - {
             read.node
-            for read in job.order.reads[job.root]
-            if read.url is UNKNOWN or read.url in job.sources
+            for read in task.order.reads[task.root]
+            if read.url is UNKNOWN or read.url in task.sources
         }
         return [node for node in reading_blocks(self.module.configuration) if node not in others]
 
     def _planned_state(self, source: PreviewSource) -> PlannedState:
-        job, address, writers = self.job, source.address, source.writers
+        task, address, writers = self.task, source.address, source.writers
         for own in filter(None, (writer.address for writer in writers)):
             if own.server != address.server:
                 raise FallbackError(f"it reads from the server {address.server}, not {own.server}")
             if address.slice and not own.slice:
                 raise FallbackError(f"it reads only the slice {address.slice}")
         try:
-            stored = job.repository.read_outputs(writers[0], address)
+            stored = task.repository.read_outputs(writers[0], address)
         except KilolockError as exc:
             raise FallbackError(exc.message) from exc
-        changes = {n: o for writer in writers for n, o in job.outcomes[writer].outputs.items()}
+        changes = {n: o for writer in writers for n, o in task.outcomes[writer].outputs.items()}
         return PlannedState(stored, changes)
 
     def _secrets(self) -> Iterator[object]:
         """Yield the sensitive outputs, planned and stored, that can reach the root."""
-        job = self.job
-        for outcome in job.outcomes.values():
+        task = self.task
+        for outcome in task.outcomes.values():
             yield from (each.typed for each in outcome.outputs.values() if each.is_sensitive)
         # A root in between can pass a secret on in an output that is not sensitive.
-        readers, wanted = [job.root], dict[StateUrl, DiscoveredRoot]()
+        readers, wanted = [task.root], dict[StateUrl, DiscoveredRoot]()
         for reader in readers:
-            reads = [*job.order.reads[reader], *job.order.recorded.get(reader, ())]
+            reads = [*task.order.reads[reader], *task.order.recorded.get(reader, ())]
             wanted |= {read.address: reader for read in reads if read.address}
-            readers += {w for _, w in job.order.sources(reader)}.difference(readers)
-        wanted |= {source.address: job.root for source in job.sources.values()}
+            readers += {w for _, w in task.order.sources(reader)}.difference(readers)
+        wanted |= {source.address: task.root for source in task.sources.values()}
         for address, reader in wanted.items():
             try:
-                stored = job.repository.read_outputs(reader, address)
+                stored = task.repository.read_outputs(reader, address)
             except KilolockError as exc:
                 if exc.code not in ("forbidden", "unsupported_capability"):
                     raise
@@ -198,7 +190,8 @@ class RootPlan:
             yield from (each["value"] for each in stored.values() if each["sensitive"])
 
     def _save(self) -> Callable[[bytes], None] | None:
-        return partial(self.directory.write_plan, self.job.root) if self.directory else None
+        directory = self.task.options.plan_json
+        return partial(write_plan, directory, self.task.root) if directory else None
 
 
 def _names(sources: list[PreviewSource]) -> str:

@@ -4,6 +4,7 @@ import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 from cli.configuration.addresses import Node
@@ -22,7 +23,9 @@ from cli.roots.finding.repository import Repository
 from cli.roots.finding.servers import recorded_path
 from cli.roots.outcome import RootOutcome, Status
 from cli.roots.reviewing.failures import find_cause
+from cli.roots.reviewing.lookups import find_changing, mark_lookups
 from cli.roots.reviewing.preview import changed_outputs
+from cli.roots.reviewing.review_file import Review
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running import initialization
 from cli.roots.running.opening import open_root
@@ -51,22 +54,42 @@ class PreviewSource:
     is_certain: bool
 
 
+@dataclass(frozen=True, kw_only=True)
+class RunOptions:
+    """The options of a whole run.
+
+    confirm: prompts the user; None if the apply is unattended. review: the bound of an apply.
+    out: the review file that a plan writes. plan_json: an absolute path.
+    """
+
+    verify: bool
+    confirm: Callable[[], bool] | None
+    accept_deletions: bool
+    review: Review | None
+    out: Path | None
+    plan_json: Path | None
+    summary: str | None
+    most_jobs: int
+    fail_fast: bool
+
+
 @dataclass(frozen=True)
-class Job:
+class RootTask:
     """One root with all that is known when its process starts.
 
-    reason: why it is planned; None if only -verify does. outcomes: of the roots that have ended.
-    sources: by URL, the states whose planned outputs it reads, or may read.
+    reason: why it is planned; None if only -verify does. sources: by URL, the states whose planned
+    outputs it reads, or may read. outcomes: of the roots that have ended.
     """
 
     root: DiscoveredRoot
+    request: Request
+    reason: str | None
+    sources: Mapping[str, PreviewSource]
     repository: Repository
     order: Order
     survey: Survey
-    request: Request
-    reason: str | None
     outcomes: Mapping[DiscoveredRoot, RootOutcome]
-    sources: Mapping[str, PreviewSource]
+    options: RunOptions
 
     def run(self, work: Callable[[RootModule], RootOutcome]) -> RootOutcome:
         """Initialize the root, and do the work in it."""
@@ -78,7 +101,10 @@ class Job:
             if self.root.checkout.remote:  # init has just downloaded their files
                 reads = find_reads(module.configuration, self.root.checkout.variables)
                 self._require_order({(read.node, read.url) for read in reads if read.address})
-            return work(module)
+            outcome = work(module)
+            changing = find_changing(self.root, self.order, self.outcomes)
+            mark_lookups(outcome, module.configuration, [] if self.request.will_apply else changing)
+            return outcome
         except _TooEarlyError as exc:
             names = shorten(sorted(set(exc.writers.values())))
             print_notice(f"it also reads {names}, so it is planned again in that order")
@@ -92,6 +118,7 @@ class Job:
 
     def _require_order(self, urls: set[tuple[Node, str]]) -> None:
         def is_settled(writer: DiscoveredRoot, url: str) -> bool:
+            """Return whether running the root again after the writer would make no difference."""
             ended = self.outcomes.get(writer)
             if ended is None or ended.status.is_unfinished:
                 return False
@@ -107,18 +134,29 @@ class Job:
         if early:
             raise _TooEarlyError(early)
 
-    def failed(self, module: RootModule, detail: str) -> RootOutcome:
-        """Return a failure, with a more exact cause than `detail` if there is one."""
+    def failed(self, module: RootModule, detail: str, applied: Round | None = None) -> RootOutcome:
+        """Return a failure, with a more exact cause than `detail` if there is one.
+
+        applied: the plan whose apply has failed.
+        """
         initialization.forget(self.root)
         self.end_skipping(module)
         # Standard output is a file that has everything this root's Terraform has printed.
         printed = os.pread(1, _TAIL_BYTES, max(0, os.fstat(1).st_size - _TAIL_BYTES))
+        cause = find_cause(printed)
         if (module.directory / ERRORED).exists():
-            recover = module.command("recover")
-            detail = f"its changes are not saved in the state; first run: {recover}"
+            cause = (
+                f"its changes are not saved in the state; first run: {module.command('recover')}"
+            )
         elif module.binary.interrupts or b"Interrupt received" in printed:
-            detail = "it was interrupted"
-        return RootOutcome(Status.FAILED, find_cause(printed) or detail)
+            cause = "it was interrupted"
+        if cause:
+            return RootOutcome(Status.FAILED, cause)
+        if applied:
+            return RootOutcome(
+                Status.FAILED, detail, failed_to_destroy=bool(applied.plan.destroyed)
+            )
+        return RootOutcome(Status.FAILED, detail, errors=printed)
 
     def end_skipping(self, module: RootModule) -> None:
         """Drop a receipt that still matches, or the next run would call the root unchanged."""

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from cli.configuration.addresses import Node, show
-from cli.configuration.checkout import Checkout
+from cli.configuration.checkout import LOCAL_SOURCE, Checkout
 from cli.configuration.evaluation import Values
 from cli.configuration.graph import Configuration
 from cli.configuration.variables import Variables
@@ -38,7 +38,7 @@ def downloads(configuration: Configuration, variables: Variables) -> Iterator[tu
     values = Values(configuration, variables)
     for module in configuration.modules[1:]:
         source = configuration.installed[module].source
-        if not re.match(r"\.\.?/", source):
+        if not LOCAL_SOURCE.match(source):
             yield module, source, str(values.source_of(module)[1])
 
 

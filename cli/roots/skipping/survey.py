@@ -1,7 +1,9 @@
 """Decide for all root modules at once which of them `-changed` need not plan."""
 
 from collections.abc import Sequence
+from itertools import takewhile
 
+from cli.configuration.checkout import Checkout
 from cli.roots.finding.repository import Repository
 from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping.inputs import Inputs, read_inputs
@@ -22,26 +24,36 @@ class Survey:
         )
         self.bases: dict[DiscoveredRoot, Basis] = {}
         for root in repository.roots if changed else ():
-            try:
-                if root.checkout and root not in repository.errors:
-                    settings = repository.servers.settings(root)
-                    binary = find_binary(root.directory, root.directory, settings)
-                    self.inputs[root] = read_inputs(
-                        root, root.checkout, root.checkout.variables, binary, settings
-                    )
-            except (KilolockError, OSError) as exc:
-                repository.errors[root] = str(exc)
+            if root.checkout and root not in repository.errors:
+                try:
+                    self.inputs[root] = self._read(root, root.checkout)
+                except (KilolockError, OSError) as exc:
+                    repository.errors[root] = str(exc)
         self._judge(list(self.inputs))
 
     def setting_of(self, root: DiscoveredRoot) -> str | None:
         """Return the setting that a root's skip relies on."""
         return self.bases.get(root, Basis.EXACT).setting
 
+    def has_data_sources(self, root: DiscoveredRoot) -> bool:
+        """Return whether a root's skip relies on the values of data sources."""
+        return self.bases.get(root, Basis.EXACT).has_data_sources
+
     def judge_again(self, root: DiscoveredRoot) -> None:
-        """Decide again for a root, with the outputs that its upstream states have now."""
+        """Decide again with the outputs and files that earlier roots may have written."""
         if root in self.inputs:
+            try:
+                checkout = Checkout(root.directory, [*root.flags, *self._repository.flags])
+                self.inputs[root] = self._read(root, checkout)
+            except (KilolockError, OSError) as exc:
+                self.inputs[root] = Inputs(str(exc))
             self._repository.read_upstream([root])
             self._judge([root])
+
+    def _read(self, root: DiscoveredRoot, checkout: Checkout) -> Inputs:
+        settings = self._repository.servers.settings(root)
+        binary = find_binary(root.directory, root.directory, settings)
+        return read_inputs(root, checkout, checkout.variables, binary, settings)
 
     def _judge(self, roots: Sequence[DiscoveredRoot]) -> None:
         repository, digests = self._repository, {}
@@ -60,4 +72,4 @@ class Survey:
                 self.bases[root] = bases[0]
             else:
                 steps = [(root, step) in matched for step in own.steps]
-                self.reasons[root] = REASONS[[*steps, False].index(False)]
+                self.reasons[root] = REASONS[len(list(takewhile(bool, steps)))]

@@ -1,0 +1,57 @@
+"""Plan or apply the roots of a repository, and write the reports."""
+
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+from cli.output import print_notice
+from cli.planning.request import Request
+from cli.roots.finding.repository import Repository
+from cli.roots.reviewing import plan_json, report
+from cli.roots.reviewing.review_file import digest_of, find_missing, review_of
+from cli.roots.running.decisions import Decisions
+from cli.roots.running.jobs import Jobs
+from cli.roots.running.scheduler import run_roots
+from cli.roots.running.work import RunOptions
+from pyengine.errors import EXIT_FAILED
+
+
+def run_repository(
+    repository: Repository,
+    request: Request,
+    options: RunOptions,
+    command_with: Callable[[list[str]], str],
+) -> int:
+    """Return the exit status of -detailed-exitcode. command_with: this command for other roots."""
+    missing = find_missing(options.review, repository) if options.review else []
+    if options.plan_json:
+        plan_json.create_directory(options.plan_json)
+    # An edit during the plan must not count as reviewed.
+    digests = {root: digest_of(root, root.checkout) for root in repository.roots if options.out}
+    decisions = Decisions(repository, request, options)
+    jobs = Jobs(options.confirm or (lambda: False), sys.stdout.buffer)
+    run_roots(
+        repository,
+        decisions.decide,
+        decisions.outcomes,
+        jobs,
+        most_jobs=options.most_jobs,
+        fail_fast=options.fail_fast,
+        on_end=decisions.reconsider,
+    )
+    outcomes = {root: decisions.outcomes[root] for root in repository.roots}
+    if options.out:
+        review_of(repository, outcomes, digests, changed=not request.full).write(options.out)
+    if options.plan_json:
+        plan_json.write_index(options.plan_json, outcomes, changed=not request.full)
+    notes = report.notes(repository, decisions.order, decisions.survey, outcomes, command_with)
+    named = {root.name: outcome for root, outcome in outcomes.items()}
+    report.print_outcomes(request.command, named, explain=request.explain)
+    for note in missing + notes:
+        print_notice(note)
+    if options.summary:
+        text = report.as_markdown(request.command, named, missing + notes)
+        Path(options.summary).write_text(text, encoding="utf-8")
+    if jobs.is_interrupted or missing:
+        return EXIT_FAILED
+    return report.exit_code(request.command, named)

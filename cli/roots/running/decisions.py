@@ -1,0 +1,190 @@
+"""Decide whether `-recursive` skips, plans, previews or applies each root module."""
+
+from dataclasses import replace
+from functools import partial
+
+from cli.configuration.addresses import Node
+from cli.configuration.state_reads import StateRead
+from cli.output import shorten
+from cli.planning.request import Request
+from cli.roots.finding.order import Order
+from cli.roots.finding.repository import Repository
+from cli.roots.outcome import RootOutcome, Status, name_unfinished
+from cli.roots.reviewing.failures import Pending
+from cli.roots.reviewing.guards import find_difference
+from cli.roots.reviewing.lookups import find_changing, mark_lookups
+from cli.roots.root import DiscoveredRoot
+from cli.roots.running.apply_root import apply_root
+from cli.roots.running.jobs import Work
+from cli.roots.running.plan_root import RootPlan
+from cli.roots.running.work import PreviewSource, RootTask, RunOptions
+from cli.roots.skipping.survey import Survey
+
+
+class Decisions:
+    """Decides in the main process. `outcomes` has the roots that have ended, in that order."""
+
+    def __init__(self, repository: Repository, request: Request, options: RunOptions) -> None:
+        self.repository, self._request, self._options = repository, request, options
+        self._is_apply = request.command == "apply"
+        self.order = Order(repository)
+        self.survey = Survey(repository, changed=not request.full)
+        self.outcomes: dict[DiscoveredRoot, RootOutcome] = {}
+
+    def decide(self, root: DiscoveredRoot) -> RootOutcome | Work | None:
+        """Return a root's work, or its outcome if it needs none. None: its turn has not come."""
+        if not self._is_ready(root):
+            return None
+        return self._decide_apply(root) if self._is_apply else self._decide_plan(root)
+
+    def reconsider(self, root: DiscoveredRoot) -> None:
+        """Run a root again if it started too early, and judge a cycle that has ended with it."""
+        cycle = self.order.cycles[root]
+        if early_reads := self.outcomes[root].early_reads:
+            del self.outcomes[root]
+            self.order.learn(root, early_reads)
+        elif len(cycle) > 1 and all(member in self.outcomes for member in cycle):
+            (self._repeat_cycle if self._is_apply else self._mark_cycle)(cycle)
+
+    def _is_ready(self, root: DiscoveredRoot) -> bool:
+        order, roots = self.order, self.repository.roots
+        before = list(order.follows[root])
+        if root in order.late:
+            before += roots[: len(roots) - len(order.late)]
+        if self._is_apply and len(order.cycles[root]) > 1:  # each sees the earlier ones' outputs
+            before += [other for other in roots[: roots.index(root)] if other in order.cycles[root]]
+        return all(other in self.outcomes for other in reversed(before))
+
+    def _decide_apply(self, root: DiscoveredRoot) -> RootOutcome | Work:
+        review, outcomes = self._options.review, self.outcomes
+        # In a cycle, a root whose plan failed may need an output that this one adds.
+        writers = [
+            w for _, w in self.order.sources(root) if w in outcomes and not outcomes[w].errors
+        ]
+        before = dict.fromkeys(self.order.follows[root] + writers)
+        if unfinished := [each for each in before if outcomes[each].status.is_unfinished]:
+            return RootOutcome(Status.NOT_RUN, name_unfinished(unfinished, outcomes))
+        if review and (difference := find_difference(root, root.checkout, review)):
+            return RootOutcome(Status.STOPPED, difference)
+        task = self._task(root, {})
+        if task.reason is None:
+            return self._skipped(root)
+        return lambda confirm: task.run(partial(apply_root, task, confirm))
+
+    def _decide_plan(self, root: DiscoveredRoot) -> RootOutcome | Work:
+        task = self._task(root, self._preview_sources(root))
+        uncertain = {
+            writer
+            for read, writer in self.order.sources(root)
+            if self._comes_first(writer, root) and self.outcomes[writer].is_uncertain(read.outputs)
+        }
+        unfinished = [each for each in self.order.follows[root] if each in uncertain]
+        if task.reason or self._options.verify:
+            return lambda _: task.run(lambda module: RootPlan(task, module, unfinished).run())
+        outcome = self._skipped(root)  # its receipt is a plan on the stored outputs
+        if unfinished:
+            outcome.mark_incomplete(name_unfinished(unfinished, self.outcomes))
+        return outcome
+
+    def _skipped(self, root: DiscoveredRoot) -> RootOutcome:
+        outcome = RootOutcome(Status.SKIPPED)
+        if root.checkout and self.survey.has_data_sources(root):
+            changing = [] if self._is_apply else find_changing(root, self.order, self.outcomes)
+            mark_lookups(outcome, root.checkout, changing)
+        return outcome
+
+    def _task(self, root: DiscoveredRoot, sources: dict[str, PreviewSource]) -> RootTask:
+        request = replace(self._request, flags=[*root.flags, *self._request.flags])
+        reason = self._find_reason(root, sources)
+        context = (self.repository, self.order, self.survey, self.outcomes, self._options)
+        return RootTask(root, request, reason, sources, *context)
+
+    def _find_reason(self, root: DiscoveredRoot, sources: dict[str, PreviewSource]) -> str | None:
+        """Return why a root must be planned, or None."""
+        if certain := {w.name for s in sources.values() if s.is_certain for w in s.writers}:
+            return f"it reads planned outputs of {shorten(sorted(certain))}"
+        # Even an empty plan takes time, in which a colleague may have applied that root.
+        ended = map(self.outcomes.get, [*self.order.follows[root], *self.order.cycles[root]])
+        if any(outcome and outcome.status is not Status.SKIPPED for outcome in ended):
+            self.survey.judge_again(root)
+        if self.survey.has_data_sources(root):
+            changing = find_changing(root, self.order, self.outcomes)
+            if names := [each.name for each in changing if self.outcomes[each].changes_objects]:
+                return f"its data sources may see the changes of {shorten(names)}"
+        return self.survey.reasons[root]
+
+    def _preview_sources(self, root: DiscoveredRoot) -> dict[str, PreviewSource]:
+        """Return by URL the states whose planned outputs a root reads, or may read."""
+        possible = list(self.order.recorded.get(root, ()))
+        if root.has_unknown_reads:
+            possible += [StateRead(Node(""), other.url) for other in self.outcomes if other.address]
+        found = {}
+        for reads, is_certain in ((possible, False), (self.order.reads[root], True)):
+            for read in reads:
+                writers = [
+                    writer
+                    for writer in self.repository.writers(read.address)
+                    if writer in self.outcomes and self._comes_first(writer, root)
+                ]
+                if read.address and any(self._will_change(w, read.outputs) for w in writers):
+                    found[read.url] = PreviewSource(read.address, writers, is_certain)
+        return found
+
+    def _comes_first(self, writer: DiscoveredRoot, root: DiscoveredRoot) -> bool:
+        return writer not in self.order.cycles[root] or writer in self.order.follows[root]
+
+    def _will_change(self, writer: DiscoveredRoot, used: set[str] | None) -> bool:
+        """Return whether a root's plan creates its state, or changes one of the used outputs."""
+        outcome = self.outcomes[writer]
+        if outcome.changes and not self.repository.heads[writer].version_no:
+            return True
+        return any(used is None or name in used for name in outcome.outputs)
+
+    def _unseen_writers(self, root: DiscoveredRoot) -> list[DiscoveredRoot]:
+        """Return the roots of its cycle whose changes a root may read, but has not seen."""
+        ended, found = list(self.outcomes), []
+        for read, writer in self.order.sources(root):
+            outcome = self.outcomes[writer]
+            is_seen = self._is_apply and ended.index(writer) < ended.index(root)
+            if not (is_seen or self._comes_first(writer, root)) and (
+                outcome.is_uncertain(read.outputs)
+                or self._will_change(writer, read.outputs)
+                or (outcome.changes_objects and self.outcomes[root].has_lookups)
+            ):
+                found.append(writer)
+        return list(dict.fromkeys(found))
+
+    def _mark_cycle(self, cycle: tuple[DiscoveredRoot, ...]) -> None:
+        """The roots of a cycle are planned on stored outputs, which is exact unless they change."""
+        unseen = {root: self._unseen_writers(root) for root in cycle}
+        names = shorten(sorted({writer.name for writers in unseen.values() for writer in writers}))
+        if not names:
+            return
+        for root in cycle:
+            outcome, planned = (
+                self.outcomes[root],
+                [w for w in unseen[root] if self.outcomes[w].plan],
+            )
+            pending = Pending(
+                names,
+                outputs={name for writer in planned for name in self.outcomes[writer].outputs},
+                lacks_state=any(not self.repository.heads[each].version_no for each in planned),
+            )
+            if planned and (reason := pending.explain(outcome.errors)):
+                outcome.status = Status.INCOMPLETE
+                outcome.detail = f"it cannot be planned yet: {reason}"
+            outcome.certain_outputs = set()
+            outcome.mark_incomplete(f"it is in a cycle, and may see the changes of {names}")
+
+    def _repeat_cycle(self, cycle: tuple[DiscoveredRoot, ...]) -> None:
+        """Run the roots again that came too early. This ends, because none is applied twice."""
+        unseen = {root: self._unseen_writers(root) for root in cycle}
+        for root, writers in unseen.items():
+            applied = [w.name for w in writers if w in self.outcomes and self.outcomes[w].changes]
+            outcome = self.outcomes[root]
+            if applied and outcome.changes:
+                outcome.mark_incomplete(
+                    f"{shorten(applied)} changed later in its cycle; apply again"
+                )
+            elif applied and (outcome.errors or not outcome.status.is_unfinished):
+                del self.outcomes[root]
