@@ -16,13 +16,13 @@ from cli.configuration.addresses import Node
 from cli.configuration.cut import Cut
 from cli.configuration.items import FallbackError
 from cli.output import print_notice, print_output
+from cli.planning.request import FULL_BY_CHOICE
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Progress, Round, plan_cut, plan_directory
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
 
 _PROTOCOLS: Final = ("state-engine", "http")
-_NOT_A_FALLBACK: Final = "-changed is not given"  # the user has asked for the full plan
 _VERSION_LINE: Final = re.compile(rb'(?m)^\{.*"type":"version".*\n')
 
 
@@ -97,7 +97,7 @@ class Planner:
         strategy.held.clear()  # the real files stay as they are
         args = flags(native=False)
         what = "planning with -target" if args != strategy.flags else "running a full plan"
-        if self.fallback != _NOT_A_FALLBACK:
+        if self.fallback != FULL_BY_CHOICE:
             self._announce(f"{what}, because {self.fallback}")
         return plan_directory(self.root, args, progress)
 

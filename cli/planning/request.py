@@ -2,8 +2,11 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Final
 
 from cli.configuration.addresses import Target
+
+FULL_BY_CHOICE: Final = "-changed is not given"  # the reason for a plan with `Request.full`
 
 
 @dataclass(frozen=True)

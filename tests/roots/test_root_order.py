@@ -116,6 +116,6 @@ def test_a_root_is_not_skipped_after_an_earlier_one_wrote_its_file(repository, s
     repository.root("app", 'output "v" { value = file("data") }')
     repository.write(".kl.toml", '[[root]]\ndirectory = "app"\nafter = ["first"]')
     repository.settle()
-    repository.edit("first/main.tf", "one", "two")
+    repository.root("first", f'R "two" {{\n{writes % "two"}\n}}')
     repository.apply("-allow-removed")
     assert output_of(repository, service, "app") == "two"

@@ -19,7 +19,7 @@ from cli.planning.changed.reasons import Cause, Reason
 from cli.planning.changed.receipts import Receipts, find_full_plan_reason
 from cli.planning.dependents import find_impacts
 from cli.planning.orphans import Orphans
-from cli.planning.request import Request
+from cli.planning.request import FULL_BY_CHOICE, Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.planning.scratch_checks import find_other_provider
@@ -69,7 +69,7 @@ class ChangedScope:
         if root.state.has_slice_token:
             self._full = "the token is limited to a slice"
         if request.full:
-            self._full = "-changed is not given"
+            self._full = FULL_BY_CHOICE
         self._receipts = None if self._full else Receipts(root, variables)
         if self._receipts:
             self._choose(self._receipts)

@@ -110,12 +110,7 @@ def _declared_order(repository: Repository) -> _Graph:
                 repository.errors[root] = (
                     f'"after" in .kl.toml names {name}, which has no root module'
                 )
-        found = [root]
-        for each in found:  # the order also holds across a root that is not selected
-            if each is root or each not in after:
-                named = (other for path in each.after for other in by_path[path])
-                found += [other for other in dict.fromkeys(named) if other not in found]
-        after[root] = [other for other in found[1:] if other in after]
+        after[root] = _named_by(root, by_path, after)
     for root, cycle in _find_cycles(after).items():
         if len(cycle) > 1:
             after[root] = []
@@ -124,6 +119,18 @@ def _declared_order(repository: Repository) -> _Graph:
                 f'"after" in .kl.toml forms a cycle of {names}; remove an entry'
             )
     return after
+
+
+def _named_by(
+    root: DiscoveredRoot, by_path: Mapping[Path, list[DiscoveredRoot]], selected: _Graph
+) -> list[DiscoveredRoot]:
+    """The order also holds across a root that is not selected."""
+    found = [root]
+    for each in found:
+        if each is root or each not in selected:
+            named = (other for path in each.after for other in by_path[path])
+            found += [other for other in dict.fromkeys(named) if other not in found]
+    return [other for other in found[1:] if other in selected]
 
 
 def _exists(path: Path) -> bool:

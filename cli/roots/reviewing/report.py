@@ -199,10 +199,11 @@ def _headline(command: str, outcomes: Outcomes) -> str:
     """Return Terraform's totals for all roots."""
     changes = (change for outcome in outcomes.values() for change in outcome.changes)
     text = f"{command.capitalize()}: {summary.totals(changes, is_applied=command == 'apply')}"
-    statuses = [outcome.status for outcome in outcomes.values()]
-    if command == "plan" and (unknown := sum(status.is_unfinished for status in statuses)):
+    unknown = sum(each.status.is_unfinished for each in outcomes.values())
+    failed = sum(each.status is Status.FAILED and not each.errors for each in outcomes.values())
+    if command == "plan" and unknown:
         text += f"; more may change in {count(unknown, 'root')}"
-    elif failed := statuses.count(Status.FAILED):
+    elif failed:
         text += f"; more may have changed in {count(failed, 'failed root')}"
     return text
 

@@ -166,7 +166,7 @@ class Decisions:
                 [w for w in unseen[root] if self.outcomes[w].plan],
             )
             pending = Pending(
-                names,
+                shorten([writer.name for writer in planned]),
                 outputs={name for writer in planned for name in self.outcomes[writer].outputs},
                 lacks_state=any(not self.repository.heads[each].version_no for each in planned),
             )

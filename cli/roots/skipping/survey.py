@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from itertools import takewhile
 
 from cli.configuration.checkout import Checkout
+from cli.planning.request import FULL_BY_CHOICE
 from cli.roots.finding.repository import Repository
 from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping.inputs import Inputs, read_inputs
@@ -20,7 +21,7 @@ class Survey:
         self._repository = repository
         self.inputs: dict[DiscoveredRoot, Inputs] = {}
         self.reasons: dict[DiscoveredRoot, str | None] = dict.fromkeys(
-            repository.roots, "-changed is not given"
+            repository.roots, FULL_BY_CHOICE
         )
         self.bases: dict[DiscoveredRoot, Basis] = {}
         for root in repository.roots if changed else ():
