@@ -36,15 +36,17 @@ _PARTIAL: Final = ("-target", "-target-file", "-exclude", "-exclude-file", "-ref
 _EXPECTED: Final = ("forbidden", "state_not_found")
 
 
-class BlockRead(Struct, frozen=True):
+class BlockRead(Struct, frozen=True, omit_defaults=True):
     """A `terraform_remote_state` block.
 
     outputs: None for all. instances: the state that each one reads, or None if that is not known.
+    applied_after: the version of the state before Terraform's own apply.
     """
 
     block: str
     outputs: list[str] | None
     instances: dict[str, str] | None
+    applied_after: int | None = None
 
 
 class Reads(Struct, frozen=True):
@@ -72,7 +74,7 @@ def conclude(root: RootModule, request: Request, last: Round) -> FinalRound:
     return FinalRound(**vars(last), reads=reads)
 
 
-def _reads_of(root: RootModule, request: Request, last: Round) -> Reads:
+def _reads_of(root: RootModule, request: Request, last: Round) -> Reads | None:
     nodes = remote_states(root.configuration)
     if last.cut:
         evaluated = last.cut.keep
@@ -83,6 +85,8 @@ def _reads_of(root: RootModule, request: Request, last: Round) -> Reads:
         evaluated = root.configuration.closure(targets, guesses=False)
     known = evaluated - {change.node for change in last.plan.changes}  # not read during apply
     blocks = [node for node in nodes if request.changed or node in evaluated]
+    if not (blocks or request.changed or (nodes and last.cut)):
+        return None  # only a cut proves that the scope reads none of them
     return _describe(root, blocks, last.plan.state, known, complete=request.changed)
 
 
@@ -96,7 +100,8 @@ def _never_failing() -> Iterator[None]:
 
 def record(root: RootModule, reads: Reads | None, *, is_applied: bool = True) -> None:
     """Store reads, if the token may write. Until they are applied, the old ones count as well."""
-    if reads is None or not (reads.blocks or (reads.complete and is_applied)):
+    # No blocks: before an apply, its scope uses no output. After a complete one, nothing is read.
+    if reads is None or (not reads.blocks and reads.complete != is_applied):
         return
     try:
         root.state.call(
@@ -164,7 +169,7 @@ def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[
         code = run(args)
         if code == 0 and is_recorded:
             with _never_failing():
-                _record_stored(root, nodes, complete=complete)
+                _record_stored(root, nodes, outline["version_no"], complete=complete)
         return code
     if not (is_recorded or (outline["outputs"] and _has_readers(root))):
         return run(args)
@@ -203,14 +208,16 @@ def _read_plan_file(root: RootModule, path: Path, given: Sequence[str]) -> Plan:
     )
 
 
-def _record_stored(root: RootModule, nodes: Sequence[Node], *, complete: bool) -> None:
+def _record_stored(root: RootModule, nodes: Sequence[Node], before: int, *, complete: bool) -> None:
     """Record the reads after Terraform's own apply, which stores every data source."""
     state, known = PriorState({}, {}, has_types=True), set()
     with suppress(KilolockError, msgspec.DecodeError):  # the latter if it is encrypted
         if nodes:
             state = PriorState.from_documents(root.state.read(root.state.slice_name))
             known = set(nodes) if complete else set()
-    record(root, _describe(root, nodes, state, known, complete=complete))
+    reads = _describe(root, nodes, state, known, complete=complete)
+    blocks = [msgspec.structs.replace(block, applied_after=before) for block in reads.blocks]
+    record(root, Reads(blocks, reads.complete))
 
 
 def _describe(

@@ -108,6 +108,27 @@ def test_a_scoped_apply_keeps_other_reads(terraform, backend, hubs, protocol):
     assert reads(backend) == first | {f"{REMOTE}.b": (hubs[1].name, ["b"])}
 
 
+def test_an_unused_output_masks_only_what_plain_terraform_writes(terraform, backend, service):
+    hub = service.backend()
+    user = {"value": "postgres", "type": "string", "sensitive": True}
+    hub.post(state(1, outputs=OUTPUTS | {"user": user})).raise_for_status()
+    terraform.write(source("db", f'"{hub.address}"') + f"locals {{ a = {REMOTE}.db.outputs.a }}")
+    masked = (
+        "select name from kl.resources where state_name = %(name)s and type = 'terraform_data'"
+        " and attributes::text !~ 'postgres'"
+    )
+    for name, scope in (("bare", ""), ("file", "-f file.tf")):
+        terraform.write(
+            f'resource "terraform_data" "{name}" {{ input = "postgres" }}', f"{name}.tf"
+        )
+        run(terraform, f"apply -auto-approve {scope}")
+        assert backend.rows(masked) == []
+    terraform.write('resource "terraform_data" "plain" { input = "postgres" }', "plain.tf")
+    terraform("plan", "-out=saved")
+    run(terraform, "apply saved")
+    assert backend.rows(masked) == [("plain",)]
+
+
 def test_a_failed_apply_adds_reads_and_removes_none(terraform, backend, hubs):
     fails = 'provisioner "local-exec" { command = "false" }'
     terraform.apply('resource "terraform_data" "a" {}')

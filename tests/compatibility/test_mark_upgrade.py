@@ -1,4 +1,4 @@
-"""The masks that release 0.4.1 derived from other states stay, and get their origin."""
+"""The masks that release 0.4.1 derived from other states stay, whatever is found beside them."""
 
 import asyncio
 import json
@@ -21,7 +21,7 @@ SHOWN = (
 )
 ORIGINS = (
     "select config_address, upstream, output from kl.sensitive_marks"
-    " where state_name = 'reader' order by 1"
+    " where state_name = 'reader' order by 1, 2"
 )
 
 
@@ -31,13 +31,11 @@ def fill(client):
 
     def upstream(serial, password):
         encoded = json.dumps({"password": "hunter2-encoded"})
-        values = {"password": password, "login": encoded}
+        values = {"password": password, "login": encoded, "user": "postgres"}
         return state(serial, outputs={n: output(v, sensitive=True) for n, v in values.items()})
 
-    copies = [
-        resource(name, instance({"x": f"hunter2-{name}"}))
-        for name in ("current", "encoded", "pruned")
-    ]
+    copies = [resource(name, instance({"x": f"hunter2-{name}"})) for name in ("current", "encoded")]
+    copies.append(resource("pruned", instance({"x": "postgres://app:hunter2-pruned@db"})))
     own = resource("own", instance({"x": "hunter2-own"}, sensitive_attributes=marks("x")))
     post("reader", state(1, remote_state("upstream"), own, *copies))
     post("upstream", upstream(1, "hunter2-pruned"))
@@ -59,10 +57,14 @@ def test_derived_masks_stay(newest_cluster, old_database, tmp_path):
             conn.execute("select kl.record_state_reads('reader', %s, true)", [json.dumps(reads)])
             assert conn.execute(SHOWN).fetchall() == []
             assert conn.execute(ORIGINS).fetchall() == [
+                ("terraform_data.current", "", ""),
                 ("terraform_data.current", "upstream", "password"),
                 ("terraform_data.encoded", "upstream", "login"),
                 ("terraform_data.own", None, None),
                 ("terraform_data.pruned", "", ""),
+                ("terraform_data.pruned", "upstream", "user"),
             ]
+            conn.execute("select kl.remove_marks('reader', 'upstream', 'user')")
+            assert conn.execute(SHOWN).fetchall() == []
             conn.execute("select kl.remove_marks('reader', '', '')")
             assert conn.execute(SHOWN).fetchall() == [("pruned",)]

@@ -1,8 +1,10 @@
 """Which outputs of another state mask a reader, and how an administrator corrects that."""
 
+import base64
 import json
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import quote
 
 import psycopg
 import pytest
@@ -151,6 +153,72 @@ def test_a_used_output_that_contains_an_unused_one(database):
     record(database, "settings")
     put(database, "db", db(password=SECRET, settings={"phrase": SECRET}))
     assert masked(database) == {"a"}
+
+
+def encoded(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+PEM = "-----BEGIN KEY-----\nbWFkZSt1cCBrZXk\n-----END KEY-----"
+
+
+@pytest.mark.parametrize("is_later", [False, True])
+@pytest.mark.parametrize(
+    ("secret", "used"),
+    [
+        (SECRET, f'"token": "{SECRET}"'),
+        (PEM, "key: |\n  " + PEM.replace("\n", "\n  ")),
+        ("made up/Passw0rd", f"pg://app:{quote('made up/Passw0rd')}@db"),
+        (PEM, encoded(PEM)),
+        (SECRET, encoded(f"a{SECRET}!")),
+        (SECRET, {"file": encoded(f"a:{SECRET}")}),
+    ],
+    ids=["yaml", "indented", "url", "base64", "shifted", "field"],
+)
+def test_a_secret_that_is_taken_out_of_a_used_output(database, secret, used, is_later):
+    put(database, "app", app(a=secret, engine="postgres"))
+    record(database, "host", "used")
+    if is_later:
+        put(database, "db", db(token=secret, user="postgres"))
+    put(database, "db", db(2, token=secret, user="postgres", used=used))
+    assert masked(database) == {"a"}
+
+
+@pytest.mark.parametrize("shared", [PEM + "\n", {"a": PEM + "\n"}, {"a": PEM}])
+def test_a_trimmed_secret(database, shared):
+    source = resource("a", instance({"x": PEM + "\n"}, sensitive_attributes=marks("x")))
+    put(database, "db", db(1, source, pem=shared))
+    put(database, "app", app(a=PEM))
+    assert masked(database) == {"a"}
+
+
+@pytest.mark.parametrize(
+    ("after", "runs", "role", "outputs", "expected"),
+    [
+        (1, 1, "kl_server", ["host"], set()),
+        (1, 1, "kl_server", ["password"], {"b"}),
+        (1, 1, "kl_server", ["url"], {"b"}),
+        (1, 2, "kl_server", ["host"], {"a", "b"}),
+        (2, 1, "kl_server", ["host"], {"a", "b"}),
+        (1, 1, "postgres", ["host"], {"a", "b"}),
+    ],
+    ids=["unused", "used", "inside", "two runs", "earlier run", "colleague"],
+)
+def test_a_whole_apply_records_afterwards(database, after, runs, role, outputs, expected):
+    put(database, "db", db(user="postgres", password=SECRET, url=f"pg://app:{SECRET}@db"))
+    put(database, "app", app())
+    for run in range(runs):
+        put(database, "app", app(2 + run, a="postgres", b=SECRET, run=run))
+    assert masked(database) == {"a", "b"}
+    blocks = [block | {"applied_after": after} for block in json.loads(reads(*outputs))]
+    rows(database, "select kl.record_state_reads('app', %s, true)", json.dumps(blocks), role=role)
+    assert masked(database) == expected
+
+
+def test_a_rollback_keeps_what_is_known(known):
+    put(known, "app", app(2))
+    rows(known, "select kl.rollback_state('app', 'v1', p_apply => true)")
+    assert masked(known) == set()
 
 
 @pytest.mark.parametrize(("target", "expected"), [(None, set()), ("other", {"moved"})])

@@ -50,7 +50,7 @@ begin
     insert into kl_internal.removed_marks (state_id, digest)
     select v_state.id, kl_internal.text_digest(f.match)
     from kl_internal.find_secrets(v_state.id, null, null) as f
-    where p_upstream in ('', f.upstream) and p_output in ('', f.output)
+    where f.upstream = p_upstream and f.output = p_output
         and (f.config_path, f.marks) in (select r.config_path, r.marks from unnest(v_removed) as r)
     on conflict do nothing;
     perform kl_internal.forget_secrets(v_state.id);

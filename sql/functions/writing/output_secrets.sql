@@ -4,7 +4,7 @@
 --    the whole value, is named like a secret, or contains a value that its state masks. JSON in a
 --    string is decoded. Other strings are stored as candidates, since their mark may come later.
 -- 2. Mark (upstream_secrets.sql). An attribute or output of a reader that contains a secret gets a
---    mark, unless kl knows that the reader does not use that output (upstreams.sql).
+--    mark, unless kl knows that the reader uses no output that contains it (upstreams.sql).
 --
 -- A mark on an output leads from step 2 back to step 1. This cycle ends even if states read each
 -- other: each turn needs a new mark or a new secret, and stored objects yield only finitely many.
@@ -122,6 +122,7 @@ declare
         select min(o.opened_no) from kl_internal.marked_outputs(p_state_id, p_ids) as o
     );
     v_secrets    text[];
+    v_strings    text;
     v_has_fields boolean;
 begin
     if v_since_no is null then
@@ -140,13 +141,21 @@ begin
         where excluded.is_secret and not k.is_secret
         returning k.is_secret, k.value
     )
-    select array_agg(a.value) filter (where a.is_secret), bool_or(not a.is_secret)
-    into v_secrets, v_has_fields
+    select
+        array_agg(a.value) filter (where a.is_secret), string_agg(a.value, E'\n'),
+        bool_or(not a.is_secret)
+    into v_secrets, v_strings, v_has_fields
     from added as a;
     if v_has_fields is null then  -- nothing is new
         return;
     end if;
-    perform kl_internal.mark_in_readers(p_state_id, v_secrets);
+    -- A reader that uses the new strings can also take older secrets out of them.
+    perform kl_internal.mark_in_readers(p_state_id, v_secrets || (
+        select array_agg(k.value)
+        from kl_internal.output_secrets as k
+        where k.state_id = p_state_id and k.is_secret and k.value not in (select unnest(v_secrets))
+            and kl_internal.may_contain(v_strings, k.value)
+    ));
     perform kl_internal.confirm_fields(p_state_id, array(
         select o.id
         from kl_internal.objects as o
@@ -198,7 +207,7 @@ as $$
         from fields as f
         cross join lateral kl_internal.members(kl_internal.decoded(f.value)) as e
     )
-    select f.value #>> '{}', f.value = p_value or (
+    select kl_internal.trimmed(f.value #>> '{}'), f.value = p_value or (
         f.name ~* (
             'passw|passphrase|pass$|pwd?$|secret|token|credential$|connection.?string|^keys?$'
             '|(api|access|account|encryption|master|primary|private|secondary|shared|signing).?key'
@@ -208,6 +217,14 @@ as $$
     from fields as f
     where jsonb_typeof(f.value) = 'string' and length(f.value #>> '{}') >= 8
         and f.value <> '"(scrubbed)"';
+$$;
+
+-- As after trimspace, unless fewer than 8 characters would remain. Inlined.
+create or replace function kl_internal.trimmed(p_text text)
+returns text
+language sql immutable
+as $$
+    select coalesce(pg_catalog.substring(p_text, '\S.{6,}\S'), p_text);
 $$;
 
 -- The object or array that a string encodes as JSON. Any other value is returned as it is.
@@ -349,7 +366,7 @@ as $$
         jsonb_build_object('attributes', c.clear), c.type, false, c.marks, c.schema_marks
     )) as h (value)
     cross join lateral (
-        select h.value #>> '{}' where length(h.value #>> '{}') >= 8
+        select kl_internal.trimmed(h.value #>> '{}') where length(h.value #>> '{}') >= 8
         union all
         select j.value
         from kl_internal.long_strings('', h.value) as j

@@ -44,9 +44,13 @@ begin
     ),
     added as (
         insert into kl_internal.sensitive_marks (
-            state_id, config_path, marks, upstream, output, digest
+            state_id, config_path, marks, upstream, output, digest, version_no
         )
-        select p_state_id, f.*, kl_internal.mark_digest(f.marks, f.upstream, f.output)
+        select p_state_id, f.*, kl_internal.mark_digest(f.marks, f.upstream, f.output), (
+            select max(v.version_no)
+            from kl_internal.state_versions as v
+            where v.state_id = p_state_id
+        )
         from found as f
         order by 2, 6  -- two upstreams may add marks at once
         on conflict (state_id, config_path, digest) do nothing
@@ -65,20 +69,55 @@ begin
 end;
 $$;
 
--- The secrets of the upstreams of each reader. is_used: kl has recorded that the reader uses their
--- output, or cannot tell, or the output has left a mark there, from which the value can be copied.
+-- The secrets of the upstreams of each reader. is_used: kl cannot tell what the reader uses, or it
+-- uses their output or one that contains them, or their output has left a mark there, from which
+-- the value can be copied.
 create or replace view kl_internal.upstream_secrets as
 select
     r.reader_id, r.upstream, k.output, k.value,
     r.outputs is null or r.outputs && array['*', k.output] or k.output = '' or exists (
         select
         from kl_internal.sensitive_marks as m
-        where m.state_id = r.reader_id and m.upstream is not null
-            and m.upstream in (r.upstream, '') and m.output in (k.output, '')
+        where m.state_id = r.reader_id and m.upstream = r.upstream and m.output = k.output
         offset 0
-    ) as is_used
+    ) or kl_internal.may_contain(u.strings, k.value) as is_used
 from kl_internal.readers as r
+cross join lateral (
+    select string_agg(u.value, E'\n')
+    from kl_internal.output_secrets as u
+    where u.state_id = r.upstream_id and u.output = any (r.outputs)
+) as u (strings)
 join kl_internal.output_secrets as k on k.state_id = r.upstream_id and k.is_secret;
+
+-- Whether a text has the longest part of a secret that YAML, JSON and URLs leave as it is, or has
+-- the secret in base64, at any of the three alignments.
+create or replace function kl_internal.may_contain(p_text text, p_secret text)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select p_text is not null and (
+        strpos(p_text, kl_internal.longest_part(p_secret, '[^A-Za-z0-9_.-]+')) > 0 or exists (
+            select
+            from convert_to(p_secret, 'UTF8') as b (bytes), generate_series(1, 3) as s (start)
+            where strpos(p_text, encode(
+                substr(b.bytes, s.start, least((length(b.bytes) - s.start + 1) / 3 * 3, 54)),
+                'base64'  -- 54 bytes fit into its first line
+            )) > 0
+        )
+    );
+$$;
+
+create or replace function kl_internal.longest_part(p_text text, p_separator text)
+returns text
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select p.part
+    from regexp_split_to_table(p_text, p_separator) as p (part)
+    order by length(p.part) desc
+    limit 1;
+$$;
 
 -- Where objects have the secrets, as marks. match: what removed_marks has a digest of. Inlined.
 create or replace function kl_internal.find_secrets(
@@ -93,13 +132,9 @@ returns table (
 language sql stable
 as $$
     with secrets as materialized (
-        select s.*, kl_internal.secret_forms(s.value) as forms, coalesce((
-            -- Its longest part that JSON does not escape.
-            select p.part
-            from regexp_split_to_table(s.value, '[^ !#-%(-.0-;=?-\[\]-~]+') as p (part)
-            order by length(p.part) desc
-            limit 1
-        ), '') as part
+        select
+            s.*, kl_internal.secret_forms(s.value) as forms,
+            kl_internal.longest_part(s.value, '[^ !#-%(-.0-;=?-\[\]-~]+') as part  -- not escaped
         from kl_internal.upstream_secrets as s
         where s.reader_id = p_state_id and (p_values is null or s.value = any (p_values))
     )
@@ -200,15 +235,16 @@ begin
         perform kl_internal.find_upstreams(v_state.id, v_shared);
         perform kl_internal.learn_outputs(v_state.id, v_shared);
     end loop;
-    -- Rows without the name of their output give way to those with one.
+    -- Rows without the name of their output give way to those with one. The marks of the earlier
+    -- release stay: their secret may be pruned, and another one found at the same attribute.
     delete from kl_internal.output_secrets as k
     using kl_internal.output_secrets as n
-    where (n.state_id, n.value) = (k.state_id, k.value) and n.is_secret >= k.is_secret
-        and k.output = '' and n.output <> '';
+    where (n.state_id, n.value) = (k.state_id, kl_internal.trimmed(k.value))
+        and n.is_secret >= k.is_secret and k.output = '' and n.output <> '';
     delete from kl_internal.sensitive_marks as m
     using kl_internal.sensitive_marks as n
     where (n.state_id, n.config_path, n.marks) = (m.state_id, m.config_path, m.marks)
-        and m.output = '' and n.output <> '';
+        and m.upstream <> '' and m.output = '' and n.output <> '';
     return v_flagged;
 end;
 $$;
