@@ -201,7 +201,8 @@ class Fingerprints:
 
     def _add_calls(self, node: Node, item: Item, facts: list[object]) -> str | None:
         """Add the files and the location that an item reads. Return why that is not enough."""
-        if self._surroundings.has_clock and (function := item.fact("impure")):
+        function = item.fact("impure")
+        if function and (self._surroundings.has_clock or function.startswith("provider::local")):
             return f"{show(node)} calls {function}()"
         if item.fact("location") is not None:
             facts.append(self._surroundings.location)

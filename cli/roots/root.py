@@ -1,5 +1,6 @@
 """One root module of a repository, as its files describe it."""
 
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -13,6 +14,8 @@ from pyengine.backend_block import initialized_backend
 from pyengine.state_url import StateUrl
 
 ADDRESS_ARGUMENTS: Final = ("address", "lock_address", "unlock_address")
+# Yields each read of a root with each root that writes that state.
+Sources = Callable[["DiscoveredRoot"], Iterable[tuple[StateRead, "DiscoveredRoot"]]]
 
 
 @dataclass(frozen=True, eq=False)
@@ -60,6 +63,29 @@ class DiscoveredRoot:
         if not self.checkout.remote.isdisjoint(enclosing(block.module)):
             return True
         return any(read.node == block and read.url is UNKNOWN for read in self.reads)
+
+    def reached_by(self, sources: Sources) -> set["DiscoveredRoot"]:
+        """Return the roots whose outputs reach this one, also through the outputs of others."""
+        found, seen, todo = set(), set(), list(sources(self))
+        while todo:
+            read, writer = todo.pop()
+            found.add(writer)
+            for further, other in sources(writer):
+                step = (writer, further.node, other)
+                if step not in seen and writer.passes_on(further.node, read.outputs):
+                    seen.add(step)
+                    todo.append((further, other))
+        return found
+
+    def passes_on(self, block: Node, outputs: set[str] | None) -> bool:
+        """Return whether one of these outputs may depend on a block. None: any output."""
+        checkout = self.checkout
+        if checkout is None or block not in checkout:
+            return True
+        start = checkout.root("output") if outputs is None else map(Node.root_output, outputs)
+        needs = checkout.closure(start)
+        calls = {each.called_module for each in needs if each.kind == "module"}
+        return block in needs or not calls.isdisjoint(checkout.remote)
 
     def recorded_backend(self) -> dict[str, Any] | None:
         """Return the backend arguments that `init` recorded, if they are for the root's state."""

@@ -119,3 +119,17 @@ def test_a_root_is_not_skipped_after_an_earlier_one_wrote_its_file(repository, s
     repository.root("first", f'R "two" {{\n{writes % "two"}\n}}')
     repository.apply("-allow-removed")
     assert output_of(repository, service, "app") == "two"
+
+
+def test_an_unknown_address_in_a_downloaded_module_goes_last(repository, service):
+    repository.write(
+        ".source/main.tf",
+        'data "terraform_remote_state" "z" {\nbackend = "http"\n'
+        'config = { address = trimspace("STATES/z") }\n}\noutput "v" { value = O.z.v }',
+    )
+    call = f'module "m" {{ source = "{repository.top}/.source" }}'
+    repository.root("a", f'{call}\noutput "v" {{ value = module.m.v }}')
+    repository.root("z", 'output "v" { value = "one" }')
+    assert repository.plan("-jobs=1").table["a"] == ("changes", "1 output (preview after z)")
+    repository.apply("-jobs=1")
+    assert output_of(repository, service, "a") == "one"

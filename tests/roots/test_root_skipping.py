@@ -234,6 +234,14 @@ def test_skip_unedited_and_what_verify_finds(repository):
     assert "-changed would have skipped it" in done.out
     assert repository.plan("-only floating").table == {"floating": ("changes", "1 to update")}
 
+    repository.apply("-only floating")
+    repository.plan("-only floating")
+    clean()
+    git_module(repository, "not a configuration")
+    repository.plan("-only floating")
+    assert "init failed" in repository.plan("-verify -only floating", 1).table["floating"][1]
+    assert repository.listed("-changed")["floating"]["action"] == "plan"
+
 
 def test_a_reader_with_data_sources_is_planned_if_its_upstream_root_changes(repository):
     install_providers(repository.terraform, "null")
@@ -245,9 +253,13 @@ def test_a_reader_with_data_sources_is_planned_if_its_upstream_root_changes(repo
     )
     repository.root("far", "READ(middle)\n" + lookup % "middle")
     repository.root("other", "READ(middle)\n" + lookup.replace("%s.name", "middle.own"))
-    repository.write(".kl.toml", "skip_unedited = true")
+    repository.root("later", lookup.replace("O.%s.name", "1"))
+    table = '[[root]]\ndirectory = "later"\nafter = ["net"]'
+    repository.write(".kl.toml", f"skip_unedited = true\n{table}")
     repository.settle()
     repository.edit("net/main.tf", "input = 1", "input = 2")
-    assert repository.plan().planned == {"net", "direct", "far"}
+    assert repository.plan().planned == {"net", "direct", "far", "later"}
     repository.apply("-only net")
-    assert "data sources may depend on" in repository.listed("-changed")["direct"]["reason"]
+    rows = repository.listed("-changed -exclude net -exclude middle")
+    assert [name for name, row in rows.items() if row["action"] == "skip"] == ["other"]
+    assert "data sources may depend on" in rows["far"]["reason"]

@@ -7,6 +7,7 @@ from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
 from cli.configuration.addresses import Node, node_of
+from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.state_reads import StateRead
 from cli.output import shorten
 from cli.roots.finding.repository import Repository
@@ -33,9 +34,13 @@ class Order:
         self._sort()
 
     def learn(self, root: DiscoveredRoot, urls: Iterable[tuple[Node, str]]) -> None:
-        """Add reads that Terraform has shown."""
-        self.reads[root] += [StateRead(node, url) for node, url in sorted(urls)]
+        """Add reads that Terraform has shown. An empty URL is unknown."""
+        self.reads[root] += [StateRead(node, url or UNKNOWN) for node, url in sorted(urls)]
         self._sort()
+
+    def is_unknown(self, root: DiscoveredRoot) -> bool:
+        """Return whether a root may read any state."""
+        return root.has_unknown_reads or any(read.url is UNKNOWN for read in self.reads[root])
 
     def sources(self, root: DiscoveredRoot) -> Iterator[tuple[StateRead, DiscoveredRoot]]:
         """Yield each read of a root with each other root that writes that state."""
@@ -58,7 +63,7 @@ class Order:
         depth: dict[DiscoveredRoot, int] = {}
         for root in TopologicalSorter(self.follows).static_order():
             depth[root] = max((depth[other] + 1 for other in self.follows[root]), default=0)
-            if root.has_unknown_reads or not self.late.isdisjoint(self.follows[root]):
+            if self.is_unknown(root) or not self.late.isdisjoint(self.follows[root]):
                 self.late.add(root)
         roots.sort(key=lambda root: (root in self.late, depth[root]))
 
@@ -97,20 +102,17 @@ def _read_records(repository: Repository) -> dict[DiscoveredRoot, list[StateRead
 
 def _declared_order(repository: Repository) -> _Graph:
     """Return the selected roots that `after` names for each root."""
-    by_path = defaultdict(list)
-    if any(root.after for root in repository.roots):
-        for root in repository.discovered:
-            for path in root.paths():
-                by_path[path].append(root)
     after: dict[DiscoveredRoot, list[DiscoveredRoot]] = {root: [] for root in repository.roots}
     for root in repository.roots:
         for path in root.after:
-            if not by_path[path] and (path.is_relative_to(repository.top) or not _exists(path)):
+            if not repository.by_path[path] and (
+                path.is_relative_to(repository.top) or not _exists(path)
+            ):
                 name = os.path.relpath(path, repository.top)
                 repository.errors[root] = (
                     f'"after" in .kl.toml names {name}, which has no root module'
                 )
-        after[root] = _named_by(root, by_path, after)
+        after[root] = _named_by(root, repository, after)
     for root, cycle in _find_cycles(after).items():
         if len(cycle) > 1:
             after[root] = []
@@ -122,13 +124,13 @@ def _declared_order(repository: Repository) -> _Graph:
 
 
 def _named_by(
-    root: DiscoveredRoot, by_path: Mapping[Path, list[DiscoveredRoot]], selected: _Graph
+    root: DiscoveredRoot, repository: Repository, selected: _Graph
 ) -> list[DiscoveredRoot]:
     """The order also holds across a root that is not selected."""
     found = [root]
     for each in found:
         if each is root or each not in selected:
-            named = (other for path in each.after for other in by_path[path])
+            named = (other for path in each.after for other in repository.by_path[path])
             found += [other for other in dict.fromkeys(named) if other not in found]
     return [other for other in found[1:] if other in selected]
 

@@ -5,10 +5,12 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
+from functools import cached_property
 from pathlib import Path, PurePosixPath
 from typing import Any
 
 from cli.client import call_server
+from cli.configuration.state_reads import StateRead
 from cli.output import shorten
 from cli.roots.finding.discovery import discover
 from cli.roots.finding.servers import Servers, StateHead, Wanted, recorded_path
@@ -53,22 +55,22 @@ class Repository:
         names = [root.name for root in found.roots]
         _require_matches("-only", only, names)
         _require_matches("-exclude", exclude, [*names, *found.uncovered])
-        self._all = [root for root in found.roots if not _matches(root.name, exclude)]
-        self.roots = [root for root in self._all if self.selects(root.name)]
+        self.roots = [root for root in found.roots if self.selects(root.name)]
         if not self.roots:
             raise KilolockError("invalid_request", "-only and -exclude leave no root module")
-        self.errors = {root: root.error for root in self._all if root.error}
+        self.errors = {root: root.error for root in self.roots if root.error}
         self.heads: dict[DiscoveredRoot, StateHead] = {}
         self.upstream: dict[StateUrl, StateHead] = {}
         self._names: dict[tuple[str, str], str] = {}  # as the server calls each state
         self._on_server: dict[str, DiscoveredRoot] = {}
         self._read_heads()
         self._by_state: dict[str, list[DiscoveredRoot]] = defaultdict(list)
-        for root in self._all:
+        for root in self.discovered:
             if root.address:
                 self._by_state[self.canonical(root.address).state].append(root)
         self._selected = set(self.roots)
         self._refuse_shared_states()
+        self.read_upstream(self.heads)
         self.warnings = _uncovered(
             {n: why for n, why in found.uncovered.items() if self.selects(n)}
         )
@@ -86,10 +88,33 @@ class Repository:
         )
 
     def writers(self, address: StateUrl | None) -> list[DiscoveredRoot]:
-        """Return the selected roots that write the outputs at an address.
+        """Return the selected roots that write the outputs at an address."""
+        return [root for root in self._all_writers(address) if root in self._selected]
 
-        A server that no backend names may be another name of one that does, so it matches all.
-        """
+    @cached_property
+    def by_path(self) -> dict[Path, list[DiscoveredRoot]]:
+        """Return the roots, selected or not, that each path in `after` names."""
+        found = defaultdict(list)
+        for root in self.discovered:
+            for path in root.paths():
+                found[path].append(root)
+        return found
+
+    def looked_up_by(self, root: DiscoveredRoot) -> list[StateUrl]:
+        """Return the states whose objects a root's data sources could look up, if that matters."""
+
+        def sources(reader: DiscoveredRoot) -> list[tuple[StateRead, DiscoveredRoot]]:
+            return [(read, w) for read in reader.reads for w in self._all_writers(read.address)]
+
+        settings = self.servers.settings(root)
+        if not (settings.skip_unedited or settings.assume_unchanged):
+            return []
+        others = root.reached_by(sources).union(*(self.by_path[path] for path in root.after))
+        found = {other.address for other in others - {root}} | {read.address for read in root.reads}
+        return sorted(filter(None, found), key=repr)
+
+    def _all_writers(self, address: StateUrl | None) -> list[DiscoveredRoot]:
+        """A server that no backend names may be an alias of one that does, so it matches all."""
         if address is None:
             return []
         address = self.canonical(address)
@@ -97,7 +122,7 @@ class Repository:
         return [
             root
             for root in self._by_state.get(address.state, ())
-            if root in self._selected and root.address
+            if root.address
             for own in [self.canonical(root.address)]
             if own.overlaps(address if is_named else replace(address, server=own.server))
         ]
@@ -106,7 +131,8 @@ class Repository:
         """Return the states that these roots read, each with a root that can reach its server."""
         found = {}
         for root in roots:
-            for address in filter(None, (read.address for read in root.reads)):
+            direct = [read.address for read in root.reads if read.address]
+            for address in direct + self.looked_up_by(root):
                 if other := self._client_for(root, address):
                     found[address] = other
         return [(root, address) for address, root in found.items()]
@@ -169,11 +195,11 @@ class Repository:
                 self.errors[root] = f"the token lacks state:read for {address}: {head.message}"
             else:
                 self.errors[root] = head.message
-        self.read_upstream(self.heads)
 
     def _refuse_shared_states(self) -> None:
         for roots in self._by_state.values():
-            addresses = {root: self.canonical(root.address) for root in roots if root.address}
+            included = (root for root in roots if not _matches(root.name, self.exclude))
+            addresses = {root: self.canonical(root.address) for root in included if root.address}
             for root, own in addresses.items():
                 others = [o.name for o in addresses if o is not root and own.overlaps(addresses[o])]
                 if others:

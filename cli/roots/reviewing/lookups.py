@@ -1,9 +1,9 @@
 """Data sources look up objects, so they can see an upstream change that no output shows."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-from cli.configuration.addresses import Node, parent
+from cli.configuration.addresses import parent
 from cli.configuration.checkout import Checkout
 from cli.configuration.graph import Configuration
 from cli.output import shorten
@@ -51,24 +51,5 @@ def find_changing(
     }
     if not changing:
         return []
-    found, seen = set(order.follows[root]), set()
-    todo = list(order.sources(root))
-    while todo:
-        read, writer = todo.pop()
-        found.add(writer)
-        for further, other in order.sources(writer):
-            step = (writer, further.node, other)
-            if step not in seen and _passes_on(writer.checkout, further.node, read.outputs):
-                seen.add(step)
-                todo.append((further, other))
+    found = {*order.follows[root], *root.reached_by(order.sources)}
     return sorted(found & changing - {root}, key=lambda other: other.name)
-
-
-def _passes_on(checkout: Checkout | None, node: Node, outputs: Iterable[str] | None) -> bool:
-    """Return whether one of a root's outputs may depend on a block."""
-    if checkout is None or node not in checkout:
-        return True
-    start = checkout.root("output") if outputs is None else map(Node.root_output, outputs)
-    needs = checkout.closure(start)
-    calls = {each.called_module for each in needs if each.kind == "module"}
-    return node in needs or not calls.isdisjoint(checkout.remote)

@@ -86,7 +86,7 @@ def notes(
         )
     found += repository.warnings
     if unknown := [
-        r.name for r in repository.roots if r.has_unknown_reads and r not in repository.errors
+        r.name for r in repository.roots if order.is_unknown(r) and r not in repository.errors
     ]:
         found.append(
             f"the order is unknown for {shorten(unknown)}: kl cannot determine which states their"

@@ -37,7 +37,7 @@ def apply_root(task: RootTask, confirm: Confirm, module: RootModule) -> RootOutc
     if planned and not planned.last.needs_apply:  # it was not offered for approval
         approve(planned)
     if refusal:
-        task.end_skipping(module)
+        task.end_skipping()
         return refusal
     if planned is None:
         return task.failed(module, "the plan failed")

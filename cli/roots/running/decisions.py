@@ -116,7 +116,7 @@ class Decisions:
     def _preview_sources(self, root: DiscoveredRoot) -> dict[str, PreviewSource]:
         """Return by URL the states whose planned outputs a root reads, or may read."""
         possible = list(self.order.recorded.get(root, ()))
-        if root.has_unknown_reads:
+        if self.order.is_unknown(root):
             possible += [StateRead(Node(""), other.url) for other in self.outcomes if other.address]
         found = {}
         for reads, is_certain in ((possible, False), (self.order.reads[root], True)):

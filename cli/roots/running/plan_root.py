@@ -24,7 +24,6 @@ from cli.roots.reviewing.preview import PlannedState, preview
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.work import PreviewSource, RootTask, outcome_of
 from pyengine.errors import KilolockError
-from pyengine.state_url import StateUrl
 
 
 class _NoPreviewError(Exception):
@@ -168,15 +167,15 @@ class RootPlan:
     def _secrets(self) -> Iterator[object]:
         """Yield the sensitive outputs, planned and stored, that can reach the root."""
         task = self.task
-        for outcome in task.outcomes.values():
-            yield from (each.typed for each in outcome.outputs.values() if each.is_sensitive)
         # A root in between can pass a secret on in an output that is not sensitive.
-        readers, wanted = [task.root], dict[StateUrl, DiscoveredRoot]()
+        readers = [task.root, *(w for source in task.sources.values() for w in source.writers)]
+        wanted = {source.address: task.root for source in task.sources.values()}
         for reader in readers:
             reads = [*task.order.reads[reader], *task.order.recorded.get(reader, ())]
             wanted |= {read.address: reader for read in reads if read.address}
             readers += {w for _, w in task.order.sources(reader)}.difference(readers)
-        wanted |= {source.address: task.root for source in task.sources.values()}
+        for outcome in filter(None, map(task.outcomes.get, readers)):
+            yield from (each.typed for each in outcome.outputs.values() if each.is_sensitive)
         for address, reader in wanted.items():
             try:
                 stored = task.repository.read_outputs(reader, address)

@@ -2,12 +2,14 @@
 
 import os
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cli.configuration.addresses import Node
+from cli.client import call_server
+from cli.configuration.addresses import Node, show
+from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.state_reads import find_reads
 from cli.output import RoutineNotice, print_notice, shorten
 from cli.planning import summary
@@ -38,11 +40,11 @@ _TAIL_BYTES: Final = 1 << 16
 
 
 class _TooEarlyError(Exception):
-    """writers: the name of the root behind each unexpected read."""
+    """reads: the unexpected URLs, each with its data source. An unknown URL is empty."""
 
-    def __init__(self, writers: Mapping[tuple[Node, str], str]) -> None:
+    def __init__(self, reads: set[tuple[Node, str]]) -> None:
         super().__init__()
-        self.writers = writers
+        self.reads = reads
 
 
 @dataclass(frozen=True)
@@ -95,22 +97,31 @@ class RootTask:
         """Initialize the root, and do the work in it."""
         if self.request.explain:
             print_notice(f"planned, because {self.reason or '-verify plans every root module'}")
-        module = open_root(self.root, self.repository, self.request.flags)
         try:
-            assert self.root.checkout is not None
-            if self.root.checkout.remote:  # init has just downloaded their files
-                reads = find_reads(module.configuration, self.root.checkout.variables)
-                self._require_order({(read.node, read.url) for read in reads if read.address})
-            outcome = work(module)
-            changing = find_changing(self.root, self.order, self.outcomes)
-            mark_lookups(outcome, module.configuration, [] if self.request.will_apply else changing)
-            return outcome
+            module = open_root(self.root, self.repository, self.request.flags)
+            with closing(module.runs):
+                self._check_downloads(module)
+                outcome = work(module)
         except _TooEarlyError as exc:
-            names = shorten(sorted(set(exc.writers.values())))
-            print_notice(f"it also reads {names}, so it is planned again in that order")
-            return RootOutcome(Status.NOT_RUN, early_reads=set(exc.writers))
-        finally:
-            module.runs.close()
+            blocks = shorten(sorted({show(node) for node, _ in exc.reads}))
+            print_notice(f"{blocks} may read another root of this run, so it runs again later")
+            return RootOutcome(Status.NOT_RUN, early_reads=exc.reads)
+        except KilolockError:
+            self.end_skipping()
+            raise
+        changing = find_changing(self.root, self.order, self.outcomes)
+        mark_lookups(outcome, module.configuration, [] if self.request.will_apply else changing)
+        return outcome
+
+    def _check_downloads(self, module: RootModule) -> None:
+        """Evaluate the reads in the modules that `init` has just downloaded."""
+        checkout = self.root.checkout
+        if checkout and checkout.remote:
+            reads = find_reads(module.configuration, checkout.variables)
+            self._require_order({(read.node, read.url) for read in reads if read.address})
+            unknown = {(read.node, "") for read in reads if read.url is UNKNOWN}
+            if unknown and not self.order.is_unknown(self.root):
+                raise _TooEarlyError(unknown)
 
     def check_reads(self, module: RootModule, last: Round) -> None:
         """End the work if a plan has read, unexpectedly, a root that must come first."""
@@ -126,7 +137,7 @@ class RootTask:
             return ended.status is not Status.CHANGED or url in self.sources or is_expected
 
         early = {
-            (node, url): writer.name
+            (node, url)
             for node, url in urls - {(r.node, r.url) for r in self.order.reads[self.root]}
             for writer in self.repository.writers(StateUrl.parse(url))
             if writer is not self.root and not is_settled(writer, url)
@@ -140,7 +151,7 @@ class RootTask:
         applied: the plan whose apply has failed.
         """
         initialization.forget(self.root)
-        self.end_skipping(module)
+        self.end_skipping()
         # Standard output is a file that has everything this root's Terraform has printed.
         printed = os.pread(1, _TAIL_BYTES, max(0, os.fstat(1).st_size - _TAIL_BYTES))
         cause = find_cause(printed)
@@ -158,11 +169,12 @@ class RootTask:
             )
         return RootOutcome(Status.FAILED, detail, errors=printed)
 
-    def end_skipping(self, module: RootModule) -> None:
+    def end_skipping(self) -> None:
         """Drop a receipt that still matches, or the next run would call the root unchanged."""
-        if self.survey.reasons[self.root] is None:
+        if self.root.address and self.survey.reasons[self.root] is None:
+            settings = self.repository.servers.settings(self.root)
             with _bookkeeping("drop the receipt of this root module"):
-                module.state.call("drop_receipts", addresses=[])
+                call_server(settings, "drop_receipts", state=self.root.address.state, addresses=[])
 
     def conclude(self, module: RootModule, planned: Planned) -> RootOutcome:
         """Return the outcome of a real plan, and store the receipts if the plan is empty."""
@@ -180,7 +192,7 @@ class RootTask:
                     slice=module.state.slice_name,
                 )
         if self.reason is None and last.needs_apply:
-            self.end_skipping(module)
+            self.end_skipping()
             print_notice("verify: it has changes, although -changed would have skipped it")
             outcome.notices.insert(0, "-changed would have skipped these changes")
             if not self.survey.setting_of(root):
