@@ -12,7 +12,7 @@ import click
 
 from cli.commands.terraform_options import F, flags_of
 from cli.options import format_of
-from cli.output import kl_command, print_json, print_notice
+from cli.output import kl_command, print_json, print_notice, shorten
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import EXIT_FAILED, KilolockError
 
@@ -199,6 +199,9 @@ def _print_list(
     rows = report.describe(repository, Order(repository), Survey(repository, changed=changed))
     is_json = terraform_flags.is_on(flags, "-json") or format_of(ctx) == "json"
     (print_json if is_json else report.print_list)(rows)
+    cycles = {tuple(sorted([row["name"], *row["cycle"]])) for row in rows if row["cycle"]}
+    for names in sorted(cycles):
+        print_notice(f"{shorten(names)} read each other; apply them in one run")
     for warning in repository.warnings:
         print_notice(warning)
     return EXIT_FAILED if any(row["action"] == "error" for row in rows) else 0

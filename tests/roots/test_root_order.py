@@ -54,7 +54,8 @@ def test_roots_that_read_each_other(repository):
     repository.root("app", 'READ(east)\nR "a" { input = O.east.v }')
     repository.apply()
     assert repository.kl("plan -recursive -detailed-exitcode").table == {}
-    assert repository.listed()["app"]["after"] == ["east", "west"]
+    rows = repository.listed()
+    assert (rows["app"]["after"], rows["east"]["cycle"]) == (["east", "west"], ["west"])
 
     repository.edit("west/main.tf", "value = 1", "value = 2")
     assert repository.plan().results == {"west": "changes"}

@@ -168,6 +168,7 @@ def describe(repository: Repository, order: Order, survey: Survey) -> list[dict[
             "after": [other.name for other in follows],
             "level": level,
             "order_known": not root.has_unknown_reads,
+            "cycle": [other.name for other in order.cycles[root] if other is not root],
             "action": action,
             "reason": repository.errors.get(root)
             or reason
