@@ -235,12 +235,16 @@ def _describe(
 
 
 def planned_urls(configuration: Configuration, plan: Plan) -> set[tuple[Node, str]]:
-    """Return the addresses that Terraform has read during a plan, each with its data source."""
-    return {
-        (node, url)
-        for node in reading_blocks(configuration)
-        for _, url in _urls_read(plan.state, node)
-    }
+    """Return the addresses that Terraform has read, or will read in the apply, by data source."""
+    nodes = reading_blocks(configuration)
+    found = {(node, url) for node in nodes for _, url in _urls_read(plan.state, node)}
+    for change in (change for change in plan.changes if change.node in nodes):
+        config = change.after.get("config")
+        if isinstance(config, list):  # a plan file has its type first
+            config = config[1]
+        if isinstance(config, dict) and isinstance(config.get("address"), str):
+            found.add((change.node, config["address"]))
+    return found
 
 
 def _states_read(state: PriorState, node: Node) -> Iterator[tuple[str, str]]:

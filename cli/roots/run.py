@@ -4,9 +4,10 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from cli.output import print_notice
+from cli.output import print_notice, shorten
 from cli.planning.request import Request
 from cli.roots.finding.repository import Repository
+from cli.roots.outcome import Status
 from cli.roots.reviewing import plan_json, report
 from cli.roots.reviewing.review_file import digest_of, find_missing, review_of
 from cli.roots.running.decisions import Decisions
@@ -45,6 +46,11 @@ def run_repository(
     if options.plan_json:
         plan_json.write_index(options.plan_json, outcomes, changed=not request.full)
     notes = report.notes(repository, decisions.order, decisions.survey, outcomes, command_with)
+    if options.review:
+        reviewed = (root for root in options.review.roots if root.changes)
+        idle = {root.name for root, each in outcomes.items() if each.status is Status.UNCHANGED}
+        if names := [root.name for root in reviewed if root.name in idle]:
+            notes.append(f"the reviewed changes of {shorten(names)} were not needed")
     named = {root.name: outcome for root, outcome in outcomes.items()}
     report.print_outcomes(request.command, named, explain=request.explain)
     for note in missing + notes:

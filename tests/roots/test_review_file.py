@@ -168,7 +168,8 @@ def test_an_unreviewed_change_stops_its_root_and_the_readers(repository, file):
     assert "apply" not in done.runs["net"]
 
     shutil.rmtree(repository.top / "net")
-    repository.kl(f"apply -recursive -only dns {file}")
+    done = repository.kl(f"apply -recursive -only dns {file}")
+    assert "the reviewed changes of dns were not needed" in done.err
     done = repository.kl(f"apply -recursive -exclude app {file}", 1)
     assert "not in this checkout and not applied: net" in done.err
 

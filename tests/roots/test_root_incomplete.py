@@ -100,6 +100,26 @@ def test_lookups_in_a_chain_and_in_a_cycle(repository):
 
 
 @pytest.mark.slow
+def test_lookups_behind_declarations_and_unknown_addresses(repository):
+    install_providers(repository.terraform, "null")
+    lookup = 'data "null_data_source" "a" {}\n'
+    repository.root("net", 'R "a" { input = 1 }\noutput "v" { value = 1 }')
+    repository.root("middle")
+    repository.root("declared", lookup)
+    table = '[[root]]\ndirectory = "{}"\nafter = ["{}"]\n'
+    repository.write(".kl.toml", table.format("middle", "net") + table.format("declared", "middle"))
+    repository.apply()
+    repository.edit("net/main.tf", "1", "2")
+    repository.root(
+        "hidden",
+        lookup + 'data "terraform_remote_state" "net" {\nbackend = "http"\n'
+        'config = { address = trimspace("STATES/net") }\n}\nR "a" { input = O.net.v }',
+    )
+    incomplete = dict.fromkeys(["declared", "hidden"], "incomplete")
+    assert repository.plan().results == {"net": "changes"} | incomplete
+
+
+@pytest.mark.slow
 def test_a_preview_prints_no_secret_and_no_marker(repository, summary):
     secrets = 'output "%s" {\nvalue = %s\nsensitive = true\n}\n'
     repository.root(

@@ -30,9 +30,10 @@ def test_a_reader_in_a_downloaded_module_runs_after_its_upstream_root(repository
     assert repository.listed()["app"]["after"] == []
 
 
-def test_a_root_is_not_applied_before_one_that_only_its_plan_names(repository, service):
+@pytest.mark.parametrize("deferring", ["", "depends_on = [T.new]"])
+def test_a_root_is_not_applied_before_one_that_only_its_plan_names(repository, service, deferring):
     reader = (
-        'data "terraform_remote_state" "up" {\nbackend = "http"\n'
+        f'R "new" {{}}\ndata "terraform_remote_state" "up" {{\n{deferring}\nbackend = "http"\n'
         'config = { address = strrev(strrev("STATES/%s")) }\n}\noutput "v" { value = %s }'
     )
     repository.root("base", 'output "v" { value = "base" }')
@@ -134,3 +135,19 @@ def test_an_unknown_address_in_a_downloaded_module_goes_last(repository, service
     assert repository.plan("-jobs=1").table["a"] == ("changes", "1 output (preview after z)")
     repository.apply("-jobs=1")
     assert output_of(repository, service, "a") == "one"
+
+
+def test_a_cycle_that_runs_a_root_again_leaves_no_reader_behind(repository, service):
+    repository.root("a", 'output "v" { value = "one" }')
+    repository.root("b", 'output "v" { value = "one" }')
+    repository.apply()
+    repository.root("a", 'READ(b)\noutput "v" { value = O.b.v }')
+    repository.root("b", 'READ(a)\nR "a" { input = O.a.v }\noutput "v" { value = "two" }')
+    repository.write(".source/main.tf", 'READ(a)\noutput "v" { value = O.a.v }')
+    call = f'module "m" {{ source = "{repository.top}/.source" }}'
+    repository.root("app", f'{call}\noutput "v" {{ value = module.m.v }}')
+    repository.write(".kl.toml", '[[root]]\ndirectory = "b"\nafter = ["a"]')
+    done = repository.apply("-jobs=1", 1)
+    assert done.results == {"a": "applied", "b": "incomplete", "app": "not run"}
+    repository.apply()
+    assert output_of(repository, service, "app") == "two"

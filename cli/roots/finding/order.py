@@ -49,6 +49,11 @@ class Order:
                 if writer is not root:
                     yield read, writer
 
+    def reaching(self, root: DiscoveredRoot) -> set[DiscoveredRoot]:
+        """Return the roots that a root follows, and those whose outputs reach it through others."""
+        declared = self._repository.declared_before(root)
+        return {*self.follows[root], *declared, *root.reached_by(self.sources)} - {root}
+
     def _sort(self) -> None:
         roots = self._repository.roots
         edges = {root: [w for _, w in self.sources(root)] + self._after[root] for root in roots}

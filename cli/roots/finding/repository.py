@@ -100,6 +100,15 @@ class Repository:
                 found[path].append(root)
         return found
 
+    def declared_before(self, root: DiscoveredRoot) -> set[DiscoveredRoot]:
+        """Return the roots, selected or not, that `after` puts first, also indirectly."""
+        found, todo = {root}, [root]
+        while todo:
+            named = {other for path in todo.pop().after for other in self.by_path[path]}
+            todo += named - found
+            found |= named
+        return found - {root}
+
     def looked_up_by(self, root: DiscoveredRoot) -> list[StateUrl]:
         """Return the states whose objects a root's data sources could look up, if that matters."""
 
@@ -109,7 +118,7 @@ class Repository:
         settings = self.servers.settings(root)
         if not (settings.skip_unedited or settings.assume_unchanged):
             return []
-        others = root.reached_by(sources).union(*(self.by_path[path] for path in root.after))
+        others = root.reached_by(sources) | self.declared_before(root)
         found = {other.address for other in others - {root}} | {read.address for read in root.reads}
         return sorted(filter(None, found), key=repr)
 

@@ -40,10 +40,7 @@ def mark_lookups(
 def find_changing(
     root: DiscoveredRoot, order: Order, outcomes: Mapping[DiscoveredRoot, RootOutcome]
 ) -> list[DiscoveredRoot]:
-    """Return the roots whose objects change, or may change, and that a root could look up.
-
-    These are the roots that it follows, and those whose outputs reach it through other roots.
-    """
+    """Return the roots whose objects change, or may change, and that a root could look up."""
     changing = {
         other
         for other, outcome in outcomes.items()
@@ -51,5 +48,4 @@ def find_changing(
     }
     if not changing:
         return []
-    found = {*order.follows[root], *root.reached_by(order.sources)}
-    return sorted(found & changing - {root}, key=lambda other: other.name)
+    return sorted(order.reaching(root) & changing, key=lambda other: other.name)

@@ -107,6 +107,9 @@ class Decisions:
         ended = map(self.outcomes.get, [*self.order.follows[root], *self.order.cycles[root]])
         if any(outcome and outcome.status is not Status.SKIPPED for outcome in ended):
             self.survey.judge_again(root)
+        reviewed = self._options.review and self._options.review.by_name.get(root.name)
+        if reviewed and reviewed.changes:
+            return self.survey.reasons[root] or "its review has changes"
         if self.survey.has_data_sources(root):
             changing = find_changing(root, self.order, self.outcomes)
             if names := [each.name for each in changing if self.outcomes[each].changes_objects]:
@@ -145,8 +148,10 @@ class Decisions:
         ended, found = list(self.outcomes), []
         for read, writer in self.order.sources(root):
             outcome = self.outcomes[writer]
-            is_seen = self._is_apply and ended.index(writer) < ended.index(root)
-            if not (is_seen or self._comes_first(writer, root)) and (
+            is_seen = self._comes_first(writer, root)
+            if self._is_apply:  # a root that runs again ends after those that follow it
+                is_seen = ended.index(writer) < ended.index(root)
+            if not is_seen and (
                 outcome.is_uncertain(read.outputs)
                 or self._will_change(writer, read.outputs)
                 or (outcome.changes_objects and self.outcomes[root].has_lookups)

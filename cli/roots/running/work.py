@@ -110,6 +110,11 @@ class RootTask:
             self.end_skipping()
             raise
         changing = find_changing(self.root, self.order, self.outcomes)
+        if outcome.plan == "preview":  # its plan no longer shows which of these it reads
+            writers = (w for source in self.sources.values() for w in source.writers)
+            changing += [
+                w for w in writers if self.outcomes[w].changes_objects and w not in changing
+            ]
         mark_lookups(outcome, module.configuration, [] if self.request.will_apply else changing)
         return outcome
 
@@ -133,8 +138,12 @@ class RootTask:
             ended = self.outcomes.get(writer)
             if ended is None or ended.status.is_unfinished:
                 return False
-            is_expected = writer in self.order.follows[self.root] and not ended.outputs
-            return ended.status is not Status.CHANGED or url in self.sources or is_expected
+            if writer in self.order.follows[self.root]:
+                return (
+                    ended.status is not Status.CHANGED or url in self.sources or not ended.outputs
+                )
+            is_final = len(self.order.cycles[writer]) == 1
+            return is_final and (ended.status is not Status.CHANGED or url in self.sources)
 
         early = {
             (node, url)
