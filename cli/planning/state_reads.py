@@ -36,17 +36,15 @@ _PARTIAL: Final = ("-target", "-target-file", "-exclude", "-exclude-file", "-ref
 _EXPECTED: Final = ("forbidden", "state_not_found")
 
 
-class BlockRead(Struct, frozen=True, omit_defaults=True):
+class BlockRead(Struct, frozen=True):
     """A `terraform_remote_state` block.
 
     outputs: None for all. instances: the state that each one reads, or None if that is not known.
-    applied_after: the version of the state before Terraform's own apply.
     """
 
     block: str
     outputs: list[str] | None
     instances: dict[str, str] | None
-    applied_after: int | None = None
 
 
 class Reads(Struct, frozen=True):
@@ -169,7 +167,7 @@ def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[
         code = run(args)
         if code == 0 and is_recorded:
             with _never_failing():
-                _record_stored(root, nodes, outline["version_no"], complete=complete)
+                _record_stored(root, nodes, complete=complete)
         return code
     if not (is_recorded or (outline["outputs"] and _has_readers(root))):
         return run(args)
@@ -208,16 +206,14 @@ def _read_plan_file(root: RootModule, path: Path, given: Sequence[str]) -> Plan:
     )
 
 
-def _record_stored(root: RootModule, nodes: Sequence[Node], before: int, *, complete: bool) -> None:
+def _record_stored(root: RootModule, nodes: Sequence[Node], *, complete: bool) -> None:
     """Record the reads after Terraform's own apply, which stores every data source."""
     state, known = PriorState({}, {}, has_types=True), set()
     with suppress(KilolockError, msgspec.DecodeError):  # the latter if it is encrypted
         if nodes:
             state = PriorState.from_documents(root.state.read(root.state.slice_name))
             known = set(nodes) if complete else set()
-    reads = _describe(root, nodes, state, known, complete=complete)
-    blocks = [msgspec.structs.replace(block, applied_after=before) for block in reads.blocks]
-    record(root, Reads(blocks, reads.complete))
+    record(root, _describe(root, nodes, state, known, complete=complete))
 
 
 def _describe(

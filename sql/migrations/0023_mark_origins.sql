@@ -3,9 +3,7 @@
 
 -- upstream, output: the output whose secret was found, with its state as the reader names it. Both
 -- are null for a mark of Terraform, and '' where an earlier release did not record them.
--- version_no: the reader's latest version when the secret was found there.
-alter table kl_internal.sensitive_marks
-    add column upstream text, add column output text, add column version_no bigint;
+alter table kl_internal.sensitive_marks add column upstream text, add column output text;
 
 -- The digest of a mark of Terraform also covers its address. That of its copy after a rename does
 -- not, so the marks of renamed resources cannot be told apart, and count as Terraform's.

@@ -117,7 +117,7 @@ def test_an_unused_output_masks_only_what_plain_terraform_writes(terraform, back
         "select name from kl.resources where state_name = %(name)s and type = 'terraform_data'"
         " and attributes::text !~ 'postgres'"
     )
-    for name, scope in (("bare", ""), ("file", "-f file.tf")):
+    for name, scope in (("changed", "-changed"), ("file", "-f file.tf")):
         terraform.write(
             f'resource "terraform_data" "{name}" {{ input = "postgres" }}', f"{name}.tf"
         )

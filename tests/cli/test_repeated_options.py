@@ -20,7 +20,7 @@ SCALARS = {
     "kl login": "-rule",
     "kl migrate": "-endpoint",
     "kl output": "-slice",
-    "kl plan": "-jobs -out -summary",
+    "kl plan": "-jobs -out -plan-json -summary",
     "kl provider": "-alias -concurrency -from -from-json",
     "kl prune": "-keep",
     "kl query": "-f -query-url",

@@ -219,13 +219,14 @@ def test_a_token_finds_only_its_states(estate):
 
 
 @pytest.mark.parametrize("hidden", [["password"], ["address"], []])
-def test_only_a_sensitive_url_hides_a_reader(backend, hidden):
+def test_a_sensitive_url_is_masked_and_keeps_its_link(backend, hidden):
     source = remote_state("hub", token="hunter22")
     source["instances"][0]["sensitive_attributes"] = [[s for (s,) in marks("config", *hidden)]]
     backend.post(state(1, source)).raise_for_status()
     reads = backend.rows("select reads_state from remote_state_reads where state_name = %(name)s")
     shown = str(backend.rows("select * from resources where state_name = %(name)s"))
-    assert (reads == [("hub",)]) == ("/hub" in shown) == (hidden == ["password"])
+    assert reads == [("hub",)]
+    assert ("/hub" in shown) == (hidden == ["password"])
     assert "hunter22" not in shown
 
 

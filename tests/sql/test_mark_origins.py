@@ -192,27 +192,21 @@ def test_a_trimmed_secret(database, shared):
     assert masked(database) == {"a"}
 
 
-@pytest.mark.parametrize(
-    ("after", "runs", "role", "outputs", "expected"),
-    [
-        (1, 1, "kl_server", ["host"], set()),
-        (1, 1, "kl_server", ["password"], {"b"}),
-        (1, 1, "kl_server", ["url"], {"b"}),
-        (1, 2, "kl_server", ["host"], {"a", "b"}),
-        (2, 1, "kl_server", ["host"], {"a", "b"}),
-        (1, 1, "postgres", ["host"], {"a", "b"}),
-    ],
-    ids=["unused", "used", "inside", "two runs", "earlier run", "colleague"],
-)
-def test_a_whole_apply_records_afterwards(database, after, runs, role, outputs, expected):
-    put(database, "db", db(user="postgres", password=SECRET, url=f"pg://app:{SECRET}@db"))
-    put(database, "app", app())
-    for run in range(runs):
-        put(database, "app", app(2 + run, a="postgres", b=SECRET, run=run))
-    assert masked(database) == {"a", "b"}
-    blocks = [block | {"applied_after": after} for block in json.loads(reads(*outputs))]
-    rows(database, "select kl.record_state_reads('app', %s, true)", json.dumps(blocks), role=role)
-    assert masked(database) == expected
+@pytest.mark.parametrize("order", [("db", "middle"), ("middle", "db")])
+def test_a_secret_inside_a_used_output_of_another_state(database, order):
+    other = remote_state("middle") | {"name": "middle"}
+    put(
+        database, "app", state(1, remote_state("db"), other, resource("a", instance({"x": SECRET})))
+    )
+    block = "data.terraform_remote_state.middle"
+    blocks = json.loads(reads("host"))
+    blocks.append({"block": block, "outputs": ["url"], "instances": {block: "middle"}})
+    rows(database, "select kl.record_state_reads('app', %s, true)", json.dumps(blocks))
+    url = output(f"pg://app:{SECRET}@db", sensitive=True)
+    documents = {"db": db(password=SECRET), "middle": app(outputs={"url": url})}
+    for name in order:
+        put(database, name, documents[name])
+    assert masked(database) == {"a"}
 
 
 def test_a_rollback_keeps_what_is_known(known):

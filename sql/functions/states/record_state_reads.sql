@@ -94,9 +94,7 @@ comment on function kl.record_state_reads(text, jsonb, boolean, text) is
 p_reads: [{"block", "outputs", "instances"}] for terraform_remote_state blocks. outputs: names, or
 null for all. instances: {ADDRESS: STATE}, or null to keep the recorded ones. p_complete: the
 configuration reads nothing else, and is applied; without it, other reads stay. See
-kl.remote_state_reads. Sensitive outputs that it does not use mask nothing in its objects. A block
-may also have "applied_after": the number of the last version before the caller''s complete apply.
-The marks that this apply has caused are then derived again.
+kl.remote_state_reads. Sensitive outputs that it does not use mask nothing in its objects.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL309.';
 
 -- The recorded reads of root modules that still exist: a deleted slice has none.

@@ -153,7 +153,9 @@ begin
     perform kl_internal.mark_in_readers(p_state_id, v_secrets || (
         select array_agg(k.value)
         from kl_internal.output_secrets as k
-        where k.state_id = p_state_id and k.is_secret and k.value not in (select unnest(v_secrets))
+        where k.state_id = any (p_state_id || array(
+            select r.upstream_id from kl_internal.readers as r where r.reader_id = p_state_id
+        )) and k.is_secret and k.value not in (select unnest(v_secrets))
             and kl_internal.may_contain(v_strings, k.value)
     ));
     perform kl_internal.confirm_fields(p_state_id, array(

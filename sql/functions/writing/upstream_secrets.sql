@@ -44,13 +44,9 @@ begin
     ),
     added as (
         insert into kl_internal.sensitive_marks (
-            state_id, config_path, marks, upstream, output, digest, version_no
+            state_id, config_path, marks, upstream, output, digest
         )
-        select p_state_id, f.*, kl_internal.mark_digest(f.marks, f.upstream, f.output), (
-            select max(v.version_no)
-            from kl_internal.state_versions as v
-            where v.state_id = p_state_id
-        )
+        select p_state_id, f.*, kl_internal.mark_digest(f.marks, f.upstream, f.output)
         from found as f
         order by 2, 6  -- two upstreams may add marks at once
         on conflict (state_id, config_path, digest) do nothing
@@ -70,8 +66,8 @@ end;
 $$;
 
 -- The secrets of the upstreams of each reader. is_used: kl cannot tell what the reader uses, or it
--- uses their output or one that contains them, or their output has left a mark there, from which
--- the value can be copied.
+-- uses their output or any output that contains them, or their output has left a mark there, from
+-- which the value can be copied.
 create or replace view kl_internal.upstream_secrets as
 select
     r.reader_id, r.upstream, k.output, k.value,
@@ -84,8 +80,9 @@ select
 from kl_internal.readers as r
 cross join lateral (
     select string_agg(u.value, E'\n')
-    from kl_internal.output_secrets as u
-    where u.state_id = r.upstream_id and u.output = any (r.outputs)
+    from kl_internal.readers as o
+    join kl_internal.output_secrets as u on u.state_id = o.upstream_id
+    where o.reader_id = r.reader_id and (o.outputs is null or o.outputs && array['*', u.output])
 ) as u (strings)
 join kl_internal.output_secrets as k on k.state_id = r.upstream_id and k.is_secret;
 

@@ -131,41 +131,6 @@ begin
         from kl_internal.open_objects(p_state_id, p_paths) as o
         where o.deposed is null
         on conflict do nothing;
-        perform kl_internal.review_marks(p_state_id, (p_reads #>> '{0,applied_after}')::bigint);
-    end if;
-end;
-$$;
-
--- A kl apply without a scope records its reads only afterwards, so its writes were searched for all
--- secrets. Derive their marks again, unless another run has also written after p_version_no.
-create or replace function kl_internal.review_marks(p_state_id uuid, p_version_no bigint)
-returns void
-language plpgsql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_paths text[];
-begin
-    with removed as (
-        delete from kl_internal.sensitive_marks as m
-        using kl_internal.readers as r
-        where m.state_id = p_state_id and m.version_no > p_version_no
-            and (r.reader_id, r.upstream) = (p_state_id, m.upstream)
-            and not r.outputs && array['*', m.output]
-            and (
-                select count(distinct coalesce(v.run_id, v.version_no::text)) = 1
-                    and bool_and(v.principal is not distinct from (kl_internal.caller()).principal)
-                from kl_internal.state_versions as v
-                where v.state_id = p_state_id and v.version_no > p_version_no
-            )
-        returning m.config_path
-    )
-    select array_agg(r.config_path) into v_paths from removed as r;
-    if v_paths is not null then
-        perform kl_internal.lock_secrets(p_state_id);
-        perform kl_internal.mark_secrets(p_state_id);
-        perform kl_internal.forget_secrets(p_state_id);
-        perform kl_internal.invalidate_paths(p_state_id, v_paths);
     end if;
 end;
 $$;
