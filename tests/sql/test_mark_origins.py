@@ -193,7 +193,8 @@ def test_a_trimmed_secret(database, shared):
 
 
 @pytest.mark.parametrize("order", [("db", "middle"), ("middle", "db")])
-def test_a_secret_inside_a_used_output_of_another_state(database, order):
+@pytest.mark.parametrize("middle_reads", ["db", "elsewhere"])
+def test_a_secret_inside_a_used_output_of_another_state(database, order, middle_reads):
     other = remote_state("middle") | {"name": "middle"}
     put(
         database, "app", state(1, remote_state("db"), other, resource("a", instance({"x": SECRET})))
@@ -203,7 +204,7 @@ def test_a_secret_inside_a_used_output_of_another_state(database, order):
     blocks.append({"block": block, "outputs": ["url"], "instances": {block: "middle"}})
     rows(database, "select kl.record_state_reads('app', %s, true)", json.dumps(blocks))
     url = output(f"pg://app:{SECRET}@db", sensitive=True)
-    documents = {"db": db(password=SECRET), "middle": app(outputs={"url": url})}
+    documents = {"db": db(password=SECRET), "middle": app(1, middle_reads, {"url": url})}
     for name in order:
         put(database, name, documents[name])
     assert masked(database) == {"a"}

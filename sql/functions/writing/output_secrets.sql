@@ -149,12 +149,15 @@ begin
     if v_has_fields is null then  -- nothing is new
         return;
     end if;
-    -- A reader that uses the new strings can also take older secrets out of them.
+    -- A reader that uses the new strings can also take any upstream's secrets out of them.
     perform kl_internal.mark_in_readers(p_state_id, v_secrets || (
         select array_agg(k.value)
         from kl_internal.output_secrets as k
-        where k.state_id = any (p_state_id || array(
-            select r.upstream_id from kl_internal.readers as r where r.reader_id = p_state_id
+        where k.state_id = any (array(
+            select distinct o.upstream_id
+            from kl_internal.readers as r
+            join kl_internal.readers as o on o.reader_id = r.reader_id
+            where r.upstream_id = p_state_id
         )) and k.is_secret and k.value not in (select unnest(v_secrets))
             and kl_internal.may_contain(v_strings, k.value)
     ));

@@ -76,14 +76,13 @@ select
         from kl_internal.sensitive_marks as m
         where m.state_id = r.reader_id and m.upstream = r.upstream and m.output = k.output
         offset 0
-    ) or kl_internal.may_contain(u.strings, k.value) as is_used
+    ) or kl_internal.may_contain((
+        select string_agg(u.value, E'\n')
+        from kl_internal.readers as o
+        join kl_internal.output_secrets as u on u.state_id = o.upstream_id
+        where o.reader_id = r.reader_id and (o.outputs is null or o.outputs && array['*', u.output])
+    ), k.value) as is_used
 from kl_internal.readers as r
-cross join lateral (
-    select string_agg(u.value, E'\n')
-    from kl_internal.readers as o
-    join kl_internal.output_secrets as u on u.state_id = o.upstream_id
-    where o.reader_id = r.reader_id and (o.outputs is null or o.outputs && array['*', u.output])
-) as u (strings)
 join kl_internal.output_secrets as k on k.state_id = r.upstream_id and k.is_secret;
 
 -- Whether a text has the longest part of a secret that YAML, JSON and URLs leave as it is, or has
@@ -130,50 +129,64 @@ language sql stable
 as $$
     with secrets as materialized (
         select
-            s.*, kl_internal.secret_forms(s.value) as forms,
+            s.upstream, s.output, s.value, kl_internal.secret_forms(s.value) as forms,
             kl_internal.longest_part(s.value, '[^ !#-%(-.0-;=?-\[\]-~]+') as part  -- not escaped
         from kl_internal.upstream_secrets as s
         where s.reader_id = p_state_id and (p_values is null or s.value = any (p_values))
+    ),
+    hits as materialized (
+        select
+            o.id, b.config_path, m.marks, s.upstream, s.output, s.value,
+            b.config_path || m.marks::text || s.value as match
+        from unnest(coalesce(p_ids, array(
+            select o.id from kl_internal.objects as o where o.state_id = p_state_id
+        ))) as i (id)
+        cross join lateral (
+            select
+                o.id, o.block, coalesce(o.abbreviated, kl_internal.projected(o.body)), f.patterns
+            from kl_internal.object_of(p_state_id, i.id) as o
+            cross join lateral (select o.body::text offset 0) as t (body)
+            cross join lateral (
+                select array_agg('%' || s.part || '%')
+                from secrets as s
+                where strpos(t.body, s.part) > 0
+            ) as f (patterns)
+            where f.patterns is not null  -- other objects are not parsed
+            offset 0
+        ) as o (id, block, document, patterns)
+        cross join lateral kl_internal.block_of(p_state_id, o.block) as b
+        cross join lateral kl_internal.strings_like(
+            case
+                when b.mode = 'output' then o.document -> 'value'
+                -- Its outputs are masked in any case.
+                when b.type = 'terraform_remote_state'
+                    then jsonb_build_object('config', o.document #> '{attributes,config}')
+                else o.document -> 'attributes'
+            end,
+            o.patterns
+        ) as p
+        cross join lateral (
+            select jsonb_build_array(case b.mode when 'output' then '[]' else p.path end)
+        ) as m (marks)
+        cross join lateral (
+            select s.*
+            from secrets as s
+            cross join unnest(s.forms) as f (form)
+            where strpos(p.value, f.form) > 0
+            offset 0
+        ) as s
+    ),
+    used as materialized (  -- is_used is expensive, so only the secrets that were found get it
+        select s.upstream, s.output, s.value
+        from kl_internal.upstream_secrets as s
+        where s.reader_id = p_state_id and case
+            when s.value in (select h.value from hits as h) then s.is_used
+        end
     )
     select
-        o.id, b.config_path, m.marks, s.upstream, s.output, s.is_used,
-        b.config_path || m.marks::text || s.value
-    from unnest(coalesce(p_ids, array(
-        select o.id from kl_internal.objects as o where o.state_id = p_state_id
-    ))) as i (id)
-    cross join lateral (
-        select o.id, o.block, coalesce(o.abbreviated, kl_internal.projected(o.body)), f.patterns
-        from kl_internal.object_of(p_state_id, i.id) as o
-        cross join lateral (select o.body::text offset 0) as t (body)
-        cross join lateral (
-            select array_agg('%' || s.part || '%')
-            from secrets as s
-            where strpos(t.body, s.part) > 0
-        ) as f (patterns)
-        where f.patterns is not null  -- other objects are not parsed
-        offset 0
-    ) as o (id, block, document, patterns)
-    cross join lateral kl_internal.block_of(p_state_id, o.block) as b
-    cross join lateral kl_internal.strings_like(
-        case
-            when b.mode = 'output' then o.document -> 'value'
-            -- Its outputs are masked in any case.
-            when b.type = 'terraform_remote_state'
-                then jsonb_build_object('config', o.document #> '{attributes,config}')
-            else o.document -> 'attributes'
-        end,
-        o.patterns
-    ) as p
-    cross join lateral (
-        select jsonb_build_array(case b.mode when 'output' then '[]' else p.path end)
-    ) as m (marks)
-    cross join lateral (
-        select s.*
-        from secrets as s
-        cross join unnest(s.forms) as f (form)
-        where strpos(p.value, f.form) > 0
-        offset 0
-    ) as s;
+        h.id, h.config_path, h.marks, h.upstream, h.output,
+        (h.upstream, h.output, h.value) in (table used), h.match
+    from hits as h;
 $$;
 
 -- The strings that may match a pattern, with their paths as Terraform writes sensitive ones. Fields
