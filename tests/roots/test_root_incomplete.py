@@ -104,10 +104,13 @@ def test_lookups_behind_declarations_and_unknown_addresses(repository):
     install_providers(repository.terraform, "null")
     lookup = 'data "null_data_source" "a" {}\n'
     repository.root("net", 'R "a" { input = 1 }\noutput "v" { value = 1 }')
+    repository.root("reader", 'READ(net)\noutput "v" { value = length([O.net.v]) }')
     repository.root("middle")
     repository.root("declared", lookup)
     table = '[[root]]\ndirectory = "{}"\nafter = ["{}"]\n'
-    repository.write(".kl.toml", table.format("middle", "net") + table.format("declared", "middle"))
+    repository.write(
+        ".kl.toml", table.format("middle", "reader") + table.format("declared", "middle")
+    )
     repository.apply()
     repository.edit("net/main.tf", "1", "2")
     repository.root(
@@ -142,6 +145,13 @@ def test_a_preview_prints_no_secret_and_no_marker(repository, summary):
     assert summarized(summary)["far"].keys() == {'terraform_data.a["***"]'}
     assert done.results == dict.fromkeys(["db", "middle", "app", "far"], "changes")
     assert [word for word in ("oldest", "newest", "p<1") if word in done.out] == []
+
+    repository.root("dns", 'output "v" { value = 1 }')
+    both = 'R "b" { input = "${O.middle.passed}@${O.dns.v}" }'
+    repository.root("far", f"READ(middle)\nREAD(dns)\n{both}")
+    done = repository.plan("-only dns -only far")
+    assert 'input  = "***@1"' in done.out
+    assert "oldest" not in done.out
 
 
 @pytest.mark.parametrize(

@@ -4,6 +4,8 @@ import shlex
 
 import pytest
 
+from tests.support.scoped_plans import install_providers
+
 pytestmark = pytest.mark.slow
 
 
@@ -94,8 +96,13 @@ def test_declared_order_holds_across_an_excluded_root(repository):
 
 def test_a_reader_is_judged_again_after_its_upstream_root_planned_empty(repository, service):
     """A colleague applies the same change after kl has read the states, and before it plans."""
-    repository.root("net", 'output "v" { value = "one" }')
+    install_providers(repository.terraform, "null")
+    repository.root("net", 'output "v" { value = "one" }\noutput "name" { value = "a" }')
     repository.root("app", 'READ(net)\noutput "v" { value = O.net.v }')
+    repository.root("middle", 'READ(net)\noutput "name" { value = O.net.name }')
+    lookup = 'data "null_data_source" "a" { inputs = { a = O.middle.name } }'
+    repository.root("far", f'READ(middle)\n{lookup}\nR "a" {{}}')
+    repository.write(".kl.toml", "skip_unedited = true")
     program = shlex.join(repository.terraform.program)
     repository.settle()
     repository.edit("net/main.tf", "one", "two")
@@ -108,7 +115,8 @@ def test_a_reader_is_judged_again_after_its_upstream_root_planned_empty(reposito
     wrapper.chmod(0o755)
     client = repository.client(KL_IAC_BIN=str(wrapper))
     printed = client("apply", "-recursive", "-changed", "-auto-approve")
-    assert "2 roots: 1 applied, 1 unchanged" in printed
+    assert "4 roots: 1 applied, 3 unchanged (1 skipped)" in printed
+    assert "=== far" in printed
     assert output_of(repository, service, "app") == "two"
 
 

@@ -51,8 +51,8 @@ class Order:
 
     def reaching(self, root: DiscoveredRoot) -> set[DiscoveredRoot]:
         """Return the roots that a root follows, and those whose outputs reach it through others."""
-        declared = self._repository.declared_before(root)
-        return {*self.follows[root], *declared, *root.reached_by(self.sources)} - {root}
+        by_files = self._repository.reaching(root)
+        return {*self.follows[root], *by_files, *root.reached_by(self.sources)} - {root}
 
     def _sort(self) -> None:
         roots = self._repository.roots

@@ -89,7 +89,7 @@ class Repository:
 
     def writers(self, address: StateUrl | None) -> list[DiscoveredRoot]:
         """Return the selected roots that write the outputs at an address."""
-        return [root for root in self._all_writers(address) if root in self._selected]
+        return [root for root in self.all_writers(address) if root in self._selected]
 
     @cached_property
     def by_path(self) -> dict[Path, list[DiscoveredRoot]]:
@@ -100,30 +100,33 @@ class Repository:
                 found[path].append(root)
         return found
 
-    def declared_before(self, root: DiscoveredRoot) -> set[DiscoveredRoot]:
-        """Return the roots, selected or not, that `after` puts first, also indirectly."""
-        found, todo = {root}, [root]
+    def reaching(self, root: DiscoveredRoot) -> set[DiscoveredRoot]:
+        """Return the roots, selected or not, that `after` or their outputs put before a root."""
+
+        def sources(reader: DiscoveredRoot) -> list[tuple[StateRead, DiscoveredRoot]]:
+            return [(read, w) for read in reader.reads for w in self.all_writers(read.address)]
+
+        declared, todo = {root}, [root]
         while todo:
             named = {other for path in todo.pop().after for other in self.by_path[path]}
-            todo += named - found
-            found |= named
-        return found - {root}
+            todo += named - declared
+            declared |= named
+        return declared.union(*(each.reached_by(sources) for each in declared)) - {root}
 
     def looked_up_by(self, root: DiscoveredRoot) -> list[StateUrl]:
         """Return the states whose objects a root's data sources could look up, if that matters."""
-
-        def sources(reader: DiscoveredRoot) -> list[tuple[StateRead, DiscoveredRoot]]:
-            return [(read, w) for read in reader.reads for w in self._all_writers(read.address)]
-
         settings = self.servers.settings(root)
         if not (settings.skip_unedited or settings.assume_unchanged):
             return []
-        others = root.reached_by(sources) | self.declared_before(root)
-        found = {other.address for other in others - {root}} | {read.address for read in root.reads}
+        found = {other.address for other in self.reaching(root)}
+        found.update(read.address for read in root.reads)
         return sorted(filter(None, found), key=repr)
 
-    def _all_writers(self, address: StateUrl | None) -> list[DiscoveredRoot]:
-        """A server that no backend names may be an alias of one that does, so it matches all."""
+    def all_writers(self, address: StateUrl | None) -> list[DiscoveredRoot]:
+        """Return the roots, selected or not, that write the outputs at an address.
+
+        A server that no backend names may be an alias of one that does, so it matches all.
+        """
         if address is None:
             return []
         address = self.canonical(address)
@@ -184,7 +187,9 @@ class Repository:
         before = [self.upstream.get(address) for _, address in wanted]
         if not isinstance(head, StateHead) or head.digest != self.heads[root].digest:
             return None
-        return head if self.servers.heads(wanted, outputs=True) == before else None
+        found = self.servers.heads(wanted, outputs=True)
+        after = [each if isinstance(each, StateHead) else None for each in found]
+        return head if after == before else None
 
     def _read_heads(self) -> None:
         named = self.servers.named

@@ -104,7 +104,10 @@ class Decisions:
         if certain := {w.name for s in sources.values() if s.is_certain for w in s.writers}:
             return f"it reads planned outputs of {shorten(sorted(certain))}"
         # Even an empty plan takes time, in which a colleague may have applied that root.
-        ended = map(self.outcomes.get, [*self.order.follows[root], *self.order.cycles[root]])
+        before = [*self.order.follows[root], *self.order.cycles[root]]
+        if self.survey.has_data_sources(root):
+            before += self.order.reaching(root)
+        ended = map(self.outcomes.get, before)
         if any(outcome and outcome.status is not Status.SKIPPED for outcome in ended):
             self.survey.judge_again(root)
         reviewed = self._options.review and self._options.review.by_name.get(root.name)

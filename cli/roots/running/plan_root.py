@@ -171,9 +171,11 @@ class RootPlan:
         readers = [task.root, *(w for source in task.sources.values() for w in source.writers)]
         wanted = {source.address: task.root for source in task.sources.values()}
         for reader in readers:
-            reads = [*task.order.reads[reader], *task.order.recorded.get(reader, ())]
-            wanted |= {read.address: reader for read in reads if read.address}
-            readers += {w for _, w in task.order.sources(reader)}.difference(readers)
+            reads = task.order.reads.get(reader, reader.reads)
+            for read in (*reads, *task.order.recorded.get(reader, ())):
+                if read.address:
+                    wanted[read.address] = reader if reader in task.order.reads else task.root
+                    readers += set(task.repository.all_writers(read.address)).difference(readers)
         for outcome in filter(None, map(task.outcomes.get, readers)):
             yield from (each.typed for each in outcome.outputs.values() if each.is_sensitive)
         for address, reader in wanted.items():

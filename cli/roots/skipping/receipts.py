@@ -70,6 +70,8 @@ def digests_of(
         facts[Basis.ASSUMED] = (versions, settings.assume_unchanged)
     if settings.skip_unedited:
         facts |= {Basis.UNEDITED: None, Basis.UNEDITED_WITH_DATA: versions}
+    if None in versions:  # a change of that state would go unnoticed
+        facts = {basis: fact for basis, fact in facts.items() if not basis.has_data_sources}
     skips = {basis: hash_values(steps[-1], basis.name, facts[basis]).hex() for basis in facts}
     return Digests([step.hex() for step in steps], skips)
 
