@@ -98,7 +98,7 @@ def test_both_readers_give_the_same_previews(local, monkeypatch):
     def previewed(plan):
         outputs = [change for change in plan.changes if change.node.kind == "output"]
         state = PlannedState({}, {c.node.name: Output(c.after, False) for c in outputs})
-        return json.loads(state.document(0), parse_float=str)["outputs"], state.unknown
+        return json.loads(state.document(), parse_float=str)["outputs"], state.unknown
 
     local.write(OUTPUTS)
     local("plan", "-out=saved")
