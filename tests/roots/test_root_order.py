@@ -109,12 +109,12 @@ def test_a_reader_is_judged_again_after_its_upstream_root_planned_empty(reposito
     wrapper = repository.terraform.folder / "colleague" / "terraform"
     wrapper.parent.mkdir()
     wrapper.write_text(
-        f'#!/bin/sh\ncase "$*" in *plan*) env -u TF_DATA_DIR {program} -chdir={repository.top}/net'
+        f'#!/bin/sh\ncase "$PWD $*" in *"/net "*plan*) env -u TF_DATA_DIR {program}'
         f' apply -auto-approve >/dev/null;; esac\nexec {program} "$@"\n'
     )
     wrapper.chmod(0o755)
     client = repository.client(KL_IAC_BIN=str(wrapper))
-    printed = client("apply", "-recursive", "-changed", "-auto-approve")
+    printed = client("apply", "-recursive", "-changed", "-auto-approve", "-jobs=1")
     assert "4 roots: 1 applied, 3 unchanged (1 skipped)" in printed
     assert "=== far" in printed
     assert output_of(repository, service, "app") == "two"
