@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.relay import CLOUDS, relaying, running_api, shown, validating, was_relayed
 from tests.support.scoped_plans import install_providers, write_version
-from tests.support.terraform import OLD_BINARIES, Terraform, programs
+from tests.support.terraform import OLD_BINARIES, Terraform, programs, without_times
 
 pytestmark = pytest.mark.slow
 
@@ -59,7 +59,7 @@ PET = 'resource "random_pet" "a" { length = {{2=>3}} }\nresource "random_uuid" "
 
 def _lines(output):
     """Terraform reads in a random order."""
-    return sorted(re.sub(r"after \d+s|\w+\.plan", "", output).splitlines())
+    return sorted(re.sub(r"\w+\.plan", "", without_times(output)).splitlines())
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,5 @@
 """kl records what a configuration reads, and a plan names the readers of the outputs it changes."""
 
-import re
 from dataclasses import replace
 
 import pytest
@@ -10,6 +9,7 @@ from tests.support.guarded import Guarded
 from tests.support.relay import relaying, was_relayed
 from tests.support.scoped_plans import install_providers, kl, run, write_version
 from tests.support.service import running_server
+from tests.support.terraform import without_times
 
 pytestmark = pytest.mark.slow
 
@@ -215,7 +215,7 @@ def test_a_relayed_plan_records_and_prints_what_terraform_does(terraform, backen
         own, done = (_by_hand(p).attempt("plan", *args) for p in (terraform, relaying(terraform)))
         assert was_relayed(done, "random"), done.err
         assert done.exit_code == own.exit_code
-        return [re.sub(r'after \d+s|"@timestamp":"[^"]*"', "", each.out) for each in (own, done)]
+        return without_times(own.out), without_times(done.out)
 
     install_providers(terraform, "random")
     write("a", 2)

@@ -19,6 +19,8 @@ from pathlib import Path
 from tests.support.service import Backend
 
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
+_PROGRESS = re.compile(r"^.*: Still \w+\.\.\. \[.* elapsed\].*\n", re.MULTILINE)
+_TIME = re.compile(r'after (\d+m)?\d+s|"@timestamp":"[^"]*"|"elapsed_seconds":\d+')
 _FOREIGN = ("TF_", "KL_", "PG", "AWS_")
 _BACKEND = 'terraform {\n  backend "http" {}\n}\n'
 _LIBRARY = Path(__file__).parents[2] / "examples" / "terraform"
@@ -38,6 +40,11 @@ def programs() -> dict[str, tuple[str, ...]]:
 def environment(**variables: str) -> dict[str, str]:
     """Return the variables of this process without those that configure what we run, and others."""
     return {k: v for k, v in os.environ.items() if not k.startswith(_FOREIGN)} | variables
+
+
+def without_times(output: str) -> str:
+    """Remove timestamps, durations and progress lines from Terraform's text or JSON output."""
+    return _TIME.sub("", _PROGRESS.sub("", output))
 
 
 @dataclass(frozen=True)
