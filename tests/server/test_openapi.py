@@ -1,6 +1,7 @@
 """/v1/openapi.json describes every route that it can, and the server answers as described."""
 
 import json
+import os
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -15,6 +16,7 @@ from tests.support.routes import routes
 from tests.support.service import Server, running_server
 from tests.support.strategies import texts
 
+REQUESTS = int(os.environ.get("KL_TEST_REQUESTS", "50"))  # for each operation
 OUTPUTS = {"o": {"value": 1.5, "type": "number"}}
 # They replace random values now and then, so that requests come further than the first check.
 REAL = {
@@ -59,7 +61,7 @@ def test_whatever_is_sent_is_answered_as_described(service: Server) -> None:
 
         @given(case=operation.ok().as_strategy(), use=st.sets(st.sampled_from(sorted(real))))
         @settings(
-            max_examples=50,
+            max_examples=REQUESTS,
             deadline=None,
             phases=[Phase.generate],
             suppress_health_check=list(HealthCheck),
@@ -94,7 +96,7 @@ def test_whatever_is_sent_elsewhere_is_answered(service: Server) -> None:
         form=parameters,
         is_json=st.booleans(),
     )
-    @settings(max_examples=3000, phases=[Phase.generate])
+    @settings(max_examples=60 * REQUESTS, phases=[Phase.generate])
     def send(route: tuple[str, str], name: str, sent: Texts, form: Texts, *, is_json: bool) -> None:
         path = route[1].replace("{name}", quote(name, safe="", errors="surrogatepass"))
         url = f"{path}?{urlencode(sent, errors='surrogatepass')}"
