@@ -18,7 +18,12 @@ TAKE_RESOURCES: Final = ("commit_refresh",)
 # Each database needs the schemas to mask sensitive attributes.
 _EVERYWHERE: Final = ("cache_provider_schema",)
 # They follow dependencies between states. Only the main database sees those of all databases.
-_IN_MAIN: Final = ("blast_radius_across_states", "output_consumers")
+_IN_MAIN: Final = (
+    "blast_radius_across_states",
+    "object_users",
+    "output_consumers",
+    "unsearched_states",
+)
 
 
 class _Named(Struct):

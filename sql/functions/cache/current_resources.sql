@@ -1,6 +1,11 @@
 -- The current resource objects that the caller may read, except those of encrypted states. They
 -- come from the cache, unless their state has a backlog (fill_cache.sql).
 create or replace view kl_internal.current_resources as
+select c.* from kl_internal.cached_resources as c
+union all
+select c.* from kl_internal.uncached_resources as c;
+
+create or replace view kl_internal.cached_resources as
 select s.name as state_name, c.*
 from kl_internal.clear_states as s
 join kl_internal.resource_cache as c on c.state_id = s.id
@@ -8,9 +13,10 @@ join kl_internal.resource_cache as c on c.state_id = s.id
 -- the condition out of the estimate.
 where case when s.id not in (
     select b.state_id from kl_internal.cache_backlog as b
-) then true end is not null
-union all
-select s.name, c.*
+) then true end is not null;
+
+create or replace view kl_internal.uncached_resources as
+select s.name as state_name, c.*
 from kl_internal.clear_states as s
 join kl_internal.computed_resources as c on c.state_id = s.id
 where exists (select from kl_internal.cache_backlog as b)
@@ -63,7 +69,9 @@ as $$
         min(r.opened_no), min(r.address), min(r.deposed),
         'the query cache does not match the object; repair it in SQL with kl.reset_cache(STATE)'
     from (
-        select c.id, c.opened_no, c.address, c.deposed, kl_internal.text_digest(c::text) as digest
+        select c.id, c.opened_no, c.address, c.deposed, kl_internal.text_digest(
+            case when kl_internal.has_wrong_identifiers(c) then '' else c::text end
+        ) as digest
         from kl_internal.resource_cache as c
         where c.state_id = p_state.id
         union all

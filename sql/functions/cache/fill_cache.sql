@@ -13,6 +13,7 @@ declare
     v_until   constant timestamptz := clock_timestamp() + interval '0.5 seconds';
     v_state   record;
     v_batches integer := 0;
+    v_indexed integer := 0;
 begin
     if current_setting('kl.token', true) <> '' then
         perform kl_internal.require_permission('admin', p_everywhere => true);
@@ -20,24 +21,29 @@ begin
     perform kl_internal.require_read_committed();
     for v_state in
         select b.state_id as id, s.environment_id
-        from (select distinct b.state_id from kl_internal.cache_backlog as b) as b
+        from (
+            select b.state_id from kl_internal.cache_backlog as b
+            union
+            select i.state_id from kl_internal.identifier_cache as i where i.identifier is null
+        ) as b
         left join kl_internal.states as s on s.id = b.state_id  -- a backlog can outlive its state
         order by random()  -- several servers then work on different states
         limit 50
     loop
-        exit when v_batches > 0 and clock_timestamp() > v_until;
+        exit when v_batches + v_indexed > 0 and clock_timestamp() > v_until;
         if v_state.environment_id is null or pg_try_advisory_xact_lock_shared(
             kl_internal.environment_key(v_state.environment_id)
         ) then
             v_batches := v_batches + kl_internal.fill_state(v_state.id, v_until);
+            v_indexed := v_indexed + kl_internal.index_identifiers(v_state.id, v_until);
         end if;
     end loop;
     if v_batches > 0 and not exists (select from kl_internal.cache_backlog as b) and (
         v_batches > 5 or pg_stat_get_mod_since_analyze('kl_internal.resource_cache'::regclass) > 999
     ) then  -- autovacuum would come too late for the next query
-        analyze (skip_locked) kl_internal.resource_cache;
+        analyze (skip_locked) kl_internal.resource_cache, kl_internal.identifier_cache;
     end if;
-    return v_batches;
+    return v_batches + v_indexed;
 end;
 $$;
 
@@ -104,6 +110,7 @@ set search_path = pg_catalog, pg_temp
 as $$
     select pg_advisory_xact_lock(kl_internal.filler_key(p_state_id));
     delete from kl_internal.resource_cache as c where c.state_id = p_state_id;
+    delete from kl_internal.identifier_cache as i where i.state_id = p_state_id;
     select kl_internal.invalidate_states(array[p_state_id]);
 $$;
 
@@ -179,6 +186,7 @@ begin
         if v_ids is null then  -- concurrent writers add batches for their own objects
             delete from kl_internal.cache_backlog as b where b.state_id = p_state_id;
             delete from kl_internal.resource_cache as c where c.state_id = p_state_id;
+            delete from kl_internal.identifier_cache as i where i.state_id = p_state_id;
             perform kl_internal.invalidate_objects(p_state_id, array(
                 select o.id
                 from kl_internal.objects as o
@@ -189,16 +197,24 @@ begin
         foreach v_id in array v_ids loop  -- a generic plan for "= any" may scan the whole state
             delete from kl_internal.resource_cache as c
             where c.state_id = p_state_id and c.id = v_id;
+            continue when not found;
+            delete from kl_internal.identifier_cache as i
+            where i.state_id = p_state_id and i.id = v_id;
         end loop;
-        insert into kl_internal.resource_cache
-        select c.*
-        from unnest(v_ids) as i (id)
-        cross join lateral (
+        with cached as (
+            insert into kl_internal.resource_cache
             select c.*
-            from kl_internal.computed_resources as c
-            where c.state_id = p_state_id and c.id = i.id
-            offset 0  -- forces an index lookup, whatever the row estimates
-        ) as c;
+            from unnest(v_ids) as i (id)
+            cross join lateral (
+                select c.*
+                from kl_internal.computed_resources as c
+                where c.state_id = p_state_id and c.id = i.id
+                offset 0  -- forces an index lookup, whatever the row estimates
+            ) as c
+            returning id
+        )
+        insert into kl_internal.identifier_cache (state_id, id)
+        select p_state_id, c.id from cached as c;
     end loop;
     return v_batches;
 exception

@@ -17,7 +17,8 @@ where c.relnamespace = 'kl_internal'::regnamespace and c.relkind = 'r'
     and not starts_with(c.relname, 'env_')  -- see connect_databases
 order by c.relname <> 'states', c.relname <> 'state_versions', c.relname;
 
--- The COPY commands that read and write the rows of an environment.
+-- The COPY commands that read and write the rows of an environment. Caches are not copied, because
+-- other schemas apply there.
 create or replace function kl_internal.copy_commands(p_environment_id uuid)
 returns table (reads text, writes text)
 language sql stable
@@ -31,7 +32,7 @@ as $$
         ),
         format('copy kl_internal.%I (%s) from stdin (format binary)', t.name, t.columns)
     from kl_internal.state_tables as t
-    where t.name not in ('resource_cache', 'cache_backlog');  -- other schemas apply there
+    where t.name not in ('resource_cache', 'identifier_cache', 'cache_backlog');
 $$;
 
 create or replace function kl_internal.delete_states(p_environment_id uuid)

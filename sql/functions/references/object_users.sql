@@ -1,0 +1,122 @@
+create or replace function kl.object_users(
+    p_state      text,
+    p_addresses  text[] default null,
+    p_same_state boolean default false
+)
+returns table (used_address text, relation text, state_name text, address text, attribute text)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- also applies kl.local
+set jit = off
+as $$
+declare
+    v_local       constant text := current_setting('kl.local', true);
+    v_state_id    uuid;
+    v_identifiers text[];
+begin
+    perform kl_internal.skip_unreachable_databases();
+    select s.state_id into v_state_id
+    from kl.states as s
+    where s.state_name = kl.unqualified_name(p_state) and p_state in (s.state, s.short_name);
+    v_state_id := coalesce(v_state_id, kl.state_id(p_state));  -- raises the reason
+    v_identifiers := array(
+        select distinct i.identifier
+        from kl.resource_identifiers as i
+        where i.state_id = v_state_id and i.role <> 'mention'
+            and (p_addresses is null or i.address = any (p_addresses))
+    );
+    if v_identifiers <> '{}' then
+        return query
+        select l.used_address, l.relation, s.short_name, l.address, l.attribute
+        from kl_internal.object_links(v_identifiers) as l
+        join kl.states as s on s.state_id = l.state_id
+        where l.used_state_id = v_state_id and (p_same_state or l.state_id <> v_state_id)
+            and (p_addresses is null or l.used_address = any (p_addresses))
+        order by 1, 2, 3, 4, 5;
+    end if;
+    perform set_config('kl.local', coalesce(v_local, ''), true);
+end;
+$$;
+
+comment on function kl.object_users(text, text[], boolean) is
+'List the objects in other states that use or also manage some objects of a state.
+
+p_addresses: instance addresses; null for all. p_same_state: also list users in this state.
+relation: "uses" as in kl.resource_references, or "manages" as in kl.duplicate_resources, where
+attribute is null. state_name: the name for commands. kl.unsearched_states lists what is left out.
+Raises: KL001, KL101, KL102, KL201, KL206, KL310.';
+
+create or replace function kl.unsearched_states(p_state text)
+returns table (state_name text, reason text)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- also applies kl.local
+set jit = off
+as $$
+declare
+    v_local constant text := current_setting('kl.local', true);
+    v_mask  constant text := '(sensitive value)';
+begin
+    perform kl_internal.require_permission('state:view');
+    if kl_internal.skip_unreachable_databases() or exists (
+        select
+        from kl_internal.environments as e
+        where e.is_guest or e.database is not null and to_regclass(
+            format('kl_internal.%I', e.public_id || '_resource_identifiers')  -- connect_databases
+        ) is null
+    ) then
+        return query select null, 'in a database that cannot be reached';
+    end if;
+    if exists (
+        select
+        from kl_internal.states as s
+        where s.deleted_at is null and s.version_no > 0
+            and s.id not in (select v.id from kl_internal.visible_states as v)
+    ) or exists (
+        select
+        from kl_internal.placed_environments as e
+        where not kl_internal.may('state:view', e.id, '')
+    ) then
+        return query select null, 'not visible to this caller';
+    end if;
+    return query
+    select s.short_name, case when s.encrypted then 'encrypted' else 'masked' end
+    from kl.states as s
+    where s.encrypted or s.state_id in (
+        -- Terraform before 1.8 wrote the object, and no schema is cached: all strings are masked.
+        select r.state_id
+        from kl.resources as r
+        where r.resource_id = v_mask and not jsonb_path_exists(
+            r.attributes, 'strict $.** ? (@.type() == "string" && @ != "(sensitive value)")'
+        )
+    )
+    order by 1;
+    perform set_config('kl.local', coalesce(v_local, ''), true);
+end;
+$$;
+
+comment on function kl.unsearched_states(text) is
+'List the states in which kl.object_users cannot find the users of a state''s objects.
+
+reason: "encrypted"; "masked" (written before Terraform 1.8, and no provider schema is cached); or,
+in one row with a null state_name, "not visible to this caller" or "in a database that cannot be
+reached". The list can include p_state itself: then its own identifiers are unknown.
+Raises: KL101, KL102.';
+
+-- If another database is down, set kl.local for the transaction and return true.
+create or replace function kl_internal.skip_unreachable_databases()
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if exists (select from kl_internal.placed_environments as e) then
+        execute 'select from kl.states as s where s.state_name = ''''';
+    end if;
+    return false;
+exception
+    when connection_exception or fdw_error or operator_intervention then
+        perform set_config('kl.local', 'on', true);
+        return true;
+end;
+$$;

@@ -1,0 +1,188 @@
+create or replace view kl.resource_identifiers
+with (security_barrier)
+as
+select c.state_id, c.state_name, c.address, c.mode, c.type, i.identifier, i.attribute, i.role
+from kl_internal.cached_resources as c
+join kl_internal.identifier_cache as i on i.state_id = c.state_id and i.id = c.id
+where i.identifier is not null
+union all
+select
+    c.state_id, c.state_name, c.address, c.mode, c.type, f.identifier collate "C", f.attribute,
+    f.role
+from (
+    select c.state_id, c.state_name, c.address, c.mode, c.type, c.deposed, c.attributes
+    from kl_internal.cached_resources as c
+    join kl_internal.identifier_cache as i on i.state_id = c.state_id and i.id = c.id
+    where i.identifier is null
+    union all
+    select c.state_id, c.state_name, c.address, c.mode, c.type, c.deposed, c.attributes
+    from kl_internal.uncached_resources as c
+) as c
+cross join lateral kl_internal.find_identifiers(c.mode, c.type, c.deposed, c.attributes) as f;
+
+comment on view kl.resource_identifiers is
+'One row for each ID, ARN or resource path in the attributes of a resource, also of unmanaged ones.
+
+Masked values, deposed objects and terraform_remote_state are left out.';
+comment on column kl.resource_identifiers.identifier is
+'Indexed for equality. Azure IDs are in lower case, and Google links start at projects/.';
+comment on column kl.resource_identifiers.role is
+'own: it identifies this object. policy: this object is the one policy of the identified object.
+mention: any other occurrence.';
+
+-- The rows of one object. p_attributes must be masked.
+create or replace function kl_internal.find_identifiers(
+    p_mode       text,
+    p_type       text,
+    p_deposed    text,
+    p_attributes jsonb
+)
+returns table (identifier text, attribute text, role text)
+language plpgsql immutable parallel safe rows 3
+security definer  -- analysts call it through views, and may not call its helpers
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set jit = off
+as $$
+begin
+    if p_deposed is not null or p_type = 'terraform_remote_state' then
+        return;
+    end if;
+    return query
+    with recursive below (path, value) as (
+        select '', p_attributes - kl_internal.backward_attributes(p_type)
+        where jsonb_typeof(p_attributes) = 'object'
+        union all
+        select b.path || m.step, m.value
+        from below as b
+        cross join lateral (
+            select
+                case  -- as in kl_internal.changes_below
+                    when k.key !~ '^[A-Za-z_][A-Za-z0-9_-]*$' then '[' || to_json(k.key) || ']'
+                    when b.path = '' then k.key
+                    else '.' || k.key
+                end,
+                k.value
+            from jsonb_each(case jsonb_typeof(b.value) when 'object' then b.value end) as k
+            where k.value::text ~ '[-/:0-9]'
+            union all
+            select '[' || e.no - 1 || ']', e.value
+            from jsonb_array_elements(case jsonb_typeof(b.value) when 'array' then b.value end)
+                with ordinality as e (value, no)
+        ) as m (step, value)
+        where jsonb_typeof(b.value) <> 'string'
+    )
+    select distinct w.identifier, b.path, case
+        when p_mode = 'managed' and b.path in ('id', 'arn', 'self_link') and w.is_whole
+        then kl_internal.identifier_role(p_type, p_attributes, b.path, w.identifier)
+        else 'mention'
+    end
+    from below as b
+    cross join lateral kl_internal.identifiers_in(b.value #>> '{}') as w
+    where jsonb_typeof(b.value) = 'string';
+end;
+$$;
+
+-- The words of a string that are the same in no two accounts. is_whole: the string is nothing else.
+-- Inlined.
+create or replace function kl_internal.identifiers_in(p_text text)
+returns table (identifier text, is_whole boolean)
+language sql immutable parallel safe
+as $$
+    select n.identifier, n.is_all and m.word[1] = p_text and right(p_text, 1) <> '/'
+    from regexp_matches(
+        p_text collate "C",  -- a name can have spaces, if the ARN or Azure ID starts a string
+        '(?:^|")(?:arn:|/subscriptions/)[^"\\,|\n]+|[^][\s"''\\,|;=<>(){}]{10,}', 'g'
+    ) as m (word)
+    cross join lateral regexp_replace(
+        ltrim(m.word[1], '"'),
+        '^(?:https:)?//[\w.-]+\.googleapis\.com/(?:\w+/){0,2}(?=projects/)|[/:]\*?$', '', 'g'
+    ) as t (word)
+    cross join lateral (
+        values
+            (case when t.word ilike '/subscriptions/%' then lower(t.word) else t.word end, true),
+            (substring(t.word from '^(arn:[\w-]+:s3:::[^/]+)/'), false)  -- the bucket of a key
+    ) as n (identifier, is_all)
+    where octet_length(n.identifier) <= 2500 and n.identifier ~ '(?x) ^(?:
+        arn:[\w-]+:(?: [\w-]+:[\w-]*:(?!0{12})\d{12} | s3:: | route53:: ):.+
+        | /subscriptions/[0-9a-f-]{36}/.+
+        | projects/[^/]+/[^/]+/.+
+        | https?://[^/]+/(?!0{12})\d{12}/[^/]+  # an SQS queue
+        | https://[^/]+\.(?: azure\.net | windows\.net | googleapis\.com )/[^/]+(?:/.+)?
+        | [a-z]+(?:-[a-z]+)*-[0-9a-f]{17}
+        | (?: acl|ami|cgw|dopt|eipalloc|eni|fs|i|igw|pcx|rtb|sg|snap|subnet|vgw|vol|vpce?|vpn )
+            -[0-9a-f]{8}
+        | (?!0{8})[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}
+        | (?=.*\d)(?=.*[A-Z])[A-Z0-9]{13,32}  # Route 53, CloudFront
+    )$';
+$$;
+
+-- The role of the identifier in the attribute id, arn or self_link of a managed object.
+create or replace function kl_internal.identifier_role(
+    p_type       text,
+    p_attributes jsonb,
+    p_name       text,
+    p_identifier text
+)
+returns text
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+    v_value constant text := p_attributes ->> p_name;
+    -- The attributes in which providers repeat an object's own identifier.
+    v_aliases text[] := array[
+        'id', 'arn', 'self_link', 'url', 'allocation_id', 'object_id', 'resource_manager_id',
+        'versionless_id', 'result', nullif(substring(p_type from '[^_]*$'), 'resource') || '_id'
+    ];
+begin
+    if p_type !~ (case  -- elsewhere, such a string is a name that a person chose
+        when p_identifier ~ '^arn:' then '^aws'
+        when p_identifier ~ '^projects/' then '^google_'
+        when p_identifier ~ '^[A-Z0-9]+$|^[a-z-]+-(?:\w{8}|\w{17})$' then '^aws'
+        else ''
+    end) then
+        return 'mention';
+    elsif p_type ~ '^(?:aws|azurerm|google)_.*_policy$' and not p_attributes ? 'name' then
+        return case when p_name = 'id' and p_identifier ~ '[:/]' then 'policy' else 'mention' end;
+    elsif p_name = 'arn' and (p_type = 'aws_cloudwatch_event_target' or not exists (
+        select
+        from unnest('{id,name,identifier,key}'::text[]) as n (name)
+        where strpos(v_value, nullif(p_attributes ->> n.name, '')) > 0
+    )) then
+        return 'mention';  -- the ARN of another object
+    end if;
+    if starts_with(p_identifier, 'projects/') then
+        v_aliases := v_aliases || '{name}';
+    end if;
+    -- An ID that equals an argument was chosen by a person, or belongs to the object's parent.
+    return case
+        when exists (
+            select from jsonb_each_text(p_attributes - v_aliases) as a where a.value = v_value
+        ) then 'mention'
+        else 'own'
+    end;
+end;
+$$;
+
+-- The attributes in which a provider lists the users or the parts of an object. Inlined.
+create or replace function kl_internal.backward_attributes(p_type text)
+returns text[]
+language sql immutable parallel safe
+as $$
+    select case
+        when p_type in ('aws_vpc', 'aws_default_vpc') then '{default_network_acl_id,
+            default_route_table_id, default_security_group_id, main_route_table_id}'
+        when p_type in ('aws_lb_target_group', 'aws_alb_target_group') then '{load_balancer_arns}'
+        when p_type = 'aws_eip' then '{association_id}'
+        when p_type = 'aws_network_interface' then '{attachment}'
+        when p_type = 'aws_ec2_transit_gateway' then '{association_default_route_table_id,
+            propagation_default_route_table_id}'
+        when p_type = 'azurerm_network_interface' then '{virtual_machine_id}'
+        when p_type = 'azurerm_route_table' then '{subnets}'
+        when p_type = 'azurerm_virtual_network' then '{subnet}'
+        when p_type ~ '^google_compute_(?:address|disk|region_disk)$' then '{users}'
+        else '{}'
+    end::text[];
+$$;
