@@ -22,15 +22,16 @@ Sources = Callable[["DiscoveredRoot"], Iterable[tuple[StateRead, "DiscoveredRoot
 class DiscoveredRoot:
     """A directory with one state.
 
-    name: its path, with ":NAME" if it is declared. data: its TF_DATA_DIR, relative to it. flags:
-    its declared variables. backend: the arguments that it must be initialized with; `overrides` are
-    those that its backend block lacks. after: the paths that it is declared to follow.
-    error: why its files cannot be planned.
+    name: its path, with ":NAME" if it is declared. data: its TF_DATA_DIR, relative to it. sharing:
+    the addresses of the other roots with that directory. flags: its declared variables. backend:
+    the arguments that Terraform must use; `overrides` are those that its backend block lacks.
+    after: the paths that it is declared to follow. error: why its files cannot be planned.
     """
 
     name: str
     directory: Path
     data: str = ".terraform"
+    sharing: list[str | None] = field(default_factory=list, repr=False)
     flags: list[str] = field(default_factory=list)
     backend: dict[str, Any] = field(default_factory=dict, repr=False)
     overrides: dict[str, str] = field(default_factory=dict, repr=False)
@@ -43,6 +44,18 @@ class DiscoveredRoot:
     def url(self) -> str:
         """Return the root's backend address."""
         return str(self.backend["address"])
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """Return the variables that point Terraform at the root's state.
+
+        A shared data directory records no address, and each process gets its own. So no command
+        can reach the state of whichever root happened to run there last.
+        """
+        addresses = self.overrides if self.sharing else {}
+        return {"TF_DATA_DIR": self.data} | {
+            f"TF_HTTP_{k.upper()}": addresses[k] for k in addresses
+        }
 
     @cached_property
     def reads(self) -> list[StateRead]:
@@ -89,7 +102,11 @@ class DiscoveredRoot:
 
     def recorded_backend(self) -> dict[str, Any] | None:
         """Return the backend arguments that `init` recorded, if they are for the root's state."""
-        record = initialized_backend(self.directory, {"TF_DATA_DIR": self.data}) or {}
+        record = initialized_backend(self.directory, {"TF_DATA_DIR": self.data})
+        if record is None:
+            return None
+        if self.sharing:
+            return None if any(map(record.get, ADDRESS_ARGUMENTS)) else record
         for name in ADDRESS_ARGUMENTS:
             found = record.get(name)
             if found != self.backend.get(name, found) or (

@@ -1,5 +1,6 @@
 """Read .kl.toml. It comes with the repository, so it cannot name a secret or a database."""
 
+import posixpath
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -15,7 +16,8 @@ from pyengine.textfile import read_text
 
 PROJECT_FILE: Final = ".kl.toml"
 _SETTINGS: Final = ("state_url", "protocol", "always_plan", "assume_unchanged", "skip_unedited")
-_OF_ROOT: Final = ("directory", "name", "address", "var_files", "variables", "after")
+_OF_PATTERN: Final = ("directory", "var_files", "variables")
+_OF_ROOT: Final = (*_OF_PATTERN, "name", "address", "after", "data_dir")
 _EXAMPLES: Final = {
     "always_plan": 'types, such as ["helm_release"]',
     "assume_unchanged": 'data source types, such as ["aws_region"]',
@@ -30,6 +32,8 @@ class DeclaredRoot:
     """A [[root]] table.
 
     variables: as -var takes them. after: relative to the file. typed_variables: each as JSON.
+    pattern: `directory` as it is written, if it has a `*`. Such a table declares no root module,
+    but gives its variables to those that it matches.
     """
 
     file: Path
@@ -40,6 +44,20 @@ class DeclaredRoot:
     variables: Mapping[str, str]
     after: tuple[str, ...]
     typed_variables: Mapping[str, bytes] = field(default_factory=dict)
+    data_dir: str | None = None
+    pattern: str | None = None
+
+    def matches(self, directory: Path) -> bool:
+        """Return whether the table is a pattern for a directory. `**` is any number of levels."""
+        top = self.file.parent.resolve()
+        if self.pattern is None or not directory.is_relative_to(top):
+            return False
+        levels = (
+            "(?:[^/]+/)*" if level == "**" else re.escape(level).replace(r"\*", "[^/]*") + "/"
+            for level in self.pattern.split("/")
+        )
+        path = "".join(f"{level}/" for level in directory.relative_to(top).parts)
+        return re.fullmatch("".join(levels), path) is not None
 
 
 def find_project_file(cwd: Path) -> Path | None:
@@ -111,7 +129,7 @@ def _check_types(place: str, values: Mapping[str, Any], strings: Iterable[str]) 
 def _declared_root(path: Path, place: str, table: Mapping[str, Any]) -> DeclaredRoot:
     if unknown := table.keys() - _OF_ROOT:
         raise invalid(f"{place}: {min(unknown)!r} is not a key; use {', '.join(_OF_ROOT)}")
-    _check_types(place, table, ["directory", "name", "address"])
+    _check_types(place, table, ["directory", "name", "address", "data_dir"])
     for key in ("directory", "address"):
         if table.get(key) == "":  # the default could be another state
             raise invalid(f"{place}: {key} is empty")
@@ -139,7 +157,28 @@ def _declared_root(path: Path, place: str, table: Mapping[str, Any]) -> Declared
         {key: _as_argument(value) for key, value in variables.items()},
         tuple(table.get("after", ())),
         typed,
+        _data_dir(place, table["data_dir"]) if "data_dir" in table else None,
+        _pattern(path, place, table) if "*" in written else None,
     )
+
+
+def _data_dir(place: str, written: str) -> str:
+    path = posixpath.normpath(written)
+    if path.partition("/")[0] in ("", ".", "..") or "\\" in path or not path.isprintable():
+        raise invalid(f'{place}: data_dir must be below the root module, such as ".terraform"')
+    return path
+
+
+def _pattern(path: Path, place: str, table: Mapping[str, Any]) -> str:
+    pattern = posixpath.normpath(str(table["directory"]))
+    if own := table.keys() - _OF_PATTERN:
+        raise invalid(f"{place}: {min(own)} is for one root module, but {pattern} is a pattern")
+    if pattern.startswith(("/", "../")) or re.search(r"[^/]\*\*|\*\*[^/]", pattern):
+        raise invalid(f"{place}: write a pattern like apps/* or apps/**, relative to this file")
+    # After a typo, root modules would be planned with the defaults of their variables.
+    if not any(found.is_dir() for found in path.parent.glob(re.sub(r"[?[]", r"[\g<0>]", pattern))):
+        raise invalid(f"{place}: {pattern} matches no directory")
+    return pattern
 
 
 def _as_argument(value: object) -> str:

@@ -58,7 +58,8 @@ def discover(top: Path, flags: Sequence[str], scratch: Path) -> Discovery:
         found.uncovered[os.path.relpath(error.filename, top)] = "the directory cannot be listed"
 
     directories = dict(configuration_directories(top, name_unlisted))
-    declared = _declarations(top, directories)
+    every_table = _read_tables(top, directories)
+    declared = _by_directory(top, every_table)
     shared: Directories = {}
     for directory in sorted(directories.keys() | declared.keys()):
         name, names = directory.relative_to(top).as_posix(), directories.get(directory, [])
@@ -69,10 +70,11 @@ def discover(top: Path, flags: Sequence[str], scratch: Path) -> Discovery:
         if not tables and "terragrunt.hcl" in names:
             found.uncovered[name] = "a Terragrunt unit"
         elif tables or _BACKEND.search(text):
+            patterns = [table for table in every_table if table.matches(directory)]
             for table in list[DeclaredRoot | None](tables) or [None]:
-                root = _new_root(name, directory, table, is_alone=len(tables) < 2)
+                root = _new_root(name, directory, table, tables)
                 try:
-                    found.roots.append(_read_backend(root, table, flags, shared, scratch))
+                    found.roots.append(_read_backend(root, table, patterns, flags, shared, scratch))
                 except _NotCoveredError as reason:
                     found.uncovered[name] = str(reason)
         elif text and (_PROVIDER.search(text) or "modules" not in name.split("/")):
@@ -92,7 +94,7 @@ def _refuse_shared_data(roots: Sequence[DiscoveredRoot]) -> list[DiscoveredRoot]
     errors = {}
     for root in roots:
         other = first.setdefault(os.path.realpath(root.directory / root.data), root)
-        if other is not root:
+        if (other.directory, other.data) != (root.directory, root.data):
             for one, two in ((root, other), (other, root)):
                 errors[one] = (
                     f"it shares its data directory {one.data} with {two.name}; remove the link"
@@ -100,17 +102,19 @@ def _refuse_shared_data(roots: Sequence[DiscoveredRoot]) -> list[DiscoveredRoot]
     return [replace(root, error=errors.get(root, root.error)) for root in roots]
 
 
-def _declarations(
-    top: Path, directories: Mapping[Path, list[str]]
-) -> dict[Path, list[DeclaredRoot]]:
-    """Return the [[root]] tables for the directories below `top`, also from files above it."""
+def _read_tables(top: Path, directories: Mapping[Path, list[str]]) -> list[DeclaredRoot]:
+    """Return the [[root]] tables of the files above and below `top`, outer files first."""
     repository = repository_of(top)
     above = [path for path in top.parents if not repository or path.is_relative_to(repository)]
-    places = [path for path in above if (path / PROJECT_FILE).is_file()]
+    places = [path for path in reversed(above) if (path / PROJECT_FILE).is_file()]
     places += [path for path, names in directories.items() if PROJECT_FILE in names]
+    return [table for place in places for table in read_declared_roots(place / PROJECT_FILE)]
+
+
+def _by_directory(top: Path, every_table: Sequence[DeclaredRoot]) -> dict[Path, list[DeclaredRoot]]:
     found = defaultdict(list)
-    for table in (each for place in places for each in read_declared_roots(place / PROJECT_FILE)):
-        if table.directory.is_relative_to(top):
+    for table in every_table:
+        if not table.pattern and table.directory.is_relative_to(top):
             found[table.directory].append(table)
     for directory, tables in found.items():
         # Their data directories must differ on any file system.
@@ -129,15 +133,21 @@ def _configuration_text(directory: Path) -> bytes:
 
 
 def _new_root(
-    name: str, directory: Path, table: DeclaredRoot | None, *, is_alone: bool
+    name: str, directory: Path, table: DeclaredRoot | None, tables: Sequence[DeclaredRoot]
 ) -> DiscoveredRoot:
     if table is None:
         return DiscoveredRoot(name, directory)
+
+    def data_of(each: DeclaredRoot) -> str:
+        # path.module of a downloaded module begins with it, so one state keeps the usual one.
+        default = ".terraform" if len(tables) == 1 else f".terraform/kl/roots/{each.name}"
+        return each.data_dir or default
+
     return DiscoveredRoot(
         f"{name}:{table.name}" if table.name else name,
         directory,
-        # path.module of a downloaded module begins with it, so one state keeps the usual one.
-        ".terraform" if is_alone else f".terraform/kl/roots/{table.name}",
+        data_of(table),
+        [each.address for each in tables if each is not table and data_of(each) == data_of(table)],
         after=[Path(os.path.normpath(table.file.parent / other)) for other in table.after],
     )
 
@@ -145,14 +155,15 @@ def _new_root(
 def _read_backend(
     root: DiscoveredRoot,
     table: DeclaredRoot | None,
+    patterns: Sequence[DeclaredRoot],
     flags: Sequence[str],
     shared: Directories,
     scratch: Path,
 ) -> DiscoveredRoot:
     """Return the root with its address, or with an error. Raises _NotCoveredError."""
     try:
-        if table:
-            root = replace(root, flags=_variable_flags(table, shared, scratch))
+        for each in filter(None, (*patterns, table)):
+            root.flags.extend(_variable_flags(each, root.directory, shared, scratch))
         checkout = Checkout(root.directory, [*root.flags, *flags], shared)
         kind, written = checkout.backend() or (None, {})
     except OSError as exc:
@@ -171,17 +182,28 @@ def _read_backend(
     url = written.get("address")
     if not table and isinstance(url, str) and url and "/v1/states/" not in url:
         raise _NotCoveredError("an http backend that is not Kilolock")
+    if root.sharing and any(name in written for name in ADDRESS_ARGUMENTS):
+        return replace(
+            root,
+            error=f"several [[root]] tables share the data_dir {root.data}, so each needs an"
+            " address, and the backend block must have no addresses",
+        )
     return _with_addresses(root, written, table.address if table else None)
 
 
-def _variable_flags(table: DeclaredRoot, shared: Directories, scratch: Path) -> list[str]:
+def _variable_flags(
+    table: DeclaredRoot, directory: Path, shared: Directories, scratch: Path
+) -> list[str]:
     """Return the flags that give Terraform a table's variables with their TOML types.
 
     -var suits a string, and parses it if the variable has a collection type. It also makes
     Terraform refuse a variable that is not declared. Every other value needs a file.
     """
-    flags, typed = [f"-var-file={file}" for file in table.var_files], {}
-    declared = Checkout(table.directory, (), shared).module("")
+    flags, typed = [], {}
+    for path in table.var_files:
+        from_file = os.path.relpath(table.file.parent / path.lstrip("/"), directory)
+        flags.append(f"-var-file={from_file if table.pattern and path[0] == '/' else path}")
+    declared = Checkout(directory, (), shared).module("")
     for name, value in table.typed_variables.items():
         is_string = value.startswith(b'"')
         kind = arguments(declared, f"var.{name}").get("type", "").strip('"() ')

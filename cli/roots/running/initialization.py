@@ -1,11 +1,11 @@
 """Run `init` in a root module if it needs one."""
 
+import fcntl
 import hashlib
 import os
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final
 
 from cli.configuration.checkout import Checkout
 from cli.configuration.variables import Variables
@@ -19,8 +19,6 @@ from pyengine.backend_block import initialized_backend
 from pyengine.errors import KilolockError
 from pyengine.provider.lockfile import LOCK_FILE
 
-_STAMP: Final = "kl/initialized"  # in the data directory
-
 
 def initialize(
     root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str], *, exists: bool
@@ -29,21 +27,74 @@ def initialize(
 
     flags: -var, -var-file and -no-color. exists: the server has that state.
     """
-    stamp, is_own = binary.data / _STAMP, root.recorded_backend() is not None
-    is_current = is_own and _read(stamp) == _describe(root, binary, flags)
-    if is_current and not terraform_flags.init_upgrades():
-        return
-    if not is_own and not exists and _has_other_state(root, binary):
+    if (os.environ.get("TF_WORKSPACE") or "default") != "default":
+        raise KilolockError(
+            "invalid_configuration",
+            "the http backend has no workspaces; unset TF_WORKSPACE, and select root modules with"
+            " -only",
+        )
+    _leave_other_state(root, binary, exists=exists)
+    lock = _UsageLock(root)
+    lock.take(fcntl.LOCK_SH)
+    is_current = _read(_stamp(root)) == _describe(root, binary, flags)
+    if not is_current or root.recorded_backend() is None or terraform_flags.init_upgrades():
+        lock.take(fcntl.LOCK_EX)
+        _initialize(root, binary, flags)
+        lock.take(fcntl.LOCK_SH)
+
+
+def forget(root: DiscoveredRoot) -> None:
+    """Run `init` again next time, since that may fix the failure."""
+    _stamp(root).unlink(missing_ok=True)
+
+
+class _UsageLock:
+    """Keeps `init` out of a shared data directory until the processes that use it have ended."""
+
+    def __init__(self, root: DiscoveredRoot) -> None:
+        self._name, self._descriptor = root.data, None
+        if root.sharing:
+            _stamp(root).parent.mkdir(parents=True, exist_ok=True)
+            self._descriptor = os.open(_stamp(root).parent, os.O_RDONLY)
+
+    def take(self, mode: int) -> None:
+        if self._descriptor is not None:
+            try:
+                fcntl.flock(self._descriptor, mode | fcntl.LOCK_NB)
+            except BlockingIOError:
+                print_notice(f"waiting for another kl process that uses {self._name}")
+                fcntl.flock(self._descriptor, mode)
+
+
+def _leave_other_state(root: DiscoveredRoot, binary: TerraformBinary, *, exists: bool) -> None:
+    """Deselect the earlier backend's workspace. Raises if its state may not be migrated yet."""
+    selection = binary.data / "environment"
+    workspace = os.fsdecode(_read(selection) or b"").strip() or "default"
+    if not exists and (workspace != "default" or _has_other_backend(root, binary)):
         raise KilolockError(
             "invalid_configuration",
             f"{root.data} is initialized for another backend, and the state {root.address} does not"
             f" exist yet; migrate the state (from S3 or a directory: kl migrate from), or remove"
             f" {root.data} to start with an empty state",
         )
+    if workspace != "default":
+        print_notice(f"deselecting the workspace {workspace}, since the http backend has none")
+        selection.unlink(missing_ok=True)
+
+
+def _has_other_backend(root: DiscoveredRoot, binary: TerraformBinary) -> bool:
+    if root.recorded_backend() is not None or not (binary.data / RECORD).exists():
+        return False
+    record = initialized_backend(root.directory, {"TF_DATA_DIR": root.data}) or {}
+    return record.get("address") not in (root.url, *filter(None, root.sharing))
+
+
+def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str]) -> None:
     print_notice(f"running {binary.name} init")
     forget(root)  # a failed init may leave anything behind
     had_lock_file = (root.directory / LOCK_FILE).exists()
-    anew = ["-reconfigure", *(f"-backend-config={k}={v}" for k, v in root.overrides.items())]
+    is_own, recorded = root.recorded_backend() is not None, {} if root.sharing else root.overrides
+    anew = ["-reconfigure", *(f"-backend-config={k}={v}" for k, v in recorded.items())]
     with plugin_cache(_checkout(root), binary) as variables:
         # Without -reconfigure, credentials from an earlier -backend-config stay.
         code, output = _run(binary, [*flags, *([] if is_own else anew)], variables)
@@ -63,18 +114,13 @@ def initialize(
             f"init created {LOCK_FILE}, perhaps only for this platform; before you commit it, run:"
             f" {binary.name} providers lock"
         )
-    stamp.parent.mkdir(parents=True, exist_ok=True)
-    stamp.write_bytes(_describe(root, binary, flags))
+    _stamp(root).write_bytes(_describe(root, binary, flags))
 
 
-def forget(root: DiscoveredRoot) -> None:
-    """Run `init` again next time, since that may fix the failure."""
-    (root.directory / root.data / _STAMP).unlink(missing_ok=True)
-
-
-def _has_other_state(root: DiscoveredRoot, binary: TerraformBinary) -> bool:
-    record = initialized_backend(root.directory, {"TF_DATA_DIR": root.data}) or {}
-    return (binary.data / RECORD).exists() and record.get("address") != root.url
+def _stamp(root: DiscoveredRoot) -> Path:
+    """Return the file that describes the root's last `init`."""
+    suffix = f"-{root.name.rpartition(':')[2]}" if root.sharing else ""
+    return root.directory / root.data / "kl" / f"initialized{suffix}"
 
 
 def _run(

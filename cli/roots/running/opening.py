@@ -1,6 +1,7 @@
 """Let a process work in one root module, as if the user had started `kl` there."""
 
 import os
+import shlex
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -36,11 +37,12 @@ class _Module(RootModule):
         self, binary: TerraformBinary, settings: Settings, root: DiscoveredRoot, shell: Path
     ) -> None:
         super().__init__(binary, settings)
-        self._data, self._shell = root.data, shell
+        self._root, self._shell = root, shell
 
     def command(self, *args: str) -> str:
-        data = "" if self._data == ".terraform" else f"TF_DATA_DIR={self._data} "
-        return data + kl_command_in(self.directory, self._shell, *args)
+        variables = self._root.environment.items()
+        prefix = "".join(f"{k}={shlex.quote(v)} " for k, v in variables if v != ".terraform")
+        return prefix + kl_command_in(self.directory, self._shell, *args)
 
 
 def open_root(root: DiscoveredRoot, repository: Repository, flags: Sequence[str]) -> RootModule:
@@ -48,7 +50,7 @@ def open_root(root: DiscoveredRoot, repository: Repository, flags: Sequence[str]
     settings = repository.servers.settings(root)
     binary = find_binary(root.directory, root.directory, settings)  # the same as in the survey
     os.chdir(root.directory)
-    os.environ["TF_DATA_DIR"] = root.data
+    os.environ.update(root.environment)
     if settings.token_withheld:
         os.environ.pop("KL_TOKEN", None)
     for_init = [flag for flag in flags if flag.startswith(("-var", "-no-color"))]

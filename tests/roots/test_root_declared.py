@@ -1,0 +1,137 @@
+"""[[root]] tables: a shared data directory, and patterns."""
+
+import json
+import subprocess
+
+import pytest
+
+from cli.roots.finding.discovery import discover
+from pyengine.errors import KilolockError
+
+EMPTY = 'terraform {\n  backend "http" {}\n}\n'
+OWN = 'terraform {\n  backend "http" { address = "http://127.0.0.1:1/v1/states/a" }\n}\n'
+
+
+def declare(repository, *names, keys='data_dir = ".terraform"', text=""):
+    repository.write(
+        "app/main.tf",
+        f'{EMPTY}variable "env" {{ default = "none" }}\nR "a" {{ input = var.env }}\n'
+        f'output "env" {{ value = var.env }}\n{text}',
+    )
+    tables = (
+        f'[[root]]\ndirectory = "app"\nname = "{name}"\naddress = "STATES/{name}"\n'
+        f'variables = {{ env = "{name}" }}\n{keys}\n'
+        for name in names
+    )
+    repository.write(".kl.toml", "".join(tables))
+
+
+def outputs(repository, name):
+    return json.loads(repository.kl(f"output -json -state-url {repository.address(name)}").out)
+
+
+def found_in(top, files):
+    for name, text in ({".git/HEAD": ""} | files).items():
+        (top / name).parent.mkdir(parents=True, exist_ok=True)
+        (top / name).write_text(text)
+    return {root.name: root for root in discover(top, (), top / ".git").roots}
+
+
+@pytest.mark.slow
+@pytest.mark.opentofu
+def test_roots_share_a_data_directory_that_belongs_to_none(repository, tmp_path):
+    module = tmp_path / "module"
+    module.mkdir()
+    (module / "main.tf").write_text('output "path" { value = path.module }')
+    git = ["git", "-C", module, "-c", "user.name=a", "-c", "user.email=a@example.com"]
+    for words in (["init"], ["add", "."], ["commit", "-m", "a"], ["tag", "v1.0.0"]):
+        subprocess.run([*git, *words], check=True, capture_output=True)
+    call = f'module "m" {{ source = "git::file://{module}?ref=v1.0.0" }}\n'
+    declare(repository, "dev", "prod", text=call + 'output "path" { value = module.m.path }')
+    repository.apply()
+    for name in ("dev", "prod"):
+        found = {key: each["value"] for key, each in outputs(repository, name).items()}
+        assert found == {"env": name, "path": ".terraform/modules/m"}
+    assert "init" not in repository.kl("plan -recursive -detailed-exitcode").runs["app"]
+    plain = repository.terraform.attempt(f"-chdir={repository.top}/app", "plan")
+    assert plain.exit_code == 1
+    assert "address" in plain.err
+
+
+@pytest.mark.slow
+def test_a_second_table_takes_the_address_out_of_the_data_directory(repository):
+    declare(repository, "prod")
+    repository.apply()
+    declare(repository, "dev", "prod")
+    repository.settle()
+    assert [outputs(repository, name)["env"]["value"] for name in ("dev", "prod")] == [
+        "dev",
+        "prod",
+    ]
+    assert repository.plan().planned == set()
+
+
+@pytest.mark.slow
+def test_a_selected_workspace(repository):
+    declare(repository, "prod")
+    selection = repository.top / "app/.terraform/environment"
+    selection.parent.mkdir()
+    selection.write_text("prod")
+    assert "does not exist yet; migrate the state" in repository.plan(code=1).out
+    selection.unlink()
+    assert "unset TF_WORKSPACE" in repository.plan(code=1, TF_WORKSPACE="prod").out
+    repository.apply()
+    selection.write_text("prod")
+    assert "deselecting the workspace prod" in repository.kl("plan -recursive").out
+
+
+def test_a_shared_data_directory_needs_a_block_without_addresses(tmp_path):
+    tables = (f'[[root]]\nname = "{name}"\ndata_dir = "./.terraform/"\n' for name in "ab")
+    roots = found_in(tmp_path, {"main.tf": OWN, ".kl.toml": "".join(tables)})
+    assert "share the data_dir .terraform" in roots[".:a"].error
+
+
+@pytest.mark.parametrize(
+    ("pattern", "names"),
+    [
+        ("a/**", {"a", "a/x", "a/y/z"}),
+        ("a/*", {"a/x"}),
+        ("**/x", {"a/x", "ab/x"}),
+        ("./a*/x/", {"a/x", "ab/x"}),
+    ],
+)
+def test_a_pattern_gives_its_files_to_the_roots_that_it_matches(tmp_path, pattern, names):
+    files = {f"{name}/main.tf": OWN for name in ("a", "a/x", "a/y/z", "ab/x")}
+    files[".kl.toml"] = f'[[root]]\ndirectory = "{pattern}"\nvar_files = ["own.tfvars"]'
+    roots = found_in(tmp_path, files | {"a/modules/m/main.tf": ""})
+    assert len(roots) == 4
+    assert {name for name, root in roots.items() if root.flags == ["-var-file=own.tfvars"]} == names
+
+
+def test_the_variables_of_a_table_win_over_those_of_patterns(tmp_path):
+    files = {
+        "a/x/main.tf": OWN,
+        ".kl.toml": '[[root]]\ndirectory = "a/x"\nvar_files = ["own"]\n'
+        '[[root]]\ndirectory = "**"\nvar_files = ["/outer"]',
+        "a/.kl.toml": '[[root]]\ndirectory = "*"\nvar_files = ["/inner"]',
+    }
+    expected = ["-var-file=../../outer", "-var-file=../inner", "-var-file=own"]
+    assert found_in(tmp_path, files)["a/x"].flags == expected
+    assert discover(tmp_path / "a/x", (), tmp_path).roots[0].flags == expected
+
+
+@pytest.mark.parametrize(
+    ("keys", "message"),
+    [
+        ('data_dir = ""', "data_dir must be below"),
+        ('data_dir = "a/../../b"', "data_dir must be below"),
+        ('data_dir = "/tmp"', "data_dir must be below"),
+        ("data_dir = 1", "data_dir must be a string"),
+        ('directory = "*"\nname = "a"', "name is for one root module"),
+        ('directory = "a**"', "write a pattern like"),
+        ('directory = "typo/**"', "matches no directory"),
+    ],
+)
+def test_invalid_tables(tmp_path, keys, message):
+    with pytest.raises(KilolockError, match=message):
+        found_in(tmp_path, {"a/main.tf": OWN, ".kl.toml": f"[[root]]\n{keys}"})
