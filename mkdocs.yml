@@ -9,6 +9,8 @@ use_directory_urls: false
 exclude_docs: |
   theme/
   generators/
+# Only an error message and upgrade.md lead here.
+not_in_nav: upgrade-format-1.md
 strict: true
 validation:
   omitted_files: warn

@@ -86,19 +86,13 @@ def test_protocol(reader: Reader, server: Server) -> None:
 @pytest.mark.slow
 def test_command_line(reader: Reader, server: Server) -> None:
     sample.add_prod(server)
-    before = {
-        "plan-and-apply-a-scope": lambda: _enter_folder(reader, "part"),
-        "history-and-diffs": lambda: reader.run(f"export KL_STATE_URL={server.url}/v1/states/prod"),
-        "release-a-lock": lambda: server.backend("prod").lock(LOCK),
-    }
-    reader.read("docs/cli.md", before)
+    reader.read("docs/cli.md", {"release-a-lock": lambda: server.backend("prod").lock(LOCK)})
 
 
 @pytest.mark.slow
-def test_backend(reader: Reader, server: Server) -> None:
+def test_backend(reader: Reader) -> None:
     before = {
         "authentication": lambda: _enter_folder(reader, "prod", "apply -auto-approve"),
-        "locking": lambda: server.backend("prod").lock(LOCK),
         "troubleshooting": lambda: reader.run("terraform state pull >errored.tfstate"),
     }
     reader.read("docs/http-backend.md", before)
@@ -118,12 +112,6 @@ def test_opentofu(reader: Reader, server: Server) -> None:
 def test_scoped_plans(reader: Reader) -> None:
     _enter_big_folder(reader)
     reader.read("docs/scoped-plans.md", {"choose-a-scope": lambda: _enter_folder(reader, "prod")})
-
-
-@pytest.mark.slow
-def test_changed_plans(reader: Reader) -> None:
-    _enter_big_folder(reader)
-    reader.read("docs/changed-plans.md")
 
 
 @pytest.mark.slow
@@ -227,13 +215,6 @@ def test_scaling(reader: Reader, server: Server, newest_cluster: Cluster) -> Non
 
 
 @pytest.mark.slow
-def test_configuration(reader: Reader, server: Server) -> None:
-    sample.add_prod(server)
-    reader.run("unset KL_STATE_URL")
-    reader.read("docs/configuration.md")
-
-
-@pytest.mark.slow
 def test_security(reader: Reader, server: Server) -> None:
     sample.add_prod(server)
     _expect_a_public_server(reader)
@@ -257,15 +238,8 @@ def test_oidc(reader: Reader, server: Server) -> None:
 @pytest.mark.slow
 @pytest.mark.skipif("terraform" not in programs(), reason="terraform is not on PATH")
 def test_readme(reader: Reader, server: Server) -> None:
-    sample.add_prod(server)
-    _enter_big_folder(reader)
     reader.run(f"cd {with_a_replaced_network(reader.home, server.url, 'live').top}")
-    before = {
-        "move-a-repository-in": lambda: reader.run(f"cd {ROOT}; export KL_DATA_DIR=~/data"),
-        "large-states": lambda: reader.run("cd ~/big"),
-        "sql-and-history": lambda: reader.run(f"cd {ROOT}"),
-    }
-    reader.read("README.md", before)
+    reader.read("README.md")
 
 
 @pytest.mark.slow

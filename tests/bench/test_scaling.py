@@ -1,6 +1,6 @@
 """How much processor time a request costs the server and each database.
 
-It writes the table of docs/scaling.md.
+It writes a table of docs/performance.md.
 """
 
 from collections.abc import Callable, Iterator

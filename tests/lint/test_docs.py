@@ -50,12 +50,19 @@ def test_every_table_column_has_a_header(name):
 
 
 def test_the_table_in_the_readme_lists_every_page() -> None:
-    """The site's navigation is this table, after the start page and the tutorial."""
+    """The site's navigation is this table, after the start page."""
     readme = PAGES["README.md"].read_text(encoding="utf-8")
     section = readme.partition("\n## Documentation\n")[2].partition("\n## ")[0]
     table = "".join(re.findall(r"(?m)^\|.*", section))
-    listed = {"docs/README.md", "docs/tutorial.md", *re.findall(r"\]\(([^)#]+)", table)}
-    assert [name for name in PAGES if name.startswith("docs/") and name not in listed] == []
+    listed = re.findall(r"\]\(([^)#]+)", table)
+    unlisted = [name for name in PAGES if name.startswith("docs/") and name not in listed]
+    assert unlisted == ["docs/README.md", "docs/upgrade-format-1.md"]
+
+
+@pytest.mark.parametrize("name", ["README.md", "docs/tutorial.md", "docs/ci.md"])
+def test_a_newcomer_needs_no_internal_terms(name: str) -> None:
+    text = PAGES[name].read_text(encoding="utf-8").partition("\n## Documentation\n")[0]
+    assert not re.findall(r"(?i)\b(?:lane|receipt|slice)s?\b", text)
 
 
 def test_the_configuration_page_lists_exactly_the_variables_in_use():

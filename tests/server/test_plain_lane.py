@@ -1,4 +1,4 @@
-"""What an unmodified Terraform meets: locks, retries, serials. See docs/http-backend.md."""
+"""What an unmodified Terraform meets: locks, retries, serials. See docs/protocol.md."""
 
 from datetime import UTC, datetime, timedelta
 
