@@ -52,6 +52,7 @@ def apply_request(
         end_unapplied("failed", planned.objection)
         raise KilolockError("invalid_request", planned.objection)
     if not last.needs_apply:
+        _settle_moves(root, planned)
         return end_unapplied("committed", None), planned
     if root.binary.interrupts:  # Terraform has finished the plan regardless
         end_unapplied("aborted", "the plan was interrupted")
@@ -61,4 +62,17 @@ def apply_request(
     if not approve(planned):
         print_notice("nothing was applied")
         return end_unapplied("aborted", "the plan was not approved"), planned
+    _settle_moves(root, planned)
     return apply_plan(root, last.run, last.run.plan, manifest, request.flags), planned
+
+
+def _settle_moves(root: RootModule, planned: Planned) -> None:
+    """Only an apply proves that blocks have moved. A plan may be for an unmerged branch."""
+    if addresses := [move.address for move in set(planned.moves) - set(planned.links)]:
+        with suppress(KilolockError):  # they stay pending, which is safe
+            root.state.call(
+                "settle_moves",
+                addresses=addresses,
+                version_no=planned.version_no,
+                slice=root.state.slice_name,
+            )

@@ -27,13 +27,18 @@ from cli.commands.terraform_options import (
 )
 from cli.configuration.expressions import CONFIGURATION
 from cli.options import TEXT, Command, format_of, shared_options
-from cli.output import kl_command, print_json
+from cli.output import kl_command, print_json, print_notice
 from cli.planning.entry import Planned
+from cli.planning.links import OVERRIDE, find_links, has_links, read_moves, warnings
 from cli.planning.planner import Planner
 from cli.planning.request import Request
+from cli.planning.root_module import RootModule
 from cli.planning.rounds import NATIVE
+from cli.planning.state_reads import read_plan_file
 from cli.terraform import flags
 from pyengine.errors import KilolockError
+
+_STOPPED: Final = f"an apply without a prompt stops at this warning; to continue, add {OVERRIDE}"
 
 
 @click.command(cls=TerraformCommand)
@@ -44,6 +49,11 @@ from pyengine.errors import KilolockError
 @summary_option
 @click.option(
     "-plan-spec", metavar="PLANFILE", help="Apply this saved plan, like the argument PLANFILE."
+)
+@click.option(
+    OVERRIDE,
+    is_flag=True,
+    help="Without a prompt, also destroy objects that another state manages, or undo a state mv.",
 )
 @click.option("-auto-approve", is_flag=True, help="Skip the confirmation prompt.")
 @terraform_flags
@@ -56,6 +66,7 @@ def apply(
     summary: str | None,
     *,
     auto_approve: bool,
+    ignore_other_states: bool,
     **scope: Any,  # noqa: ANN401 - those of scope_options
 ) -> int:
     """Apply the changes of a root module, of a scope of it, or of a whole repository.
@@ -90,18 +101,40 @@ def apply(
             raise click.UsageError(
                 "a saved plan cannot be combined with a scope or another plan", ctx
             )
-        return _apply_saved(ctx, plans[0])
-    request = request_of(ctx, names, scope, will_apply=True)
+        return _apply_saved(ctx, plans[0], is_forced=ignore_other_states)
+    request = request_of(ctx, names, scope, will_apply=True) or _guarded_request(ctx)
     if request is None:
         return run_plain(ctx, "apply", *["-auto-approve"] * auto_approve)
     auto_approve = auto_approve or flags.is_on(request.flags, "-auto-approve")
     if flags.is_on(request.flags, "-json") and not auto_approve:
         raise click.UsageError("-json needs -auto-approve or a saved plan", ctx)
-    return _apply_scope(ctx, request, auto_approve=auto_approve)
+    return _apply_scope(ctx, request, auto_approve=auto_approve, is_forced=ignore_other_states)
 
 
-def _apply_scope(ctx: click.Context, request: Request, *, auto_approve: bool) -> int:
+def _guarded_request(ctx: click.Context) -> Request | None:
+    """If a whole apply could affect other states, kl must see its plan first."""
+    root = _kilolock_module(ctx)
+    given = [*flags.from_environment("apply"), *flags_of(ctx)]
+    if root is None or flags.is_on(given, "-refresh-only") or not has_links(root.state):
+        return None
+    print_notice("other states use or share objects of this state, so kl checks the plan first")
+    return Request("apply", given, changed=True, allow_removed=True, will_apply=True, full=True)
+
+
+def _kilolock_module(ctx: click.Context) -> RootModule | None:
+    try:
+        return root_module_of(ctx)
+    except (KilolockError, OSError, ValueError):  # another backend, or init has not run
+        return None
+
+
+def _apply_scope(
+    ctx: click.Context, request: Request, *, auto_approve: bool, is_forced: bool
+) -> int:
     def approve(planned: Planned) -> bool:
+        if auto_approve and not is_forced and any(link.stops_apply for link in planned.links):
+            print_notice(_STOPPED)
+            return False
         return auto_approve or not planned.last.has_changes or _is_approved()
 
     root = root_module_of(ctx)
@@ -119,7 +152,7 @@ def _is_approved() -> bool:
         return False
 
 
-def _apply_saved(ctx: click.Context, name: str) -> int:
+def _apply_saved(ctx: click.Context, name: str, *, is_forced: bool) -> int:
     refuse_other_state(ctx)
     if name.endswith(CONFIGURATION):
         raise click.UsageError(f"to apply a file, add -f: {kl_command('apply', '-f', name)}", ctx)
@@ -130,11 +163,26 @@ def _apply_saved(ctx: click.Context, name: str) -> int:
         raise click.UsageError(f"to apply a review file, add -recursive: {command}", ctx)
     manifest = saved_plan.read_manifest(Path(name))
     if manifest is None:
+        if root := _kilolock_module(ctx):
+            _check_saved(ctx, root, name, is_forced=is_forced)
         return run_plain(ctx, "apply", name)
     root = root_module_of(ctx)
     if (reason := Planner(root).fallback) and manifest.lane == NATIVE:
         raise KilolockError("invalid_request", f"{name} is a scoped plan, but {reason}; plan again")
+    if manifest.state in (None, root.state.name):  # any other plan is refused below
+        _check_saved(ctx, root, name, is_forced=is_forced)
     return apply_saved(root, name, manifest, flags.collect("apply", flags_of(ctx)))
+
+
+def _check_saved(ctx: click.Context, root: RootModule, name: str, *, is_forced: bool) -> None:
+    """Another state may have imported an object since the plan was saved."""
+    given = [*flags.from_environment("apply"), *flags_of(ctx)]
+    plan = read_plan_file(root, root.directory / name, given)
+    links = find_links(root.state, plan, read_moves(root.state))
+    for warning in warnings(links):
+        print_notice(warning)
+    if not is_forced and any(link.stops_apply for link in links):
+        raise KilolockError("changed_meanwhile", _STOPPED)
 
 
 @click.command(cls=Command)

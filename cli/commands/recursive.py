@@ -151,11 +151,13 @@ def run_recursive(
         allow_removed=bool(scope["allow_removed"] or not changed or review or out),
         will_apply=command == "apply",
         full=not changed,
+        is_recursive=True,
     )
     options = RunOptions(
         verify=verify,
         confirm=None if review or terraform_flags.is_on(flags, "-auto-approve") else approve,
         accept_deletions="accept_deletions" in given,
+        ignore_other_states=bool(ctx.params.get("ignore_other_states")),
         review=review,
         out=Path(out) if out else None,
         plan_json=Path(given["plan_json"]).absolute() if "plan_json" in given else None,
@@ -209,7 +211,8 @@ def _print_list(
 
 def _command_with(ctx: click.Context, review_file: str | None, selection: list[str]) -> str:
     """Return this command for other roots. The values of variables may be secret."""
-    switches = [name for name in ("changed", "allow_removed", "auto_approve") if ctx.params[name]]
+    names = ("changed", "allow_removed", "auto_approve", "ignore_other_states")
+    switches = [name for name in names if ctx.params[name]]
     flags = ["-var=..." if flag.startswith("-var=") else flag for flag in flags_of(ctx)]
     words = [*(f"-{name.replace('_', '-')}" for name in switches), *flags, *selection]
     return kl_command("apply", "-recursive", *words, *filter(None, [review_file]))

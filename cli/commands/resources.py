@@ -9,7 +9,16 @@ import msgspec
 from cli.client import call
 from cli.commands.documents import pull, push
 from cli.options import VERSION, VERSIONS, Command, Group, format_of, shared_options
-from cli.output import cell, escaped, print_json, print_list, print_pairs, print_table, title
+from cli.output import (
+    cell,
+    escaped,
+    print_json,
+    print_list,
+    print_notice,
+    print_pairs,
+    print_table,
+    title,
+)
 from cli.state_options import ADDRESS, STATE, slice_of, state_of, state_option
 from pyengine.wording import count
 
@@ -197,6 +206,8 @@ def mv(
         apply=not dry_run,
     )
     _print(ctx, done)
+    if done.get("to_version_id") and format_of(ctx) != "json":
+        print_notice("move the blocks, too; until then, kl applies neither state without a prompt")
 
 
 state.add_command(pull)

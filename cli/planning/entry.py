@@ -10,6 +10,7 @@ from cli.output import print_notice, print_output
 from cli.planning import state_reads
 from cli.planning.changed.strategy import ChangedScope
 from cli.planning.hints import names
+from cli.planning.links import Link, find_links, read_moves, warnings
 from cli.planning.named.strategy import NamedScope
 from cli.planning.planner import Planner, Strategy
 from cli.planning.request import Request
@@ -23,12 +24,18 @@ Prompt = Callable[[str, str, bool], str | None]
 
 @dataclass(frozen=True)
 class Planned:
-    """A plan that was shown. objection: why it must not be saved or applied as it is."""
+    """A plan that was shown. objection: why it must not be saved or applied as it is.
+
+    moves: the state's pending moves. version_no: the plan knows all moves up to this version.
+    """
 
     strategy: Strategy
     last: Round
     objection: str | None
     notices: list[str]
+    links: list[Link]
+    moves: list[Link]
+    version_no: int
 
 
 def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
@@ -38,6 +45,9 @@ def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
     if terraform_flags.allows_input(request.flags) and not variables.unreadable:
         _prompt_for_missing(root, variables, prompt)
     strategy = (ChangedScope if request.changed else NamedScope.select)(root, variables, request)
+    version_no = 0
+    if isinstance(strategy, ChangedScope) and request.is_complete:
+        version_no = strategy.outline.version_no
     try:
         last = planner.plan(strategy)
     except PlanFailedError as exc:
@@ -47,8 +57,13 @@ def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
             print_notice(notice)
         raise
     last = state_reads.conclude(root, request, last)
-    planned = Planned(strategy, last, strategy.objection(last), strategy.notices(last))
+    moves = read_moves(root.state)
+    links = find_links(root.state, last.plan, moves)
+    objection, notices = strategy.objection(last), strategy.notices(last)
+    planned = Planned(strategy, last, objection, notices, links, moves, version_no)
     planned.notices.extend(state_reads.reader_notices(root, last.plan))
+    if not request.is_recursive:
+        planned.notices.extend(warnings(links))
     if last.rebound:
         planned.notices.append(
             f"the state names another provider configuration for {names(last.rebound)}; kl apply"

@@ -5,7 +5,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from cli.configuration.addresses import Target
+from cli.terraform.flags import values
 
+PARTIAL: Final = ("-target", "-target-file", "-exclude", "-exclude-file", "-refresh-only")
 FULL_BY_CHOICE: Final = "-changed is not given"  # the reason for a plan with `Request.full`
 
 
@@ -15,7 +17,7 @@ class Request:
 
     flags: for Terraform, as -name=value. files: relative to the root module. will_apply: the
     final round is saved or applied. full: with `changed`, leave out nothing and use no receipts, as
-    -recursive does without -changed.
+    -recursive does without -changed. is_recursive: the whole run reports links to other states.
     """
 
     command: str
@@ -29,3 +31,9 @@ class Request:
     allow_removed: bool = False
     will_apply: bool = False
     full: bool = False
+    is_recursive: bool = False
+
+    @property
+    def is_complete(self) -> bool:
+        """Return whether the plan has every change that the configuration asks for."""
+        return self.changed and not values(self.flags, *PARTIAL, "-destroy")

@@ -183,7 +183,7 @@ def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[
         code = run(args)
         with _never_failing():
             if code in (0, CHANGES) and path and path.is_file():
-                plan = _read_plan_file(root, path, given)
+                plan = read_plan_file(root, path, given)
                 if is_recorded and not (plan.changes or flags.is_on(given, "-destroy")):
                     known = set() if flags.values(given, *_PARTIAL) else set(nodes)
                     record(root, _describe(root, nodes, plan.state, known, complete=complete))
@@ -198,7 +198,8 @@ def _has_readers(root: RootModule) -> bool:
     return False
 
 
-def _read_plan_file(root: RootModule, path: Path, given: Sequence[str]) -> Plan:
+def read_plan_file(root: RootModule, path: Path, given: Sequence[str]) -> Plan:
+    """Read a saved plan. given: the flags of the command."""
     binary = root.binary
     shown = ["show", *flags.of_show(given, tofu=binary.is_tofu), str(path)]
     return read_plan(

@@ -8,6 +8,7 @@ from typing import Any
 from cli.configuration.addresses import Node
 from cli.output import shorten
 from cli.planning.summary import ChangeRecord
+from cli.roots.effects import Effects
 from cli.roots.root import DiscoveredRoot
 
 
@@ -47,13 +48,14 @@ class Output:
 
 @dataclass
 class RootOutcome:
-    """The result of one root. Only `outputs` and `errors` have values.
+    """The result of one root. Only `outputs`, `effects` and `errors` have values.
 
     plan: "full", "partial" or "preview", or None if it has no plan.
     masked_addresses: for the addresses with a secret key, the form that a summary shows.
     outputs: those that change.
     certain_outputs: of an incomplete root, those that will be as planned all the same.
     early_reads: unexpected reads of roots that must come first, by data source.
+    awaits: the roots whose imports must be known before it destroys objects.
     errors: what Terraform printed if its plan failed.
     has_lookups: its data sources may look up objects.
     failed_to_destroy: its apply failed, and had objects to destroy.
@@ -70,6 +72,8 @@ class RootOutcome:
     outputs: dict[str, Output] = field(default_factory=dict)
     certain_outputs: set[str] = field(default_factory=set)
     early_reads: set[tuple[Node, str]] = field(default_factory=set, repr=False)
+    effects: Effects | None = None
+    awaits: list[str] = field(default_factory=list)
     errors: bytes = field(default=b"", repr=False)
     has_lookups: bool = False
     failed_to_destroy: bool = False

@@ -10,6 +10,7 @@ from cli.roots.finding.repository import Repository
 from cli.roots.outcome import Status
 from cli.roots.reviewing import plan_json, report
 from cli.roots.reviewing.review_file import digest_of, find_missing, review_of
+from cli.roots.reviewing.shared_objects import add_warnings
 from cli.roots.running.decisions import Decisions
 from cli.roots.running.jobs import Jobs
 from cli.roots.running.scheduler import run_roots
@@ -41,6 +42,7 @@ def run_repository(
         on_end=decisions.reconsider,
     )
     outcomes = {root: decisions.outcomes[root] for root in repository.roots}
+    warnings = add_warnings(repository, outcomes)
     if options.out:
         review_of(repository, outcomes, digests, changed=not request.full).write(options.out)
     if options.plan_json:
@@ -53,7 +55,7 @@ def run_repository(
             notes.append(f"the reviewed changes of {shorten(names)} were not needed")
     named = {root.name: outcome for root, outcome in outcomes.items()}
     report.print_outcomes(request.command, named, explain=request.explain)
-    for note in missing + notes:
+    for note in missing + warnings + notes:
         print_notice(note)
     if options.summary:
         text = report.as_markdown(request.command, named, missing + notes)

@@ -51,8 +51,9 @@ class PlannedChange:
     """The planned change of one object or root output.
 
     updated: the names whose value or sensitivity an update changes. forced_by: the names that
-    force a replacement. after: the planned value; an output's is a pair of its type in JSON and its
-    value. detail: equal in two plans of one binary if they plan the same values.
+    force a replacement. before: the value of an object that exists. after: the planned value; an
+    output's is a pair of its type in JSON and its value. detail: equal in two plans of one binary
+    if they plan the same values.
     """
 
     address: str
@@ -63,6 +64,7 @@ class PlannedChange:
     is_tainted: bool
     updated: frozenset[str]
     forced_by: frozenset[str]
+    before: Json
     after: Json
     detail: object
 
@@ -70,6 +72,11 @@ class PlannedChange:
     def node(self) -> Node:
         """Return the block of the changed object."""
         return node_of(self.address)
+
+    @property
+    def stored_address(self) -> str:
+        """Return the address that the object has in the state."""
+        return self.moved_from or self.address
 
     @property
     def is_managed(self) -> bool:
@@ -203,6 +210,7 @@ def _read_change(entry: proto.ResourceChange) -> PlannedChange | None:
         entry.reason == entry.TAINTED,
         frozenset(attributes),
         frozenset(name for _, name in _marked_attributes(entry.replace_paths)),
+        values[0],
         values[-1],
         (packed, after),
     )
@@ -265,6 +273,7 @@ def read_shown(
                 entry.get("action_reason") == "replace_because_tainted",
                 frozenset(attributes),
                 frozenset(path[0] if path else ALL for path in change.get("replace_paths", ())),
+                change.get("before"),
                 after,
                 change | {"replace_paths": None},  # their order is random
             )

@@ -9,12 +9,16 @@ from urllib.parse import urlsplit
 
 @contextmanager
 def running_gateway(target, tls=None):
-    """`script` has the next responses as (status, headers, body). None forwards the request."""
+    """`script` has the next responses as (status, headers, body). None forwards the request.
+
+    Requests for the path `refused` get status 500.
+    """
     with HTTPServer(("127.0.0.1", 0), _Handler) as gateway:
         if tls:
             gateway.socket = tls.wrap_socket(gateway.socket, server_side=True)
         gateway.url = f"{'https' if tls else 'http'}://127.0.0.1:{gateway.server_port}"
         gateway.target, gateway.script, gateway.requests = target, [], []
+        gateway.refused = None
         thread = Thread(target=gateway.serve_forever, args=(0.01,))
         thread.start()
         try:
@@ -32,6 +36,8 @@ class _Handler(BaseHTTPRequestHandler):
         self.server.requests.append((self.path, self.headers))
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         scripted = self.server.script.pop(0) if self.server.script else None
+        if self.path == self.server.refused:
+            scripted = (500, {}, b"")
         status, headers, content = scripted or self._forward(body)
         self.send_response_only(status)
         for header in (headers | {"Content-Length": len(content)}).items():

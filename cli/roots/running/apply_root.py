@@ -2,13 +2,16 @@
 
 from cli.applying.scope import apply_request
 from cli.configuration.checkout import Checkout
-from cli.output import print_notice
+from cli.output import print_notice, shorten
 from cli.planning.entry import Planned, no_input
+from cli.planning.links import find_refusal, warnings
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.planning.summary import records_of
+from cli.roots.effects import Effects
 from cli.roots.outcome import RootOutcome, Status
 from cli.roots.reviewing import guards
+from cli.roots.reviewing.shared_objects import find_importers, root_names, with_imports
 from cli.roots.running.jobs import Confirm
 from cli.roots.running.work import RootTask
 
@@ -20,33 +23,54 @@ def apply_root(task: RootTask, confirm: Confirm, module: RootModule) -> RootOutc
 
     def approve(planned: Planned) -> bool:
         nonlocal refusal
-        last = planned.last
-        task.check_reads(module, last)
-        lost = None if task.options.accept_deletions else guards.find_wrong_account(last.plan)
-        if lost and is_attended:  # the user can overrule it
-            print_notice(f"warning: {lost}, or answer yes")
-        reason = (None if is_attended else lost) or _check_review(task, last)
-        if reason:
-            print_notice(reason)
-            refusal = RootOutcome(Status.STOPPED, reason)
-        elif last.has_changes and is_attended and not confirm():
+        task.check_reads(module, planned.last)
+        refusal = _find_refusal(task, planned)
+        if refusal:
+            print_notice(refusal.detail)
+        elif planned.last.has_changes and is_attended and not confirm():
             refusal = RootOutcome(Status.NOT_RUN, "the plan was not approved")
         return refusal is None
 
     code, planned = apply_request(module, task.request, no_input, approve, is_attended=is_attended)
-    if planned and not planned.last.needs_apply:  # it was not offered for approval
+    if planned is None:
+        return task.failed(module, "the plan failed")
+    if not planned.last.needs_apply:  # it was not offered for approval
         approve(planned)
     if refusal:
         task.end_skipping()
-        return refusal
-    if planned is None:
-        return task.failed(module, "the plan failed")
-    if code:
-        return task.failed(module, "the apply failed", planned.last)
-    outcome = task.conclude(module, planned)
-    if planned.last.needs_apply:
-        outcome.status = Status.APPLIED
+        outcome = refusal
+    elif code:
+        outcome = task.failed(module, "the apply failed", planned.last)
+    else:
+        outcome = task.conclude(module, planned)
+        if planned.last.needs_apply:
+            outcome.status = Status.APPLIED
+    outcome.effects = Effects.of(planned.last.plan, planned.links)
     return outcome
+
+
+def _find_refusal(task: RootTask, planned: Planned) -> RootOutcome | None:
+    """Run the guards. For an attended apply they only warn, because the user can overrule them."""
+    options, repository, last = task.options, task.repository, planned.last
+    lost = None if options.accept_deletions else guards.find_wrong_account(last.plan)
+    if options.confirm is None and (reason := lost or _check_review(task, last)):
+        return RootOutcome(Status.STOPPED, reason)
+    if options.confirm is None and options.ignore_other_states:
+        return None
+    effects = Effects.of(last.plan, planned.links)
+    importers = find_importers(task.root, effects, repository)
+    if awaits := [other.name for other in importers if other not in task.first_outcomes]:
+        detail = f"{shorten(awaits)} may import what this plan destroys, so it runs again later"
+        return RootOutcome(Status.NOT_RUN, detail, awaits=awaits)
+    links = with_imports(task.root, effects, repository, task.first_outcomes)
+    if options.confirm is None:
+        reason = find_refusal(links, root_names(repository))
+        return RootOutcome(Status.STOPPED, reason) if reason else None
+    if lost:
+        print_notice(f"warning: {lost}, or answer yes")
+    for line in warnings(links, root_names(repository)):
+        print_notice(line)
+    return None
 
 
 def _check_review(task: RootTask, last: Round) -> str | None:

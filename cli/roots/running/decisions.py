@@ -5,8 +5,9 @@ from functools import partial
 
 from cli.configuration.addresses import Node
 from cli.configuration.state_reads import StateRead
-from cli.output import shorten
+from cli.output import print_notice, shorten
 from cli.planning.request import Request
+from cli.planning.root_module import RootModule
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import RootOutcome, Status, name_unfinished
@@ -30,23 +31,41 @@ class Decisions:
         self.order = Order(repository)
         self.survey = Survey(repository, changed=not request.full)
         self.outcomes: dict[DiscoveredRoot, RootOutcome] = {}
+        self._first_outcomes: dict[DiscoveredRoot, RootOutcome] = {}
+        # By name, the roots whose imports must be known before a root runs again.
+        self._awaited: dict[DiscoveredRoot, set[str]] = {}
+        self._planned_ahead: set[DiscoveredRoot] = set()
 
     def decide(self, root: DiscoveredRoot) -> RootOutcome | Work | None:
         """Return a root's work, or its outcome if it needs none. None: its turn has not come."""
         if not self._is_ready(root):
-            return None
+            is_awaited = any(root.name in names for names in self._awaited.values())
+            return self._plan_ahead(root) if is_awaited else None
         return self._decide_apply(root) if self._is_apply else self._decide_plan(root)
 
     def reconsider(self, root: DiscoveredRoot) -> None:
         """Run a root again if it started too early, and judge a cycle that has ended with it."""
-        cycle = self.order.cycles[root]
-        if early_reads := self.outcomes[root].early_reads:
+        outcome, cycle = self.outcomes[root], self.order.cycles[root]
+        was_ahead = root in self._planned_ahead
+        self._planned_ahead.discard(root)
+        if outcome.early_reads:
             del self.outcomes[root]
-            self.order.learn(root, early_reads)
+            self.order.learn(root, outcome.early_reads)
+            return
+        self._first_outcomes.setdefault(root, outcome)
+        for names in self._awaited.values():
+            names.discard(root.name)
+        if outcome.awaits:
+            known = {other.name for other in self._first_outcomes}
+            self._awaited[root] = set(outcome.awaits) - known
+        if outcome.awaits or was_ahead:
+            del self.outcomes[root]
         elif len(cycle) > 1 and all(member in self.outcomes for member in cycle):
             (self._repeat_cycle if self._is_apply else self._mark_cycle)(cycle)
 
     def _is_ready(self, root: DiscoveredRoot) -> bool:
+        if self._awaited.get(root):
+            return False
         order, roots = self.order, self.repository.roots
         before = list(order.follows[root])
         if root in order.late:
@@ -70,6 +89,20 @@ class Decisions:
         if task.reason is None:
             return self._skipped(root)
         return lambda confirm: task.run(partial(apply_root, task, confirm))
+
+    def _plan_ahead(self, root: DiscoveredRoot) -> RootOutcome | Work:
+        """Plan a root before its turn, only to learn what it imports."""
+        self._planned_ahead.add(root)
+        task = self._task(root, {})
+        if task.reason is None:
+            return RootOutcome(Status.SKIPPED)
+        task = replace(task, request=replace(task.request, command="plan", will_apply=False))
+
+        def plan(module: RootModule) -> RootOutcome:
+            print_notice("planning ahead to find its imports; this plan is not applied")
+            return RootPlan(task, module, []).run()
+
+        return lambda _: task.run(plan)
 
     def _decide_plan(self, root: DiscoveredRoot) -> RootOutcome | Work:
         task = self._task(root, self._preview_sources(root))
@@ -96,8 +129,8 @@ class Decisions:
     def _task(self, root: DiscoveredRoot, sources: dict[str, PreviewSource]) -> RootTask:
         request = replace(self._request, flags=[*root.flags, *self._request.flags])
         reason = self._find_reason(root, sources)
-        context = (self.repository, self.order, self.survey, self.outcomes, self._options)
-        return RootTask(root, request, reason, sources, *context)
+        context = (self.repository, self.order, self.survey, self.outcomes, self._first_outcomes)
+        return RootTask(root, request, reason, sources, *context, self._options)
 
     def _find_reason(self, root: DiscoveredRoot, sources: dict[str, PreviewSource]) -> str | None:
         """Return why a root must be planned, or None."""

@@ -10,6 +10,7 @@ from cli.configuration.items import FallbackError
 from cli.configuration.state_reads import reading_blocks
 from cli.output import print_notice, print_output, shorten
 from cli.planning.entry import no_input, plan_request
+from cli.planning.links import find_links, read_moves
 from cli.planning.orphans import Orphans
 from cli.planning.planner import Planner
 from cli.planning.root_module import RootModule
@@ -98,7 +99,8 @@ class RootPlan:
         print_notice(f"a preview on the planned outputs of {names}; the apply plans it again")
         secrets = list(self._secrets())
         print_output(without_secrets(last.output, secrets))
-        outcome = outcome_of(module, last, "preview")
+        links = find_links(module.state, last.plan, read_moves(module.state))
+        outcome = outcome_of(module, last, "preview", links)
         outcome.detail += f" (preview after {names})"
         outcome.masked_addresses = mask_keys((each.address for each in outcome.changes), secrets)
         if outcome.masked_addresses and task.options.out:

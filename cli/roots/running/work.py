@@ -15,11 +15,13 @@ from cli.output import RoutineNotice, print_notice, shorten
 from cli.planning import summary
 from cli.planning.changed.strategy import ChangedScope
 from cli.planning.entry import Planned
+from cli.planning.links import Link
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.planning.runs import ERRORED
 from cli.planning.state_reads import planned_urls
+from cli.roots.effects import Effects
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.finding.servers import recorded_path
@@ -67,6 +69,7 @@ class RunOptions:
     verify: bool
     confirm: Callable[[], bool] | None
     accept_deletions: bool
+    ignore_other_states: bool
     review: Review | None
     out: Path | None
     plan_json: Path | None
@@ -80,7 +83,8 @@ class RootTask:
     """One root with all that is known when its process starts.
 
     reason: why it is planned; None if only -verify does. sources: by URL, the states whose planned
-    outputs it reads, or may read. outcomes: of the roots that have ended.
+    outputs it reads, or may read. outcomes: of the roots that have ended. first_outcomes: also of
+    those that will run again, or were only planned ahead.
     """
 
     root: DiscoveredRoot
@@ -91,6 +95,7 @@ class RootTask:
     order: Order
     survey: Survey
     outcomes: Mapping[DiscoveredRoot, RootOutcome]
+    first_outcomes: Mapping[DiscoveredRoot, RootOutcome]
     options: RunOptions
 
     def run(self, work: Callable[[RootModule], RootOutcome]) -> RootOutcome:
@@ -188,7 +193,7 @@ class RootTask:
     def conclude(self, module: RootModule, planned: Planned) -> RootOutcome:
         """Return the outcome of a real plan, and store the receipts if the plan is empty."""
         root, last = self.root, planned.last
-        outcome = outcome_of(module, last, "partial" if last.cut else "full")
+        outcome = outcome_of(module, last, "partial" if last.cut else "full", planned.links)
         outcome.notices = [n for n in planned.notices if not isinstance(n, RoutineNotice)]
         assert isinstance(planned.strategy, ChangedScope)
         may_write = planned.strategy.outline.may_write and not module.state.has_slice_token
@@ -207,7 +212,8 @@ class RootTask:
             if not self.survey.setting_of(root):
                 outcome.status = Status.FAILED
                 outcome.detail = "-changed would have skipped changes"
-        elif root in self.survey.inputs and not last.needs_apply:
+        # The next apply must not skip a root with pending moves, because it settles them.
+        elif root in self.survey.inputs and not (last.needs_apply or planned.moves):
             with _bookkeeping("store the receipt of this root module"):
                 self._record(module, last, outcome, may_write=may_write)
         return outcome
@@ -229,12 +235,14 @@ class RootTask:
             print_notice(f"it will not be skipped next time, because {obstacle}")
 
 
-def outcome_of(module: RootModule, last: Round, plan: str) -> RootOutcome:
+def outcome_of(module: RootModule, last: Round, plan: str, links: list[Link]) -> RootOutcome:
     """Return the outcome of a plan. plan: its kind, as in `RootOutcome`."""
     changes = summary.records_of(last.plan)
     status = Status.CHANGED if last.has_changes else Status.UNCHANGED
-    outputs = changed_outputs(module, last)
-    return RootOutcome(status, summary.describe(changes), plan, changes, outputs=outputs)
+    outcome = RootOutcome(status, summary.describe(changes), plan, changes)
+    outcome.outputs = changed_outputs(module, last)
+    outcome.effects = Effects.of(last.plan, links)
+    return outcome
 
 
 @contextmanager

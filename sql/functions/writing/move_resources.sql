@@ -60,6 +60,7 @@ begin
         )
         from unnest(v_moved.ids, v_moved.addresses) as m (id, address)
         join kl_internal.objects as o on o.state_id = v_from.id and o.id = m.id;
+        perform kl_internal.record_moves(v_from, v_to, v_moved.ids, v_moved.addresses);
     end if;
     if v_from.id = v_to.id then
         perform kl_internal.stage_moved(v_from.id, v_moved.ids, v_moved.addresses, v_dependents);
@@ -100,7 +101,7 @@ changed.
 p_moves: [{"address": "aws_vpc.main", "to": "aws_vpc.core"}], for instances, resources or modules.
 The moves are atomic, and never overwrite an object. Stored dependencies get the new address, unless
 the resource moves to another state. Without p_apply this is a dry run, and the permission
-state:read is enough. p_create: create p_to_state if it does not exist.
+state:read is enough. p_create: create p_to_state if it does not exist. See also kl.pending_moves.
 Locks: state rows. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL203, KL206, KL301, KL303.';
 
 -- Warnings about the data that does not follow objects into another state.

@@ -1,0 +1,120 @@
+"""Connect the plans of one run by the objects that they destroy, import and create."""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from functools import cache
+
+from cli.configuration.addresses import node_of
+from cli.configuration.graph import ALL
+from cli.configuration.statements import Statements
+from cli.output import shorten
+from cli.planning.links import Link, Relation, warnings
+from cli.roots.effects import Effects
+from cli.roots.finding.repository import Repository
+from cli.roots.outcome import RootOutcome, Status
+from cli.roots.root import DiscoveredRoot
+
+_Outcomes = Mapping[DiscoveredRoot, RootOutcome]
+
+
+def find_importers(
+    root: DiscoveredRoot, effects: Effects, repository: Repository
+) -> list[DiscoveredRoot]:
+    """Return the other roots that have an `import` block for a type that a root destroys."""
+    types = {each.type for each in effects.destroyed}
+    others = [other for other in repository.heads if other is not root] if types else []
+    return [other for other in others if types & _imported_types(other)]
+
+
+@cache
+def _imported_types(root: DiscoveredRoot) -> set[str]:
+    statements = Statements(root.checkout).ends if root.checkout else {}
+    targets = (ends.get("to") for block, ends in statements.items() if block.kind == "import")
+    return {target.type for target in targets if target and target.is_object}
+
+
+def with_imports(
+    root: DiscoveredRoot, effects: Effects, repository: Repository, outcomes: _Outcomes
+) -> list[Link]:
+    """Return a root's links, and one for each destroyed object that another root imports."""
+    found = list(effects.links)
+    managed = {(link.address, link.state) for link in found if link.relation is Relation.MANAGES}
+    for other in find_importers(root, effects, repository):
+        state, outcome = repository.heads[other].name, outcomes[other]
+        for own in (each for each in effects.destroyed if (each.address, state) not in managed):
+            if outcome.effects:
+                same = filter(own.is_same, outcome.effects.imported)
+                found += [Link(Relation.IMPORTS, own.address, state, each.address) for each in same]
+            elif outcome.status is not Status.SKIPPED and own.type in _imported_types(other):
+                found.append(Link(Relation.MAY_IMPORT, own.address, state))
+    return found
+
+
+def root_names(repository: Repository) -> dict[str, str]:
+    """Return the name of the root of each state."""
+    return {head.name: root.name for root, head in repository.heads.items()}
+
+
+def add_warnings(repository: Repository, outcomes: _Outcomes) -> list[str]:
+    """Add to each root's notices when all plans are known. Return the lines for the log."""
+    names, by_state = root_names(repository), defaultdict(list)
+    for root, head in repository.heads.items():
+        by_state[head.name].append((root, outcomes[root]))
+    suggestions, lines = dict(_suggest_moves(outcomes)), []
+    for root, outcome in outcomes.items():
+        if outcome.effects is None or outcome.status in (Status.STOPPED, Status.NOT_RUN):
+            continue
+        links = [
+            link
+            for link in with_imports(root, outcome.effects, repository, outcomes)
+            if not any(_ends_use(link, *other) for other in by_state[link.state])
+        ]
+        found = warnings(links, names)
+        if root in suggestions:
+            found.append(suggestions[root])
+        outcome.notices[:0] = found
+        if outcome.changes:  # the report prints all notices of the other roots
+            lines += [f"{root.name}: {line}" for line in found]
+    return lines
+
+
+def _ends_use(link: Link, root: DiscoveredRoot, outcome: RootOutcome) -> bool:
+    """Return whether a root's plan destroys a user, or changes the attribute that refers."""
+    if link.relation is not Relation.USES or not (outcome.effects and outcome.plan):
+        return False
+    user, checkout = node_of(link.other_address), root.checkout
+    if user.kind == "data":  # a plan does not list the removal of a data source
+        is_read_again = any(change.address == link.other_address for change in outcome.changes)
+        return is_read_again or bool(checkout and not user.module and user not in checkout)
+    name = re.split(r"[.\[]", link.attribute or "")[0]
+    return not outcome.effects.rewritten.get(link.other_address, set()).isdisjoint([name, ALL])
+
+
+def _suggest_moves(outcomes: _Outcomes) -> Iterator[tuple[DiscoveredRoot, str]]:
+    """Yield a suggestion where one root destroys a block that another root creates."""
+
+    def blocks(outcome: RootOutcome, action: str) -> set[str]:
+        links = outcome.effects.links if outcome.effects else []
+        has_moved = {link.address for link in links if link.relation is Relation.ARRIVED}
+        return {
+            node_of(change.address).key
+            for change in outcome.changes
+            if change.changes_object and change.actions == (action,) and not change.deposed
+            if change.address not in has_moved
+        }
+
+    creators = defaultdict(list)
+    for root, outcome in outcomes.items():
+        for key in blocks(outcome, "create"):
+            creators[key].append(root)
+    for root, outcome in outcomes.items():
+        pairs = [
+            f"{key} in {other.name}"
+            for key in sorted(blocks(outcome, "delete"))
+            for other in creators[key]
+            if other is not root
+        ]
+        if pairs:
+            found = f"the plan destroys what another root module creates: {shorten(pairs)}"
+            yield root, f"{found}; to move an object, use a removed block and an import block"

@@ -1,0 +1,219 @@
+"""Plans and applies of objects that another state uses, manages, imports or has received."""
+
+import json
+import uuid
+from dataclasses import replace
+
+import pytest
+
+from tests.support.gateway import running_gateway
+
+pytestmark = pytest.mark.slow
+
+DB = 'resource "terraform_data" "db" {}\n'
+KEEP = 'resource "terraform_data" "keep" {}\noutput "k" { value = 1 }\n'
+FORGET = "removed {\nfrom = terraform_data.db\nlifecycle { destroy = false }\n}\n"
+MERGE = "-allow-removed"
+
+
+def importing(identifier, name="db"):
+    return (
+        f'resource "terraform_data" "{name}" {{}}\n'
+        f'import {{\nto = terraform_data.{name}\nid = "{identifier}"\n}}\n'
+    )
+
+
+def user(value, name="user", attribute="input"):
+    return f'resource "terraform_data" "{name}" {{ {attribute} = {value} }}\n'
+
+
+def ids(repository, name):
+    """Return the ID of each managed object in a root's state."""
+    done = repository.client(KL_STATE_URL=repository.url)
+    document = json.loads(done("state", "pull", f"{repository.prefix}/{name}"))
+    return {
+        each["name"]: each["instances"][0]["attributes"]["id"]
+        for each in document["resources"]
+        if each["mode"] == "managed"
+    }
+
+
+def inside(repository, name, line, code=0):
+    """Run kl in one root."""
+    client = repository.client()
+    done = replace(client, program=(client.program[0], f"-chdir={repository.top / name}")).attempt(
+        *line.split()
+    )
+    assert done.exit_code == code, f"kl {line}\n{done.out}{done.err}"
+    return done
+
+
+def move(repository, source, target):
+    names = (
+        "-state",
+        f"{repository.prefix}/{source}",
+        "-to-state",
+        f"{repository.prefix}/{target}",
+    )
+    client = repository.client(KL_STATE_URL=repository.url)
+    client("state", "mv", "terraform_data.db", "terraform_data.db", *names)
+
+
+def start(repository, a="", b=""):
+    """Apply the roots a and b, and return the ID of a's database."""
+    repository.root("a", KEEP + DB + a)
+    repository.root("b", KEEP + b)
+    repository.apply()
+    return ids(repository, "a")["db"]
+
+
+def test_a_plan_names_the_users_that_the_run_leaves_behind(repository):
+    output = 'output "id" { value = terraform_data.db.id }\n'
+    following = "READ(a)\n" + user("O.a.id", "follows") + user("O.a.id", "also", "triggers_replace")
+    identifier = start(repository, output, following)
+    repository.root(
+        "b", KEEP + following + user(f'"{identifier}"') + user(f'"{identifier}"', "old")
+    )
+    repository.apply()
+
+    repository.root("a", KEEP + output + user(2, "db", "triggers_replace"))
+    repository.root("b", KEEP + following + user(f'"{identifier}"'))
+    done = repository.plan("-summary plan.md")
+    warning = f"the plan destroys objects that b (state {repository.prefix}/b) uses:"
+    (line,) = [each for each in done.err.splitlines() if warning in each]
+    assert line.startswith("kl: a: warning: ")
+    assert "of terraform_data.user)" in line
+    for name in ("follows", "also", "old", "terraform_remote_state"):
+        assert name not in line
+    assert warning in (repository.top / "plan.md").read_text()
+
+    # Without the other root's plan, each of its users counts.
+    for command in ("plan", "plan -changed", "plan -target terraform_data.db -allow-incomplete"):
+        alone = inside(repository, "a", command)
+        assert f"objects that the state {repository.prefix}/b uses" in alone.err
+        assert "terraform_data.follows" in alone.err
+
+    done = repository.apply(MERGE)
+    assert done.results == {"a": "applied", "b": "applied"}
+    assert line in done.err.splitlines()
+
+
+@pytest.mark.parametrize("importer", ["first", "second", "unrelated"])
+def test_an_object_that_another_root_imports_is_not_destroyed(repository, importer):
+    a, b = {"first": ("READ(b)\n", ""), "second": ("", "READ(a)\n"), "unrelated": ("", "")}[
+        importer
+    ]
+    identifier = start(repository, a, b)
+    repository.root("a", KEEP + a)
+    repository.root("b", KEEP + b + importing(identifier))
+    done = repository.plan("-out review.json")
+    assert f"objects that b (state {repository.prefix}/b) imports: terraform_data.db" in done.err
+
+    done = repository.kl("apply -recursive review.json", 1)
+    assert done.results["a"] == "stopped"
+    assert "add a removed block" in done.table["a"][1]
+    assert ids(repository, "a")["db"] == identifier
+
+    repository.root("a", KEEP + a + FORGET)
+    assert "warning" not in repository.apply(MERGE).err
+    assert "db" not in ids(repository, "a")
+    assert ids(repository, "b")["db"] == identifier
+
+
+def test_roots_that_import_other_objects_than_they_destroy_are_applied(repository):
+    start(repository, b="READ(a)\n" + DB)
+    repository.root("a", KEEP + importing(uuid.uuid4(), "new"))
+    repository.root("b", KEEP + "READ(a)\n" + importing(uuid.uuid4(), "new"))
+    done = repository.apply(MERGE)
+    assert done.results == {"a": "applied", "b": "applied"}
+    assert done.runs["b"].count("apply") == 1
+    assert ids(repository, "a").keys() == ids(repository, "b").keys() == {"keep", "new"}
+
+
+def test_an_import_that_cannot_be_planned_ahead_stops_the_destruction(repository):
+    identifier = start(repository, b="READ(a)\n")
+    repository.root("a", KEEP + f'output "id" {{ value = "{identifier}" }}')
+    repository.root("b", KEEP + "READ(a)\n" + importing("${O.a.id}"))
+    done = repository.apply(MERGE, 1)
+    assert done.results == {"a": "stopped", "b": "not run"}
+    assert "may import" in done.table["a"][1]
+    assert repository.apply(f"{MERGE} -ignore-other-states").results["a"] == "applied"
+
+
+def test_no_apply_without_a_prompt_destroys_what_another_state_manages(repository):
+    identifier = start(repository)
+    repository.root("b", KEEP + importing(identifier))
+    repository.apply()
+    repository.root("a", KEEP)
+    inside(repository, "a", "plan -out plain.plan")
+    inside(repository, "a", "plan -changed -allow-removed -out scoped.plan")
+    for command in (
+        "apply -auto-approve",
+        "apply -auto-approve -destroy",
+        "apply -auto-approve -changed -allow-removed",
+        "apply -auto-approve -target terraform_data.db",
+        "apply plain.plan",
+        "apply scoped.plan",
+    ):
+        done = inside(repository, "a", command, 1)
+        assert f"the state {repository.prefix}/b also manages: terraform_data.db" in done.err
+        assert "-ignore-other-states" in done.err
+        assert ids(repository, "a")["db"] == identifier
+
+    done = repository.kl(f"apply -recursive -changed {MERGE}", 1, answers="no\n")
+    assert done.out.index("also manages") < done.out.index("Do you want")
+    inside(repository, "a", "apply -auto-approve -ignore-other-states")
+    assert "db" not in ids(repository, "a")
+
+
+def test_a_moved_object_waits_for_its_block(repository):
+    identifier = start(repository)
+    move(repository, "a", "b")
+    done = repository.apply(MERGE, 1)
+    assert done.results == {"a": "stopped", "b": "stopped"}
+    assert f"moved to b (state {repository.prefix}/b)" in done.table["a"][1]
+    assert f"moved here from a (state {repository.prefix}/a)" in done.table["b"][1]
+
+    # The plan of a pull request that is not merged yet must not end the protection.
+    repository.root("a", KEEP)
+    repository.root("b", KEEP + DB)
+    assert repository.plan().table == {}
+    repository.root("a", KEEP + DB)
+    repository.root("b", KEEP)
+    assert repository.apply(MERGE, 1).results == {"a": "stopped", "b": "stopped"}
+    assert "db" not in ids(repository, "a")
+    assert ids(repository, "b")["db"] == identifier
+
+    repository.root("a", KEEP)
+    repository.root("b", KEEP + DB)
+    repository.plan()
+    assert repository.apply(MERGE).table == {}
+    # Now both addresses are ordinary ones again, and the summary suggests a move.
+    repository.root("a", KEEP + DB)
+    repository.root("b", KEEP)
+    repository.plan("-summary plan.md")
+    assert "creates: terraform_data.db in a; to move" in (repository.top / "plan.md").read_text()
+    assert repository.apply(MERGE).results == {"a": "applied", "b": "applied"}
+
+
+def test_a_partial_apply_does_not_settle_a_move(repository):
+    start(repository)
+    move(repository, "a", "b")
+    inside(repository, "a", "apply -auto-approve -target terraform_data.keep")
+    inside(repository, "a", "apply -auto-approve -destroy")
+    assert "were moved to" in inside(repository, "a", "apply -auto-approve", 1).err
+
+
+def test_only_a_plan_that_destroys_searches_and_a_failed_search_stops_the_apply(repository):
+    start(repository)
+    with running_gateway(repository.url) as gateway:
+        repository.url = gateway.url
+        gateway.refused = "/v1/call/object_users"
+        repository.root("a", KEEP + DB + user(1))
+        assert repository.apply("-only a -lock=false").results == {"a": "applied"}
+        assert gateway.refused not in dict(gateway.requests)
+
+        repository.root("a", KEEP + DB)
+        done = repository.apply(f"-only a -lock=false {MERGE}", 1)
+        assert done.results == {"a": "stopped"}
+        assert "the search for other states that manage them failed" in done.table["a"][1]
