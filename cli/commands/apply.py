@@ -10,6 +10,7 @@ from cli.applying import recovery, saved_plan
 from cli.applying.apply import apply_saved
 from cli.applying.scope import apply_request
 from cli.client import call
+from cli.commands.env import root_option
 from cli.commands.plan import prompt_variable, request_of, run_plain, scope_options, summary_option
 from cli.commands.recursive import (
     accept_deletions_option,
@@ -206,6 +207,7 @@ def abort(ctx: click.Context, run_id: UUID, reason: str | None) -> None:
 
 
 @click.command(cls=TerraformCommand)
+@root_option
 @click.pass_context
 def recover(ctx: click.Context) -> None:
     """Recover from an interrupted apply: save errored.tfstate, and release the locks.

@@ -1,8 +1,11 @@
 """kl plan and kl show: run the real terraform or tofu for a scope of a configuration."""
 
+import os
 import sys
 import tempfile
+import zipfile
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -10,6 +13,7 @@ from typing import Any, Final
 import click
 
 from cli.applying import saved_plan
+from cli.commands.env import root_option
 from cli.commands.recursive import (
     is_recursive,
     is_review,
@@ -37,10 +41,12 @@ from cli.planning.root_module import RootModule
 from cli.planning.rounds import CHANGES, PlanFailedError, Round
 from cli.planning.state_reads import run_observed
 from cli.planning.summary import Section, as_markdown, code, records_of, totals
+from cli.roots import environment
 from cli.terraform import flags
 from cli.terraform.plan_file import read_plan
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.module_directory import configuration_files
+from pyengine.state_url import StateUrl
 
 _SWITCHES: Final = {
     "-with-dependents": "With -f or -target: also plan the blocks that the changes affect.",
@@ -52,7 +58,8 @@ _SWITCHES: Final = {
 
 
 def scope_options(function: F) -> F:
-    """Add the options that choose a scope."""
+    """Add the options that choose a root module and a scope."""
+    function = root_option(function)
     for name, text in reversed(_SWITCHES.items()):
         function = click.option(name, is_flag=True, help=text)(function)
     function = click.option(
@@ -165,6 +172,7 @@ def plan(
       kl plan -changed                           # only the blocks that changed
       kl plan -f network.tf -out=network.plan    # one file; save the plan
       kl plan -target=module.app -with-dependents
+      kl plan -root prod                         # one [[root]] of .kl.toml
       kl plan -recursive -changed                # all root modules below here
       kl plan -recursive -out=review.json        # a bound for kl apply -recursive
       kl plan -recursive -list                   # only list them, in order
@@ -243,8 +251,31 @@ def _run_relayed(ctx: click.Context, args: Sequence[str]) -> int:
         return binary_of(ctx).run(args)
     if args[0] == "show":
         return run_whole(root, args)
-    run = root.binary.run if args[0] == "apply" else partial(_plan_whole, root)
-    return run_observed(root, args, run)
+    if args[0] == "apply":
+        if len(args) > 1 and not args[-1].startswith("-"):
+            _prepare_saved(root, Path(args[-1]))
+        return run_observed(root, args, root.binary.run)
+    code = run_observed(root, args, partial(_plan_whole, root))
+    for name in flags.values(args, "-out"):
+        if environment.ADDED in os.environ and code != EXIT_FAILED and zipfile.is_zipfile(name):
+            with zipfile.ZipFile(name, "a") as parts:
+                parts.comment = _label(root)
+    return code
+
+
+def _prepare_saved(root: RootModule, plan: Path) -> None:
+    """Terraform saves no address that comes from the environment, so kl labels such a plan."""
+    with suppress(zipfile.BadZipFile), zipfile.ZipFile(plan) as parts:
+        if parts.comment not in (b"", _label(root)):
+            state = parts.comment.decode(errors="replace")
+            raise KilolockError("invalid_request", f"{plan} was planned for the state {state}")
+    if (own := environment.leaving()) and root.binary.refuses_variables:
+        environment.change({"TF_CLI_ARGS_apply": own["TF_CLI_ARGS_apply"]})
+
+
+def _label(root: RootModule) -> bytes:
+    address = StateUrl.read(str(root.settings.state_url))
+    return f"{address} on {address.server}".encode()
 
 
 def _plan_whole(root: RootModule, args: Sequence[str]) -> int:
@@ -273,6 +304,7 @@ def _plan_whole(root: RootModule, args: Sequence[str]) -> int:
 @click.argument("file", metavar="PLANFILE")
 @click.option("-json", "as_json", is_flag=True, help="Print the plan as JSON.")
 @click.option("-no-color", is_flag=True, help="Print without colors.")
+@root_option
 @click.pass_context
 def show(ctx: click.Context, file: str, *, as_json: bool, no_color: bool) -> int:
     """Show the saved plan PLANFILE, as terraform show does, or a review file."""

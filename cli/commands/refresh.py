@@ -12,9 +12,10 @@ import click
 import msgspec
 
 from cli.client import ServerClient, use, use_server
+from cli.commands.env import root_option
 from cli.commands.recursive import is_recursive, opened_repository, selection_options
 from cli.commands.refresh_report import print_report, progress_bar
-from cli.commands.terraform_options import TerraformCommand, flags_of, variable_flags
+from cli.commands.terraform_options import SELECTED, TerraformCommand, flags_of, variable_flags
 from cli.options import Time, settings_of, shared_options
 from cli.output import print_notice
 from cli.state_options import slice_of, state_argument
@@ -95,6 +96,7 @@ concurrency_option = click.option(
     show_default=True,
     help="Wait this long for other clients' locks.",
 )
+@root_option
 @selection_options
 @click.option("-all", "every", is_flag=True, help="Refresh all states, for a scheduled job.")
 @click.option(
@@ -142,6 +144,7 @@ def refresh(
     Examples:
       kl refresh                                 # this root module's state
       kl refresh prod -dry-run
+      kl refresh -root prod                      # one [[root]] of .kl.toml
       kl refresh -recursive                      # all root modules below here
       kl refresh -all -older-than 24h -jobs 4    # all states, on a schedule
     """
@@ -150,6 +153,8 @@ def refresh(
         if every or is_named or older_than != times.parse_interval("0h"):
             raise click.UsageError("-recursive takes no state, -all or -older-than", ctx)
         return _refresh_roots(ctx, search_path, Options(**options), jobs, webhook)
+    if SELECTED in ctx.meta and (every or is_named):
+        raise click.UsageError("-root takes no state and no -all", ctx)
     if every:
         from cli.commands.refresh_all import refresh_all
 
@@ -225,6 +230,8 @@ def _refresh_one(
                 progress=progress,
                 use=connect,
             )
+        elif SELECTED in ctx.meta:
+            raise click.UsageError("state_url in .kl.toml contradicts the state of -root", ctx)
         elif flags_of(ctx):
             raise click.UsageError(
                 f"-var and -var-file need the root module of {state}, after terraform init", ctx

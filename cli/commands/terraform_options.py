@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 import click
 
@@ -37,6 +37,7 @@ _FLAGS: Final[Mapping[str, tuple[str | None, str]]] = {
     ),
 }
 _FLAGS_KEY: Final = "kilolock.flags"
+SELECTED: Final = "kilolock.module"  # the root module that -root has opened
 
 
 class TerraformCommand(Command):
@@ -90,14 +91,16 @@ def flags_of(ctx: click.Context) -> list[str]:
 
 def binary_of(ctx: click.Context) -> TerraformBinary:
     """Return the binary for the current directory."""
-    return find_binary(Path.cwd(), _started_in(ctx), _backend_settings(ctx))
+    return find_binary(Path.cwd(), started_in(ctx), _backend_settings(ctx))
 
 
 def root_module_of(ctx: click.Context) -> "RootModule":
     """Return the root module in the current directory. Its runs end with the command."""
     from cli.planning.root_module import RootModule
 
-    root = RootModule.open(Path.cwd(), _started_in(ctx), _options(ctx))
+    if SELECTED in ctx.meta:
+        return cast("RootModule", ctx.meta[SELECTED])
+    root = RootModule.open(Path.cwd(), started_in(ctx), backend_options(ctx))
     ctx.call_on_close(root.runs.close)
     return root
 
@@ -131,13 +134,15 @@ def _host(url: str) -> str:
 
 
 def _backend_settings(ctx: click.Context) -> Settings:
-    return load(_options(ctx), backend_only=True)
+    return load(backend_options(ctx), backend_only=True)
 
 
-def _options(ctx: click.Context) -> dict[str, object]:
+def backend_options(ctx: click.Context) -> dict[str, object]:
+    """Return the shared options that also apply if the backend names the state."""
     given = ctx.ensure_object(dict)
     return {name: given.get(name) for name in ("state_url", "actor")}
 
 
-def _started_in(ctx: click.Context) -> Path:
+def started_in(ctx: click.Context) -> Path:
+    """Return the directory of the user's shell."""
     return Path(ctx.ensure_object(dict).get("started_in", Path.cwd()))

@@ -57,6 +57,17 @@ class DiscoveredRoot:
             f"TF_HTTP_{k.upper()}": addresses[k] for k in addresses
         }
 
+    @property
+    def backend_flags(self) -> list[str]:
+        """Return the flags with which `init` records the addresses that the environment lacks."""
+        addresses = {} if self.sharing else self.overrides
+        return [f"-backend-config={name}={url}" for name, url in addresses.items()]
+
+    @property
+    def table_name(self) -> str:
+        """Return the name in the root's table, or ""."""
+        return self.name.rpartition(":")[2] if ":" in self.name else ""
+
     @cached_property
     def reads(self) -> list[StateRead]:
         """Return the root's `terraform_remote_state` data sources."""
@@ -117,6 +128,6 @@ class DiscoveredRoot:
 
     def paths(self) -> list[Path]:
         """Return the paths by which `after` can name the root: its name, directory, or a parent."""
-        _, colon, name = self.name.rpartition(":")
-        own = [Path(f"{self.directory}:{name}"), self.directory / f".:{name}"] if colon else []
+        name = self.table_name
+        own = [Path(f"{self.directory}:{name}"), self.directory / f".:{name}"] if name else []
         return [*own, self.directory, *self.directory.parents]

@@ -83,8 +83,8 @@ class TerraformBinary:
 
     @property
     def refuses_variables(self) -> bool:
-        """Return whether this is an OpenTofu that takes no -var for the apply of a saved plan."""
-        return re.match(r"OpenTofu v1\.(?:\d|10)\.", self.release) is not None
+        """Return whether this is a release that takes no -var for the apply of a saved plan."""
+        return re.match(r"(?:\w+ v1\.\d|OpenTofu v1\.10)\.", self.release) is not None
 
     @property
     def has_development_providers(self) -> bool:

@@ -1,7 +1,8 @@
-"""[[root]] tables: a shared data directory, and patterns."""
+"""[[root]] tables: a shared data directory, patterns, -root and kl env."""
 
 import json
 import subprocess
+from dataclasses import replace
 
 import pytest
 
@@ -135,3 +136,74 @@ def test_the_variables_of_a_table_win_over_those_of_patterns(tmp_path):
 def test_invalid_tables(tmp_path, keys, message):
     with pytest.raises(KilolockError, match=message):
         found_in(tmp_path, {"a/main.tf": OWN, ".kl.toml": f"[[root]]\n{keys}"})
+
+
+def shell(repository, script, **variables):
+    """Run a script in the directory `app`, with the functions `kl` and `tf`."""
+    client, binary = repository.client(**variables), repository.terraform.program[0]
+    start = f'kl() {{ {client.program[0]} "$@"; }}; tf() {{ {binary} "$@"; }}; set -e'
+    done = replace(client, program=("sh", "-c")).attempt(
+        f"{start}; cd {repository.top}/app\n{script}"
+    )
+    assert done.exit_code == 0, done.out + done.err
+    return done
+
+
+@pytest.mark.slow
+@pytest.mark.opentofu
+@pytest.mark.parametrize("keys", ['data_dir = ".terraform"', ""])
+def test_env_sets_the_address_and_the_variables_together(repository, keys):
+    declare(repository, "dev", "prod", keys=keys, text='variable "n" { default = 0 }')
+    repository.edit(".kl.toml", 'env = "dev"', 'env = "dev", n = 1')
+    repository.edit("app/main.tf", "input = var.env", 'input = "${var.env}${var.n}"')
+    repository.write("app/terraform.tfvars", 'env = "automatic"')
+    repository.write("other/main.tf", EMPTY + 'variable "env" {}')
+    done = shell(
+        repository,
+        """
+        eval "$(kl env dev)"; tf init >&2; tf apply -auto-approve >&2
+        kl apply -recursive -auto-approve >&2  # it ends in the root prod
+        tf plan -detailed-exitcode >&2; echo terraform_data.a.input | tf console
+        eval "$(kl env prod)"; tf plan -detailed-exitcode >&2
+        echo terraform_data.a.input | tf console
+        (cd ../other; tf init >&2 || true; tf plan >&2 || echo refused)
+        eval "$(kl env typo)" || echo "failed $TF_CLI_ARGS_plan [$TF_DATA_DIR$TF_HTTP_ADDRESS]"
+        """,
+        TF_CLI_ARGS_plan="-no-color",
+        TF_WORKSPACE="old",
+    )
+    assert done.out.splitlines() == ['"dev1"', '"prod0"', "refused", "failed -no-color []"]
+    assert "the names are dev, prod" in done.err
+    assert "repeat-kl-env-here" in done.err
+
+
+@pytest.mark.slow
+@pytest.mark.opentofu
+def test_root_selects_one_table(repository):
+    declare(repository, "dev", "prod", text='R "b" { input = var.env }')
+    done = shell(
+        repository,
+        """
+        kl plan -root dev -out=whole
+        kl apply -root prod whole || echo refused
+        kl apply -root dev whole
+        eval "$(kl env dev)"
+        kl -chdir=.. apply -root app:prod -auto-approve
+        sed -i.old 's/input = var.env/input = [var.env]/' main.tf
+        kl plan -root prod -target terraform_data.a -out=part
+        kl apply -root prod part
+        kl refresh -root prod
+        kl recover -root prod
+        eval "$(kl env)"
+        kl plan || echo failed
+        """,
+    )
+    assert {"refused", "failed"} <= set(done.out.splitlines())
+    assert f"whole was planned for the state {repository.prefix}/dev" in done.err
+    assert "to apply it, run: kl apply -root=prod part" in done.err
+    assert "for -root or kl env, the names are dev, prod" in done.err
+    assert "full plan" not in done.err
+    for name, expected in (("dev", ["dev", "dev"]), ("prod", [["prod"], "prod"])):
+        state = json.loads(repository.kl(f"state pull -state-url {repository.address(name)}").out)
+        inputs = [each["instances"][0]["attributes"]["input"] for each in state["resources"]]
+        assert [each["value"] for each in inputs] == expected

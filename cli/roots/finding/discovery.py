@@ -2,22 +2,19 @@
 
 import os
 import re
-import tempfile
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
-import msgspec
-
 from cli.configuration.checkout import Checkout, Directories
-from cli.configuration.data_files import repository_of
-from cli.configuration.evaluation import UNKNOWN, arguments
+from cli.configuration.declarations import read_tables, variable_flags
+from cli.configuration.evaluation import UNKNOWN
 from cli.roots.root import ADDRESS_ARGUMENTS, DiscoveredRoot
 from pyengine.errors import KilolockError
 from pyengine.module_directory import configuration_files
-from pyengine.settings.project_file import PROJECT_FILE, DeclaredRoot, read_declared_roots
+from pyengine.settings.project_file import PROJECT_FILE, DeclaredRoot
 from pyengine.state_url import StateUrl
 
 _BACKEND: Final = re.compile(rb'\b(?:backend|cloud)\b"?\s*(?:["{:/]|http\b)')
@@ -58,7 +55,7 @@ def discover(top: Path, flags: Sequence[str], scratch: Path) -> Discovery:
         found.uncovered[os.path.relpath(error.filename, top)] = "the directory cannot be listed"
 
     directories = dict(configuration_directories(top, name_unlisted))
-    every_table = _read_tables(top, directories)
+    every_table = read_tables(top, directories)
     declared = _by_directory(top, every_table)
     shared: Directories = {}
     for directory in sorted(directories.keys() | declared.keys()):
@@ -100,15 +97,6 @@ def _refuse_shared_data(roots: Sequence[DiscoveredRoot]) -> list[DiscoveredRoot]
                     f"it shares its data directory {one.data} with {two.name}; remove the link"
                 )
     return [replace(root, error=errors.get(root, root.error)) for root in roots]
-
-
-def _read_tables(top: Path, directories: Mapping[Path, list[str]]) -> list[DeclaredRoot]:
-    """Return the [[root]] tables of the files above and below `top`, outer files first."""
-    repository = repository_of(top)
-    above = [path for path in top.parents if not repository or path.is_relative_to(repository)]
-    places = [path for path in reversed(above) if (path / PROJECT_FILE).is_file()]
-    places += [path for path, names in directories.items() if PROJECT_FILE in names]
-    return [table for place in places for table in read_declared_roots(place / PROJECT_FILE)]
 
 
 def _by_directory(top: Path, every_table: Sequence[DeclaredRoot]) -> dict[Path, list[DeclaredRoot]]:
@@ -163,7 +151,7 @@ def _read_backend(
     """Return the root with its address, or with an error. Raises _NotCoveredError."""
     try:
         for each in filter(None, (*patterns, table)):
-            root.flags.extend(_variable_flags(each, root.directory, shared, scratch))
+            root.flags.extend(variable_flags(each, root.directory, shared, scratch))
         checkout = Checkout(root.directory, [*root.flags, *flags], shared)
         kind, written = checkout.backend() or (None, {})
     except OSError as exc:
@@ -189,34 +177,6 @@ def _read_backend(
             " address, and the backend block must have no addresses",
         )
     return _with_addresses(root, written, table.address if table else None)
-
-
-def _variable_flags(
-    table: DeclaredRoot, directory: Path, shared: Directories, scratch: Path
-) -> list[str]:
-    """Return the flags that give Terraform a table's variables with their TOML types.
-
-    -var suits a string, and parses it if the variable has a collection type. It also makes
-    Terraform refuse a variable that is not declared. Every other value needs a file.
-    """
-    flags, typed = [], {}
-    for path in table.var_files:
-        from_file = os.path.relpath(table.file.parent / path.lstrip("/"), directory)
-        flags.append(f"-var-file={from_file if table.pattern and path[0] == '/' else path}")
-    declared = Checkout(directory, (), shared).module("")
-    for name, value in table.typed_variables.items():
-        is_string = value.startswith(b'"')
-        kind = arguments(declared, f"var.{name}").get("type", "").strip('"() ')
-        if f"var.{name}" not in declared or (is_string and kind != "any"):
-            text = msgspec.json.decode(value) if is_string else table.variables[name]
-            flags.append(os.fsdecode(f"-var={name}={text}".encode()))
-        else:
-            typed[name] = msgspec.Raw(value)
-    if typed:
-        file = Path(tempfile.mkdtemp(dir=scratch), f"variables-of{PROJECT_FILE}.tfvars.json")
-        file.write_bytes(msgspec.json.encode(typed))
-        flags.append(f"-var-file={file}")
-    return flags
 
 
 def _with_addresses(

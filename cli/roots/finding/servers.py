@@ -51,7 +51,8 @@ class Servers:
         if self.named and split_state_url(self.named)[1]:
             raise KilolockError(
                 "invalid_configuration",
-                "with -recursive, KL_STATE_URL and -state-url can name only a server, not a state",
+                "with -recursive or -root, KL_STATE_URL and -state-url can name only a server, not"
+                " a state",
             )
         self._keys: dict[DiscoveredRoot, str] = {}
         self._settings: dict[str, Settings] = {}

@@ -30,8 +30,8 @@ def initialize(
     if (os.environ.get("TF_WORKSPACE") or "default") != "default":
         raise KilolockError(
             "invalid_configuration",
-            "the http backend has no workspaces; unset TF_WORKSPACE, and select root modules with"
-            " -only",
+            "the http backend has no workspaces; unset TF_WORKSPACE, and select a root module with"
+            " -root or -only",
         )
     _leave_other_state(root, binary, exists=exists)
     lock = _UsageLock(root)
@@ -93,8 +93,7 @@ def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[s
     print_notice(f"running {binary.name} init")
     forget(root)  # a failed init may leave anything behind
     had_lock_file = (root.directory / LOCK_FILE).exists()
-    is_own, recorded = root.recorded_backend() is not None, {} if root.sharing else root.overrides
-    anew = ["-reconfigure", *(f"-backend-config={k}={v}" for k, v in recorded.items())]
+    is_own, anew = root.recorded_backend() is not None, ["-reconfigure", *root.backend_flags]
     with plugin_cache(_checkout(root), binary) as variables:
         # Without -reconfigure, credentials from an earlier -backend-config stay.
         code, output = _run(binary, [*flags, *([] if is_own else anew)], variables)
@@ -119,7 +118,7 @@ def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[s
 
 def _stamp(root: DiscoveredRoot) -> Path:
     """Return the file that describes the root's last `init`."""
-    suffix = f"-{root.name.rpartition(':')[2]}" if root.sharing else ""
+    suffix = f"-{root.table_name}" if root.sharing else ""
     return root.directory / root.data / "kl" / f"initialized{suffix}"
 
 

@@ -8,22 +8,19 @@ from typing import Final
 
 from cli.output import kl_command_in
 from cli.planning.root_module import RootModule
+from cli.roots.environment import OF_ONE_ROOT
 from cli.roots.finding.repository import Repository
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.initialization import initialize
 from cli.terraform.binary import TerraformBinary, find_binary
 from pyengine.settings import Settings
 
-# These variables belong to one root module, so no root may inherit them.
-_OF_ONE_ROOT: Final = (
-    *("TF_HTTP_ADDRESS", "TF_HTTP_LOCK_ADDRESS", "TF_HTTP_UNLOCK_ADDRESS", "TF_DATA_DIR", "PWD"),
-)
 _PATHS: Final = ("TF_CLI_CONFIG_FILE", "TERRAFORM_CONFIG", "TF_PLUGIN_CACHE_DIR", "SSL_CERT_FILE")
 
 
 def prepare_environment(started_in: Path) -> None:
     """Make the environment of this process fit every root module."""
-    for name in _OF_ONE_ROOT:
+    for name in (*OF_ONE_ROOT, "PWD"):
         os.environ.pop(name, None)
     for name in _PATHS:
         if os.environ.get(name):
@@ -40,6 +37,10 @@ class _Module(RootModule):
         self._root, self._shell = root, shell
 
     def command(self, *args: str) -> str:
+        is_declared = self._root.table_name or self._root.flags
+        if is_declared and args[0] in ("plan", "apply", "recover"):
+            selected = (args[0], f"-root={self._root.table_name or '.'}", *args[1:])
+            return kl_command_in(self.directory, self._shell, *selected)
         variables = self._root.environment.items()
         prefix = "".join(f"{k}={shlex.quote(v)} " for k, v in variables if v != ".terraform")
         return prefix + kl_command_in(self.directory, self._shell, *args)

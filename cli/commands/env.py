@@ -1,0 +1,142 @@
+"""Select one root module that .kl.toml declares: the option -root, and kl env for a shell."""
+
+import os
+import shlex
+import sys
+import tempfile
+from contextlib import redirect_stdout, suppress
+from functools import wraps
+from pathlib import Path
+from typing import Any, Final, cast
+
+import click
+
+from cli.commands.recursive import is_recursive
+from cli.commands.terraform_options import SELECTED, F, backend_options, flags_of, started_in
+from cli.options import Command
+from cli.output import print_notice, print_output, shorten
+from cli.roots import environment
+from pyengine.errors import KilolockError
+
+_NAME: Final = "kilolock.root"
+
+
+def _locate(ctx: click.Context, _: click.Parameter, given: str | None) -> None:
+    """Change into the root's directory before other options look for files."""
+    if given is None or ctx.resilient_parsing:
+        return
+    directory, colon, name = given.rpartition(":")
+    if not colon and given not in _choices() and Path(given).is_dir():
+        directory, name = given, ""
+    if directory:
+        ctx.ensure_object(dict).setdefault("started_in", Path.cwd())
+        os.chdir(directory)
+    ctx.meta[_NAME] = name or "."
+
+
+def root_option(function: F) -> F:
+    """Add -root. The command then runs in that root's directory and environment."""
+
+    @wraps(function)
+    def run(*args: Any, **kwargs: Any) -> Any:  # noqa: ANN401
+        ctx = click.get_current_context()
+        if is_recursive(ctx):
+            if _NAME in ctx.meta:
+                raise click.UsageError("with -recursive, select root modules with -only", ctx)
+            environment.change(environment.leaving())
+        elif _NAME in ctx.meta:
+            environment.change(environment.leaving())
+            environment.change(_open(ctx, flags_of(ctx)))
+        elif not os.environ.get(environment.ADDED):
+            _print_choices()
+        return function(*args, **kwargs)
+
+    text = "Use the state and variables of this [[root]] of .kl.toml: NAME or DIRECTORY:NAME."
+    option = click.option(
+        "-root", metavar="NAME", help=text, is_eager=True, expose_value=False, callback=_locate
+    )
+    return option(cast("F", run))
+
+
+@click.command(cls=Command)
+@click.argument("name", required=False)
+@click.pass_context
+def env(ctx: click.Context, name: str | None) -> None:
+    """Print the shell environment in which Terraform works on the root module NAME.
+
+    NAME is a [[root]] of .kl.toml, as for kl plan -root. The environment sets the address of its
+    state together with its variables, and replaces that of an earlier kl env. Without NAME, it only
+    removes the earlier one. kl runs terraform init first if that is needed.
+
+    Run the output in a POSIX shell: eval "$(kl env prod)".
+
+    Examples:
+      kl env prod             # a root module of this directory
+      kl env apps/web:prod    # for terraform -chdir=apps/web
+    """
+    changes = environment.leaving()
+    environment.change(changes)
+    try:
+        if name is None:
+            _print_choices()
+        else:
+            _locate(ctx, ctx.command.params[0], name)
+            changes |= _open(ctx, [], for_shell=True)
+    finally:  # after a failure, the shell must not keep the earlier root
+        for variable, value in changes.items():
+            line = f"export {variable}={shlex.quote(value)}" if value else f"unset {variable}"
+            print_output(os.fsencode(f"{line};\n"))
+        if sys.exception():
+            print_output(b"false\n")  # the exit status of eval
+
+
+def _open(ctx: click.Context, flags: list[str], *, for_shell: bool = False) -> environment.Changes:
+    """Initialize the selected root, and return the changes that enter its environment."""
+    from cli.roots.finding.repository import Repository
+    from cli.roots.finding.servers import Servers
+    from cli.roots.running.opening import open_root, prepare_environment
+
+    name, choices = ctx.meta[_NAME], _choices()
+    if name not in choices:
+        known = f"; the names are {shorten(choices, 20)}" if choices else ""
+        raise click.UsageError(f".kl.toml has no root module {name} in {Path.cwd()}{known}", ctx)
+    servers = Servers(backend_options(ctx), runs_terraform=True)
+    with tempfile.TemporaryDirectory(prefix="kl-") as scratch, redirect_stdout(sys.stderr):
+        only = ["." if name == "." else f".:{name}"]
+        repository = Repository(Path.cwd(), started_in(ctx), servers, flags, Path(scratch), only)
+        (root,) = repository.roots
+        if error := repository.errors.get(root):
+            raise KilolockError("invalid_configuration", f"cannot use {name}: {error}")
+        if for_shell and root.sharing and servers.settings(root).token_withheld:
+            raise KilolockError(
+                "invalid_configuration",
+                f"this environment would send KL_TOKEN to the server of {name}; to allow that, run"
+                " kl login with its URL",
+            )
+        prepare_environment(started_in(ctx))
+        os.environ.pop("TF_WORKSPACE", None)
+        module = ctx.meta[SELECTED] = open_root(root, repository, [*root.flags, *flags])
+        ctx.call_on_close(module.runs.close)
+        return environment.entering(root, Path(scratch))
+
+
+def _choices() -> list[str]:
+    """Return the names of the current directory's roots. A root without a name is "."."""
+    from cli.configuration.declarations import read_tables
+
+    here = Path.cwd()
+    tables = read_tables(here, [here])
+    names = [table.name or "." for table in tables if table.directory == here]
+    return names or ["." for table in tables if table.matches(here)][:1]
+
+
+def _print_choices() -> None:
+    with suppress(KilolockError, OSError):  # without -root, the tables are not used
+        if choices := _choices():
+            print_notice(
+                "no [[root]] of .kl.toml is selected; for -root or kl env, the names are"
+                f" {shorten(choices, 20)}"
+            )
+
+
+COMMANDS: Final[tuple[click.Command, ...]] = (env,)

@@ -1,0 +1,49 @@
+"""Read the [[root]] tables of a repository, and turn their variables into Terraform's flags."""
+
+import os
+import tempfile
+from collections.abc import Iterable
+from pathlib import Path
+
+import msgspec
+
+from cli.configuration.checkout import Checkout, Directories
+from cli.configuration.data_files import repository_of
+from cli.configuration.evaluation import arguments
+from pyengine.settings.project_file import PROJECT_FILE, DeclaredRoot, read_declared_roots
+
+
+def read_tables(top: Path, directories: Iterable[Path]) -> list[DeclaredRoot]:
+    """Return the tables of the files above `top` and in these directories, outer files first."""
+    repository = repository_of(top)
+    above = [path for path in top.parents if not repository or path.is_relative_to(repository)]
+    files = (place / PROJECT_FILE for place in (*reversed(above), *directories))
+    return [table for file in files if file.is_file() for table in read_declared_roots(file)]
+
+
+def variable_flags(
+    table: DeclaredRoot, directory: Path, shared: Directories, scratch: Path
+) -> list[str]:
+    """Return the flags that give Terraform a table's variables with their TOML types.
+
+    -var suits a string, and parses it if the variable has a collection type. It also makes
+    Terraform refuse a variable that is not declared. Every other value needs a file.
+    """
+    flags, typed = [], {}
+    for path in table.var_files:
+        from_file = os.path.relpath(table.file.parent / path.lstrip("/"), directory)
+        flags.append(f"-var-file={from_file if table.pattern and path[0] == '/' else path}")
+    declared = Checkout(directory, (), shared).module("")
+    for name, value in table.typed_variables.items():
+        is_string = value.startswith(b'"')
+        kind = arguments(declared, f"var.{name}").get("type", "").strip('"() ')
+        if f"var.{name}" not in declared or (is_string and kind != "any"):
+            text = msgspec.json.decode(value) if is_string else table.variables[name]
+            flags.append(os.fsdecode(f"-var={name}={text}".encode()))
+        else:
+            typed[name] = msgspec.Raw(value)
+    if typed:
+        file = Path(tempfile.mkdtemp(dir=scratch), f"variables-of{PROJECT_FILE}.tfvars.json")
+        file.write_bytes(msgspec.json.encode(typed))
+        flags.append(f"-var-file={file}")
+    return flags
