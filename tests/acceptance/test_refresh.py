@@ -15,6 +15,7 @@ from tests.support.cloud import (
     running_cloud,
 )
 from tests.support.refreshing import Refreshing, changes
+from tests.support.scoped_plans import skip_checksums
 from tests.support.service import Backend
 from tests.support.terraform import Terraform
 
@@ -85,6 +86,7 @@ def test_refresh_and_terraform_agree(
     terraform.write(provider_block(cloud), "provider.tf")
     terraform.write(MAIN)
     terraform("init")
+    skip_checksums(terraform)
     terraform.apply()
     at = Refreshing(backend.server.database, mirror, backend.name)
     at.configure(PROVIDER, provider_arguments(cloud))

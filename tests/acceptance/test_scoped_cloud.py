@@ -5,7 +5,7 @@ import pytest
 
 from tests.support.cloud import find_mirror, running_cloud
 from tests.support.company import PROVIDER, cloud_variables
-from tests.support.scoped_plans import kl, write_version
+from tests.support.scoped_plans import kl, skip_checksums, write_version
 from tests.support.terraform import Terraform
 
 pytestmark = pytest.mark.slow
@@ -46,6 +46,7 @@ def test_a_neighbour_that_somebody_changed_by_hand_stays(terraform: Terraform) -
         terraform.write(REQUIRED + PROVIDER, "provider.tf")
         write_version(terraform, PARAMETERS, 1)
         terraform("init")
+        skip_checksums(terraform)
         terraform.apply()
         keys = {"aws_access_key_id": "test", "aws_secret_access_key": "test"}
         ssm = boto3.client("ssm", "eu-west-1", endpoint_url=url, **keys)

@@ -19,6 +19,16 @@ from tests.support.terraform import Terraform, programs
 
 pytestmark = pytest.mark.slow
 
+# Comparing all of a relayed full plan takes three more runs, so one edit for each action does it.
+WHOLE = (
+    "a third subnet",
+    "a shared tag",
+    "a replaced topic",
+    "a rename with moved",
+    "a resource that is forgotten",
+)
+assert EDITS.keys() >= set(WHOLE)
+
 
 @pytest.fixture(scope="module")
 def prod(service, tmp_path_factory):
@@ -47,8 +57,9 @@ def _changes(terraform, name):
     return {each.address: (each.actions, each.moved_from, each.detail) for each in plan.changes}
 
 
-@pytest.mark.parametrize(("name", "old", "new", "is_complete"), EDITS.values(), ids=EDITS)
-def test_an_edit(prod, request, name, old, new, is_complete):
+@pytest.mark.parametrize("edit", EDITS)
+def test_an_edit(prod, request, edit):
+    name, old, new, is_complete = EDITS[edit]
     path = prod.folder / name
     before = path.read_text() if old else ""
     request.addfinalizer(lambda: path.write_text(before) if old else path.unlink())
@@ -56,11 +67,12 @@ def test_an_edit(prod, request, name, old, new, is_complete):
     done = run(prod, f"plan -f {name} -refresh=false -allow-incomplete -out=file.plan")
     automatic = run(prod, "plan -changed -out=changed.plan")
     prod("plan", "-refresh=false", "-out=full.plan")
-    whole = run(prod, "plan -refresh=false -out=whole.plan")
     full, scoped = _changes(prod, "full.plan"), _changes(prod, "file.plan")
 
-    assert all(was_relayed(each, "aws") for each in (done, automatic, whole))
-    assert shown(kl(prod), "whole.plan") == shown(kl(prod), "full.plan")
+    assert all(was_relayed(each, "aws") for each in (done, automatic))
+    if edit in WHOLE:
+        assert was_relayed(run(prod, "plan -refresh=false -out=whole.plan"), "aws")
+        assert shown(kl(prod), "whole.plan") == shown(kl(prod), "full.plan")
     assert "fallback" not in done.err + automatic.err
     assert "planning again" not in done.err + automatic.err
     assert _changes(prod, "changed.plan") == full != {}
