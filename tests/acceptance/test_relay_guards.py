@@ -16,6 +16,7 @@ import psutil
 import pytest
 
 from cli.terraform.relay.plugins import satisfies
+from tests.support.leftovers import is_alive
 from tests.support.relay import relaying, running_api, was_relayed
 from tests.support.scoped_plans import install_providers
 from tests.support.terraform import OLD_BINARIES, Terraform, programs
@@ -223,16 +224,10 @@ def waiting(terraform, backend, request):
             wait_for(api.was_asked.is_set)
             processes = psutil.Process(run.process.pid).children(recursive=True)
             yield api, run, processes
-            wait_for(lambda: not any(map(_is_alive, processes)))
+            wait_for(lambda: not any(map(is_alive, processes)))
             assert backend.lock({"ID": "probe"}).is_success
             wait_for(lambda: not list(Path(temporary).glob("*/plugin*")))
             wait_for(lambda: not list(Path(temporary).glob("*/0")))
-
-
-def _is_alive(process):
-    with suppress(psutil.NoSuchProcess):
-        return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
-    return False
 
 
 LANES = pytest.mark.parametrize(

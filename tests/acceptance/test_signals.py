@@ -40,6 +40,12 @@ def logged(witness):
     print("forward" if result else "keep", flush=True)
     return result
 signals.Witness.must_forward = logged
+
+wait = signals.TerraformProcess.wait
+def announced(*args, **options):
+    Path("waiting").touch()
+    return wait(*args, **options)
+signals.TerraformProcess.wait = announced
 TerraformBinary(sys.argv[1], Path.cwd(), Path.cwd()).run(["-c", sys.argv[2]])
 print("returned")
 """
@@ -75,6 +81,7 @@ def counting(request, tmp_path):
     with Terraform(tmp_path, (sys.executable, "-c", RUN)).running(path, COUNTING) as run:
         try:
             wait_for((tmp_path / "started").exists)
+            wait_for((tmp_path / "waiting").exists)  # until then, kl only terminates the binary
             yield run
         finally:
             (tmp_path / "go").touch()

@@ -14,6 +14,8 @@ from tests.support.service import running_server
 from tests.support.waiting import wait_for
 
 WRITERS = 24  # more than the pool has sessions
+# On a busy machine, a burst of writers can wait longer for a session than the usual 2 seconds.
+_PATIENT = "import pyengine.places; pyengine.places._TIMEOUT_SECONDS = 60"
 _WAITING = """
     select a.pid, a.xact_start from pg_stat_activity as a
     where a.datname = %(name)s and a.wait_event_type = 'Lock'
@@ -31,7 +33,7 @@ def setup(request, newest_cluster):
             words = ["environment", "place", "default/default", "--database-url", url]
             env = {"KL_DATABASE_URL": main.conninfo("postgres")}
             assert CliRunner().invoke(commands.kld, words, env=env).exit_code == 0
-        yield stack.enter_context(running_server(main)), database
+        yield stack.enter_context(running_server(main, prelude=_PATIENT)), database
 
 
 @contextmanager

@@ -19,6 +19,7 @@ from pyengine.provider.client import Provider
 from pyengine.provider.errors import ProviderError
 from tests.provider_stub.install import install_program
 from tests.pyengine.provider.conftest import Stub
+from tests.support.leftovers import is_alive
 from tests.support.waiting import wait_for
 
 
@@ -184,4 +185,4 @@ def test_provider_ends_when_its_client_is_killed(stub: Stub) -> None:
     assert list(Path(tempfile.gettempdir()).iterdir())
     client.kill()
     client.communicate()
-    wait_for(lambda: not provider.is_running() or provider.status() == psutil.STATUS_ZOMBIE)
+    wait_for(lambda: not is_alive(provider))

@@ -8,6 +8,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.support.leftovers import is_alive
 from tests.support.waiting import wait_for
 
 PLUGIN = """#!/bin/sh
@@ -50,6 +51,6 @@ def test_a_prompt_leaves_no_orphan(tmp_path: Path, is_killed: bool) -> None:
         finally:
             os.write(order, b"\n")
     assert code == "123456"
-    wait_for(lambda: not grandchild.is_running() or grandchild.status() == psutil.STATUS_ZOMBIE)
+    wait_for(lambda: not is_alive(grandchild))
     for descriptor in (ours, theirs, orders, order):
         os.close(descriptor)
