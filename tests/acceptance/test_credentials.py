@@ -69,9 +69,11 @@ def assert_refused(root, received, *words):
     "words",
     [
         "plan",
-        "apply -auto-approve",
-        "plan -changed",
-        "apply -auto-approve -target=data.terraform_remote_state.dns",
+        pytest.param("apply -auto-approve", marks=pytest.mark.slow),
+        pytest.param("plan -changed", marks=pytest.mark.slow),
+        pytest.param(
+            "apply -auto-approve -target=data.terraform_remote_state.dns", marks=pytest.mark.slow
+        ),
     ],
 )
 def test_an_untrusted_reader_is_refused(root, other, words):
@@ -80,6 +82,7 @@ def test_an_untrusted_reader_is_refused(root, other, words):
     assert_refused(root, received, *words.split(), f"-var=url={url}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", ["module", "check", "json", "empty password", "TF_CLI_ARGS"])
 def test_a_reader_is_found_anywhere(root, other, place):
     url, received = other
@@ -118,6 +121,7 @@ def test_a_saved_plan_is_checked_again(root, other):
     assert_refused(root, received, "apply", "scoped")
 
 
+@pytest.mark.slow
 def test_a_reader_with_its_own_password_gets_no_token(root, other):
     url, received = other
     root.write(reader(f'{{ address = "{url}", username = "a", password = "b" }}'))
@@ -125,6 +129,7 @@ def test_a_reader_with_its_own_password_gets_no_token(root, other):
     assert set(received) == {"Basic YTpi"}
 
 
+@pytest.mark.slow
 def test_a_password_that_may_be_null_gets_a_warning(root, other):
     root.write(reader(f'{{ address = "{other[0]}", password = trimspace("b") }}'))
     assert UNSURE in root.attempt("plan").err
@@ -139,6 +144,7 @@ def test_a_server_that_the_user_trusts_gets_the_token(root, other):
     assert {each.split()[0] for each in received} == {"Basic"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("expression", "is_known"), [('"%s"', True), ('trimspace("%s")', False)])
 def test_a_reader_of_the_same_server_works(guarded, root, expression, is_known):
     address = expression % guarded.server.backend("dns").address
@@ -148,6 +154,7 @@ def test_a_reader_of_the_same_server_works(guarded, root, expression, is_known):
     assert (UNSURE not in done.err) == is_known
 
 
+@pytest.mark.slow
 def test_a_root_module_with_another_backend_gets_no_token(guarded, folder, other):
     url, received = other
     root = kl(folder())
@@ -159,6 +166,7 @@ def test_a_root_module_with_another_backend_gets_no_token(guarded, folder, other
     assert set(received) == {None}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "words", ["plan -lock=false", "plan -changed -lock=false", "apply -auto-approve", "state pull"]
 )

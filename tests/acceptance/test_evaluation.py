@@ -86,6 +86,7 @@ def _agrees(ours, theirs):
     return ours == theirs
 
 
+@pytest.mark.slow
 @pytest.mark.opentofu
 def test_each_known_value_is_terraforms(folder):
     first = int(os.environ.get("KL_TEST_SEED", "1000"))

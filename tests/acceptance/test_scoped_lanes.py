@@ -200,6 +200,7 @@ def test_an_outage_after_the_apply_is_no_failure(folder, backend):
     assert _runs(backend, "status") == [("committed",)]
 
 
+@pytest.mark.slow
 def test_a_full_plan_is_announced_unless_it_was_requested(terraform, backend):
     applied(terraform, 'R "a" {}')
     notices = run(terraform, "plan -changed").err

@@ -72,7 +72,7 @@ def _wrapper(directory, program):
     return str(script)
 
 
-@pytest.fixture(params=["binary", "wrapper"])
+@pytest.fixture(params=["binary", pytest.param("wrapper", marks=pytest.mark.slow)])
 def counting(request, tmp_path):
     """Lend a running `TerraformBinary.run` whose binary counts signals."""
     binary = tmp_path / "terraform"

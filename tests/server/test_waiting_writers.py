@@ -80,7 +80,11 @@ def reserve(backend, number):
 
 
 @pytest.mark.parametrize(
-    ("write", "states"), [(upload, WRITERS), (upload, 1), (lock, 1), (call, 1), (reserve, 1)]
+    ("write", "states"),
+    [
+        (upload, WRITERS),
+        *(pytest.param(each, 1, marks=pytest.mark.slow) for each in (upload, lock, call, reserve)),
+    ],
 )
 def test_another_state_works_and_every_writer_succeeds(setup, write, states):
     server, database = setup
