@@ -5,7 +5,6 @@ import os
 import re
 import shlex
 import shutil
-import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -19,6 +18,7 @@ from grafana_foundation_sdk.models.dashboard import Dashboard
 from cli.main import kl
 from server.commands import kld
 from tests.support.certificates import self_signed
+from tests.support.daemons import free_ports
 from tests.support.waiting import wait_for
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
@@ -84,19 +84,12 @@ def test_grafana_knows_all_words_of_the_dashboard() -> None:
     assert _keeps(json.loads(JSONEncoder().encode(Dashboard.from_json(given))), given)
 
 
-def _free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port: int = probe.getsockname()[1]
-        return port
-
-
 def test_kubernetes_accepts_the_objects(tmp_path: Path) -> None:
     """A real API server checks them."""
     etcd, apiserver, kubectl = map(_find, ("etcd", "kube-apiserver", "kubectl"))
     self_signed(tmp_path)
     (tmp_path / "tokens").write_text("token,admin,admin,system:masters\n", "ascii")
-    store, peers, port = (_free_port() for _ in range(3))
+    store, peers, port = free_ports(3)
     urls = [f"http://127.0.0.1:{store}", f"http://127.0.0.1:{peers}"]
     servers = [
         [etcd, "--data-dir=etcd", f"--listen-client-urls={urls[0]}",
