@@ -12,6 +12,12 @@ def current_commit(directory: Path) -> str | None:
     return found.decode().strip() if found else None
 
 
+def origin_url(directory: Path) -> str | None:
+    """Return the URL of the remote `origin`. It may contain credentials."""
+    found = _git(directory, "config", "--get", "remote.origin.url")
+    return found.decode(errors="replace").strip() if found else None
+
+
 def contains(directory: Path, commit: str) -> bool:
     """Return whether a commit is in the history of the checkout."""
     return bool(re.fullmatch(r"[0-9a-f]{7,64}", commit)) and (

@@ -21,6 +21,8 @@ from cli.configuration.graph import Configuration
 from cli.configuration.remote_states import outputs_read, remote_states
 from cli.configuration.state_reads import reading_blocks
 from cli.output import print_notice, shorten
+from cli.planning import inventory
+from cli.planning.inventory import Inventory
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import CHANGES, Round
@@ -56,20 +58,24 @@ class Reads(Struct, frozen=True):
 
 @dataclass(frozen=True)
 class FinalRound(Round):
-    """The round that the user has seen, with the reads that its apply records."""
+    """The round that the user has seen, with the reads and the inventory that its apply records."""
 
     reads: Reads | None = None
+    inventory: Inventory | None = None
 
 
 def conclude(root: RootModule, request: Request, last: Round) -> FinalRound:
-    """Record the reads of an empty plan, or keep them for the apply."""
-    reads = None
+    """Record the reads and the inventory of an empty plan, or keep them for the apply."""
+    reads, installed = None, None
     if request.will_apply or not last.has_changes:
         with _never_failing():
             reads = _reads_of(root, request, last)
+        scope = last.cut.writes if last.cut else last.plan.evaluated
+        installed = inventory.take(root, None if request.changed else scope)
     if not last.has_changes:
         record(root, reads)
-    return FinalRound(**vars(last), reads=reads)
+        inventory.record(root, installed)
+    return FinalRound(**vars(last), reads=reads, inventory=installed)
 
 
 def _reads_of(root: RootModule, request: Request, last: Round) -> Reads | None:
@@ -152,7 +158,7 @@ def reader_notices(root: RootModule, plan: Plan) -> list[str]:
 
 
 def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[str]], int]) -> int:
-    """Run Terraform's own `plan` or `apply`, record its reads, and list affected states."""
+    """Run Terraform's own `plan` or `apply`, record what it uses, and list affected states."""
     root.binary.variables.update({name: os.environ.get(name) for name in flags.VARIABLES})
     try:
         given = [*flags.from_environment(args[0]), *args[1:]]
@@ -163,13 +169,14 @@ def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[
     is_recorded = outline["may_write"] and bool(nodes or outline.get("has_reads"))
     # A plan file of Terraform may be older than the configuration, or have targets.
     complete = not flags.values(given, *_PARTIAL) and all(arg.startswith("-") for arg in args[1:])
+    takes_inventory = outline["may_write"] and not flags.values(given, *_PARTIAL, "-destroy")
     if args[0] == "apply":
-        code = run(args)
+        code = inventory.run_apply(root, args, run) if takes_inventory else run(args)
         if code == 0 and is_recorded:
             with _never_failing():
                 _record_stored(root, nodes, complete=complete)
         return code
-    if not (is_recorded or (outline["outputs"] and _has_readers(root))):
+    if not (is_recorded or takes_inventory or (outline["outputs"] and _has_readers(root))):
         return run(args)
     with ExitStack() as stack:
         path = None
@@ -177,8 +184,10 @@ def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[
             path = root.directory / saved[-1]
         elif not flags.values(given, "-generate-config-out"):  # one of the hints names that file
             with _never_failing():
-                path = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kl-")), "plan")
-                args = [*args, f"-out={path}"]
+                # A Terraform in a container shares only the root module with kl.
+                place = tempfile.TemporaryDirectory(prefix="kl-", dir=root.binary.data)
+                path = Path(stack.enter_context(place), "plan")
+                args = [*args, f"-out={os.path.relpath(path, root.directory)}"]
                 root.binary.variables["TF_IN_AUTOMATION"] = "1"  # without hints about the file
         code = run(args)
         with _never_failing():
@@ -187,6 +196,8 @@ def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[
                 if is_recorded and not (plan.changes or flags.is_on(given, "-destroy")):
                     known = set() if flags.values(given, *_PARTIAL) else set(nodes)
                     record(root, _describe(root, nodes, plan.state, known, complete=complete))
+                if takes_inventory and not plan.has_changes:
+                    inventory.record(root, inventory.take(root))
                 for notice in reader_notices(root, plan):
                     print_notice(notice)
     return code

@@ -1,5 +1,5 @@
 -- Which providers do we use, and with which versions of Terraform?
--- A state does not record provider versions. highest_schema_version says how recent one must be.
+-- kl.provider_versions has their versions. highest_schema_version says how recent one must be.
 -- provider is null for addresses from before Terraform 0.13.
 select
     substring(r.provider from 'provider\["([^"]+)"\]') as provider,

@@ -35,6 +35,7 @@ SLICE = {
     "begin_scoped_apply", "force_unlock", "list_resources", "list_slices", "lock_state",
     "read_outputs", "record_state_reads", "slice_access", "state_outline", "stored_providers",
     "unconfigured_resources", "unlock_state", "open_drift", "pending_moves", "settle_moves",
+    "record_inventory",
 }  # fmt: skip
 PUBLIC = ("/healthz", "/readyz", "/versionz", "/v1/openapi.json", "/v1/token", "/ui/sign-in")
 BY_TYPE = {

@@ -1,0 +1,126 @@
+"""Record the modules and providers that `init` installed, and where the root module is.
+
+A state has none of these. Failing to record them never fails a plan or an apply.
+"""
+
+import re
+import zipfile
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
+from typing import Final
+from urllib.parse import unquote
+
+import msgspec
+from msgspec import Struct
+
+from cli.configuration.addresses import Node, covers, show
+from cli.configuration.data_files import repository_of
+from cli.configuration.graph import InstalledModule
+from cli.output import print_notice
+from cli.planning import git
+from cli.planning.root_module import RootModule
+from pyengine.errors import KilolockError
+from pyengine.provider.lockfile import read_lock_file
+
+# After an optional `git::` and scheme: user information, or a password with an unescaped slash.
+_USER: Final = re.compile(r"^((?:\w+::)?(?:[\w+.-]+://)?)(?:[^/?]*|[^/?@:]*:(?![/:]|\d+/)[^@?]*)@")
+# The only query parameters that are kept. Any other one may be a credential.
+_REVISION: Final = re.compile(r"[?&](?:ref|rev|tag|digest|version)=([^&;#]*)")
+
+
+class ModuleCall(Struct, frozen=True):
+    """The source of a module, without credentials, and its installed version or its ref."""
+
+    source: str
+    version: str | None
+
+
+class Inventory(Struct, frozen=True):
+    """The arguments of kl.record_inventory."""
+
+    modules: dict[str, ModuleCall | None]
+    providers: dict[str, str]
+    repository: str | None
+    directory: str
+    git_commit: str | None
+
+
+def take(
+    root: RootModule, scope: Iterable[Node] | None = None, saved_plan: Path | None = None
+) -> Inventory | None:
+    """Return the inventory. scope: the planned blocks, if others may have pending changes."""
+    try:
+        top, origin = repository_of(root.directory), git.origin_url(root.directory)
+        locked = read_lock_file(root.directory) or {}
+        return Inventory(
+            _module_calls(_installed(root, saved_plan), scope),
+            {source: provider.version for source, provider in locked.items()},
+            repository_name(origin) if origin else None,
+            (root.directory.relative_to(top) if top else root.directory).as_posix(),
+            git.current_commit(root.directory),
+        )
+    except Exception as exc:  # noqa: BLE001 - the exit status belongs to the plan or the apply
+        print_notice(f"cannot read the module and provider versions: {exc}")
+        return None
+
+
+def record(root: RootModule, inventory: Inventory | None) -> None:
+    """Store an inventory, if the token may write and the state exists."""
+    if inventory is None:
+        return
+    try:
+        arguments = msgspec.to_builtins(inventory)
+        root.state.call("record_inventory", slice=root.state.slice_name, **arguments)
+    except KilolockError as exc:
+        if exc.code not in ("forbidden", "state_not_found"):
+            print_notice(f"cannot record the module and provider versions: {exc.message}")
+
+
+def run_apply(root: RootModule, args: Sequence[str], run: Callable[[Sequence[str]], int]) -> int:
+    """Run Terraform's own `apply`, and record the inventory that it began with if it succeeds."""
+    saved_plan = next((root.directory / arg for arg in args[1:] if not arg.startswith("-")), None)
+    inventory = take(root, saved_plan=saved_plan)
+    code = run(args)
+    if code == 0:
+        record(root, inventory)
+    return code
+
+
+def describe_module(module: InstalledModule) -> ModuleCall:
+    """Return the source of a module without credentials, and its version."""
+    source, revision = _without_credentials(module.source), _REVISION.search(module.source)
+    if revision is None:
+        return ModuleCall(source, module.version or None)
+    return ModuleCall(f"{source}?{revision[0][1:]}", module.version or unquote(revision[1]))
+
+
+def repository_name(url: str) -> str:
+    """Return HOST/PATH, which is the same for clones over SSH and over HTTPS."""
+    scheme, _, name = _without_credentials(url).rpartition("://")
+    name = re.sub(r":\d+/" if scheme else r":/?", "/", name, count=1)  # a port, or HOST:PATH
+    return name.rstrip("/").removesuffix(".git")
+
+
+def _without_credentials(url: str) -> str:
+    return re.split(r"[?#]", _USER.sub(r"\1", url))[0]
+
+
+def _installed(root: RootModule, saved_plan: Path | None) -> list[InstalledModule]:
+    """Return the modules of a plan file, which may be older than the directory, or the latter's."""
+    if saved_plan and zipfile.is_zipfile(saved_plan):
+        with zipfile.ZipFile(saved_plan) as parts:
+            listed = msgspec.json.decode(parts.read("tfconfig/modules.json"))
+        return msgspec.convert([each for each in listed if each["Key"]], list[InstalledModule])
+    return [root.configuration.installed[module] for module in root.configuration.modules[1:]]
+
+
+def _module_calls(
+    modules: Iterable[InstalledModule], scope: Iterable[Node] | None
+) -> dict[str, ModuleCall | None]:
+    planned = {Node(node.module) for node in scope or ()}
+    calls: dict[str, ModuleCall | None] = {}
+    for module in modules:
+        call = Node(module.key)
+        is_planned = scope is None or any(covers(call, each) for each in planned)
+        calls[show(call)] = describe_module(module) if is_planned else None
+    return calls
