@@ -8,10 +8,14 @@ PAGE = Path(__file__).parents[1] / "sql.md"
 BEGIN = "<!-- The rest of this page is written by `make docs`, from the comments in sql/. -->\n"
 
 _VIEWS = """
-    select c.relname, obj_description(c.oid, 'pg_class')
+    select c.relname, obj_description(c.oid, 'pg_class'), (
+        select string_agg('`' || a.attname || '`', ', ' order by a.attnum)
+        from pg_attribute as a
+        where a.attrelid = c.oid and a.attnum > 0
+    )
     from pg_class as c
     where c.relnamespace = 'kl'::regnamespace and c.relkind = 'v'
-    order by c.relname collate "C"
+    order by c.relname <> 'resources', c.relname collate "C"
 """
 _FUNCTIONS = """
     select
@@ -30,20 +34,22 @@ def page_with_objects(database: Database) -> str:
     before, mark, _ = PAGE.read_text(encoding="utf-8").partition(BEGIN)
     assert mark, "docs/sql.md has lost the comment before the list"
     with database.connect("postgres") as conn:
-        sections = [
-            _section(title, conn.execute(query.encode(), values).fetchall())
-            for title, query, values in (
-                ("All views", _VIEWS, ()),
-                ("All functions for analysts", _FUNCTIONS, (True,)),
-                ("All functions for the server and the command line", _FUNCTIONS, (False,)),
-            )
-        ]
+        views = conn.execute(_VIEWS).fetchall()
+        for_analysts = conn.execute(_FUNCTIONS, (True,)).fetchall()
+        others = conn.execute(_FUNCTIONS, (False,)).fetchall()
+    sections = [
+        _section("All views", views, "Columns"),
+        _section("All functions for analysts", for_analysts),
+        _section("All functions for the server and the command line", others),
+    ]
     return before + mark + "\n" + "\n".join(sections)
 
 
-def _section(title: str, rows: list[tuple[str, str]]) -> str:
-    lines = [f"| `{name}` | {_sentence(comment)} |" for name, comment in rows]
-    return "\n".join([f"## {title}", "", "| Name | Description |", "|---|---|", *lines, ""])
+def _section(title: str, rows: list[tuple[str, ...]], *more_headings: str) -> str:
+    headings = ["Name", "Description", *more_headings]
+    cells = [headings, *([f"`{name}`", _sentence(text), *more] for name, text, *more in rows)]
+    header, *lines = (f"| {' | '.join(row)} |" for row in cells)
+    return "\n".join([f"## {title}", "", header, "|---" * len(headings) + "|", *lines, ""])
 
 
 def _sentence(comment: str) -> str:
