@@ -90,7 +90,13 @@ def status(ctx: click.Context, name: str | None) -> None:
     if refresh:
         change = f"from v{refresh['from_version_no']} to v{refresh['to_version_no']}"
         pairs.append(("refreshed", f"{cell(refresh['finished_at'])}, {change}"))
+    if failed := found.get("failed_apply"):
+        ended = f"{cell(failed['finished_at'])} ({ago(failed['finished_at'])})"
+        reason = failed["error_summary"] or failed["status"]
+        pairs.append(("apply failed", f"{ended} by {failed['actor']}: {reason}"))
     print_pairs(pairs)
+    checks = [check["address"] for check in found.get("failing_checks", ())]
+    print_list("failing checks", checks, "-json")
     locks = [
         f"{lock['who']} ({operation(lock['operation'])}, {age(lock['age_seconds'])}):"
         f" {lock['lock_id']}"

@@ -35,6 +35,10 @@ _HISTORY: Final = """
     where h.place > %(first)s
     order by h.version_no desc
 """
+_FAILING_CHECKS: Final = """
+    select c.address from kl.check_results as c where c.state_id = %(state_id)s and c.failing
+    order by c.address
+"""
 _READERS: Final = """
     select r.*, (select s.short_name from kl.states as s where s.state_id = r.state_id) as name
     from (
@@ -62,7 +66,7 @@ _READS: Final = """
 
 
 async def show_state(reader: Reader, arguments: Arguments) -> Page:
-    """Show a state's locks, resources, recent changes, outputs and readers."""
+    """Show a state's failures, locks, resources, recent changes, outputs and readers."""
     state = await reader.state(arguments.get("name"))
     since = datetime.now(UTC) - timedelta(days=SHOWN_DAYS)
     history = await reader.rows(
@@ -75,6 +79,10 @@ async def show_state(reader: Reader, arguments: Arguments) -> Page:
     return "state.html", {
         "state": state,
         "holders": await list_holders(reader, state.state_id),
+        "failed_applies": await reader.rows(
+            "select * from kl.failed_applies as a where a.state_id = %(state_id)s", **shown
+        ),
+        "failing_checks": await reader.rows(_FAILING_CHECKS, **shown),
         "maps": groups
         and [
             pictures.draw_map(groups, "wide", 1232, 430),

@@ -35,6 +35,7 @@ _templates.globals |= {
     "url": text.url,
     "sections": [
         ("States", "/ui"),
+        ("Runs", "/ui/runs"),
         ("Drift", "/ui/drift"),
         ("Outputs", "/ui/outputs"),
         ("Versions", "/ui/versions"),

@@ -85,7 +85,11 @@ _STATES: Final = """
         coalesce(f.last_apply_actor, s.actor) as actor, f.last_refresh_at, s.terraform_version,
         (
             select count(*) from kl.current_resource_drift as d where d.state_id = s.state_id
-        ) as drift
+        ) as drift,
+        (select count(*) from kl.failed_applies as a where a.state_id = s.state_id) > 0 as failed,
+        (
+            select count(*) from kl.check_results as c where c.state_id = s.state_id and c.failing
+        ) as failing_checks
     from kl.states as s
     join kl.freshness as f on f.state_id = s.state_id
     where s.state_id = any (%(ids)s) and f.state_id = any (%(ids)s)

@@ -22,6 +22,7 @@ SERVICES: Final = (
 )
 RECORDS: Final = 130
 _ALARMS: Final = ("cpu", "memory", "errors", "latency", "restarts")
+_CHECK: Final = {"object_kind": "check", "config_addr": "check.certificate", "status": "fail"}
 _PEOPLE: Final = ("ci@deploy", "ci@deploy", "mira@thinkpad", "ci@deploy", "jonas@ws-17")
 _DAYS: Final = (44, 41, 37, 34, 30, 28, 25, 21, 19, 16, 13, 9, 8, 6, 5, 2, 1.3, 0.6, 0.1)
 
@@ -108,7 +109,10 @@ def fill(server: Server, services: Sequence[str] = SERVICES) -> None:
         _apply(server, "network/prod", document, "jonas@ws-17", days)
     records = [instance({"id": str(key)}, index_key=key) for key in range(RECORDS)]
     zone = resource("this", *records, type="aws_route53_record", provider=AWS)
-    _apply(server, "edge/dns", state(1, zone), "jonas@ws-17", 31)
+    _apply(server, "edge/dns", state(1, zone, check_results=[_CHECK]), "jonas@ws-17", 31)
+    run = {"state": "edge/dns", "apply_id": str(uuid.uuid4())}
+    server.call("begin_scoped_apply", lane="native-slice", slice="run", actor="jonas@ws-17", **run)
+    server.call("finish_scoped_apply", status="failed", error="the plan failed", **run)
     _apply(server, "sandbox/empty", state(1), "mira@thinkpad", 12)
     server.backend("vendor/card-vault").post(ENCRYPTED)
     server.backend("sandbox/empty").lock(lock_info("forgotten", Who="jonas@ws-17"))

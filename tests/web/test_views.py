@@ -22,6 +22,8 @@ VIEWS = {
     "changes": "/ui/changes?name=payments/prod&to=v20",
     "a resource": f"/ui/resource?state=payments/prod&address={CLUSTER}",
     "impact": f"/ui/impact?state=payments/prod&address={CLUSTER}",
+    "runs": "/ui/runs",
+    "a state with failures": "/ui/state?name=edge/dns",
     "drift": "/ui/drift",
     "outputs": "/ui/outputs",
     "versions": "/ui/versions",

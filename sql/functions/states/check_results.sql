@@ -1,3 +1,38 @@
+create or replace view kl.check_results
+with (security_barrier)
+as
+select
+    s.id as state_id, s.name as state_name, c.kind, c.address, c.config_address, c.status,
+    c.status in ('fail', 'error') as failing
+from kl_internal.visible_states as s
+join kl_internal.state_versions as v on v.state_id = s.id and v.version_no = s.version_no
+join kl_internal.state_versions as r on r.state_id = s.id and r.version_no = v.rest_no
+cross join lateral kl_internal.list_check_results(r.rest) as c
+where not v.encrypted;
+
+comment on view kl.check_results is
+'The result of each check block, and of the conditions of each resource, output and variable, as
+Terraform last stored it.
+
+kind: check, resource, output_value or var. status: pass, fail, error or unknown. failing: the
+status is fail or error. Failure messages are left out, because they can contain secrets.';
+
+-- One row for each instance, or for the block if it has none.
+create or replace function kl_internal.list_check_results(p_rest json)
+returns table (kind text, address text, config_address text, status text)
+language sql immutable rows 5
+security definer  -- views call it for analysts
+set search_path = pg_catalog, pg_temp
+as $$
+    select
+        c.result ->> 'object_kind',
+        coalesce(o.result ->> 'object_addr', c.result ->> 'config_addr'),
+        c.result ->> 'config_addr', coalesce(o.result ->> 'status', c.result ->> 'status')
+    from jsonb_path_query(kl_internal.whole_jsonb(p_rest), '$.check_results[*]') as c (result)
+    left join lateral jsonb_path_query(c.result, '$.objects[*]') as o (result) on true
+    where jsonb_typeof(c.result) = 'object';
+$$;
+
 -- check_results is one list for the whole state. A slice sees the results of its own addresses.
 
 -- The check results at some paths: {"check_results": [...]}.

@@ -78,6 +78,14 @@ begin
                 where r.state_id = v_state_id and r.status = 'running'
             ) as r
         ),
+        'failed_apply', (
+            select to_json(f) from kl.failed_applies as f where f.state_id = v_state_id
+        ),
+        'failing_checks', (
+            select coalesce(json_agg(c order by c.address), '[]')
+            from kl.check_results as c
+            where c.state_id = v_state_id and c.failing
+        ),
         'last_refresh', kl_internal.last_refresh(v_state_id),
         'unreadable', (
             select coalesce(json_agg(u), '[]')
@@ -100,7 +108,7 @@ output_clashes: outputs that a slice has written, although their names belong to
 owner. locks, reservations, apply_runs, refresh_runs and last_refresh have the columns of the views,
 with ages in seconds. current_version is null during the first apply. waiting: rejected lock
 requests, which keep their queue position until they expire. last_refresh ignores refreshes of a
-single slice.
+single slice. failed_apply, failing_checks: rows of kl.failed_applies and kl.check_results.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- The last refresh of the whole state that wrote a version, or else the last such import.

@@ -1,0 +1,27 @@
+create or replace view kl.failed_applies
+with (security_barrier)
+as
+select
+    s.id as state_id, s.name as state_name, a.id as apply_id, a.status, a.actor, a.git_commit,
+    a.error_summary, a.finished_at
+from kl_internal.visible_states as s
+cross join lateral (
+    select r.id, r.status, r.actor, r.git_commit, r.error_summary, r.finished_at
+    from kl_internal.run_results as r
+    where r.state_id = s.id and r.finished_at is not null
+        and (r.status in ('committed', 'failed') or r.to_version_id is not null)
+    order by r.finished_at desc
+    limit 1
+) as a
+where a.status <> 'committed' and not exists (
+    select
+    from kl_internal.state_versions as v
+    where v.state_id = s.id and v.source = 'apply' and v.created_at > a.finished_at
+        and v.run_id is distinct from a.id::text
+);
+
+comment on view kl.failed_applies is
+'One row for each state whose last apply failed, or ended early after it had changed the state.
+
+The columns are those of kl.apply_runs. A later apply removes the row. The server cannot tell
+whether an apply failed if Terraform ran without kl.';
