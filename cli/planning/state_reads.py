@@ -178,18 +178,8 @@ def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[
         return code
     if not (is_recorded or takes_inventory or (outline["outputs"] and _has_readers(root))):
         return run(args)
-    with ExitStack() as stack:
-        path = None
-        if saved := flags.values(given, "-out"):
-            path = root.directory / saved[-1]
-        elif not flags.values(given, "-generate-config-out"):  # one of the hints names that file
-            with _never_failing():
-                # A Terraform in a container shares only the root module with kl.
-                place = tempfile.TemporaryDirectory(prefix="kl-", dir=root.binary.data)
-                path = Path(stack.enter_context(place), "plan")
-                args = [*args, f"-out={os.path.relpath(path, root.directory)}"]
-                root.binary.variables["TF_IN_AUTOMATION"] = "1"  # without hints about the file
-        code = run(args)
+    with _saving_plan(root, args, given) as (saving_args, path):
+        code = run(saving_args)
         with _never_failing():
             if code in (0, CHANGES) and path and path.is_file():
                 plan = read_plan_file(root, path, given)
@@ -201,6 +191,25 @@ def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[
                 for notice in reader_notices(root, plan):
                     print_notice(notice)
     return code
+
+
+@contextmanager
+def _saving_plan(
+    root: RootModule, args: Sequence[str], given: Sequence[str]
+) -> Iterator[tuple[Sequence[str], Path | None]]:
+    """Yield the arguments of a plan that is saved, if need be temporarily, and its file."""
+    with ExitStack() as stack:
+        path = None
+        if saved := flags.values(given, "-out"):
+            path = root.directory / saved[-1]
+        elif not flags.values(given, "-generate-config-out"):  # one of the hints names that file
+            with _never_failing():
+                # A Terraform in a container shares only the root module with kl.
+                place = tempfile.TemporaryDirectory(prefix="kl-", dir=root.binary.data)
+                path = Path(stack.enter_context(place), "plan")
+                args = [*args, f"-out={os.path.relpath(path, root.directory)}"]
+                root.binary.variables["TF_IN_AUTOMATION"] = "1"  # without hints about the file
+        yield args, path
 
 
 def _has_readers(root: RootModule) -> bool:
