@@ -71,7 +71,7 @@ def conclude(root: RootModule, request: Request, last: Round) -> FinalRound:
         with _never_failing():
             reads = _reads_of(root, request, last)
         scope = last.cut.writes if last.cut else last.plan.evaluated
-        installed = inventory.take(root, None if request.changed else scope)
+        installed = inventory.take(root, None if request.is_complete else scope)
     if not last.has_changes:
         record(root, reads)
         inventory.record(root, installed)
