@@ -47,13 +47,6 @@ class Link:
         """Return whether an unattended apply needs the override."""
         return self.relation not in (Relation.USES, Relation.UNSEARCHED)
 
-    def __str__(self) -> str:
-        if self.attribute:
-            return f"{self.address} (in {self.attribute} of {self.other_address})"
-        if self.other_address in ("", self.address):
-            return self.address
-        return f"{self.address} (as {self.other_address})"
-
 
 def read_moves(state: RemoteState) -> list[Link]:
     """Return the objects that `kl state mv -to-state` has moved, until an apply settles them."""
@@ -129,18 +122,31 @@ def _is_unsupported(exc: KilolockError) -> bool:
 
 def describe(links: Iterable[Link], roots: Mapping[str, str] | None = None) -> list[str]:
     """Return a sentence for each relation and state. roots: the root modules of some states."""
-    groups = defaultdict(list)
+    groups: dict[tuple[Relation, str], list[Link]] = defaultdict(list)
     for link in sorted(links, key=lambda link: (not link.stops_apply, link.state)):
-        groups[link.relation, link.state].append(str(link))
+        groups[link.relation, link.state].append(link)
     lines = []
-    for (relation, state), objects in groups.items():
+    for (relation, state), group in groups.items():
         other = f"the state {state}"
         if roots and state in roots:
             other = f"{roots[state]} (state {state})"
-        lines.append("the plan " + relation.value.format(other=other, objects=shorten(objects)))
+        lines.append("the plan " + relation.value.format(other=other, objects=_name_objects(group)))
     if len(lines) > _MOST_WARNINGS:
         lines[_MOST_WARNINGS:] = ["more states are affected; see kl.resource_references"]
     return lines
+
+
+def _name_objects(links: Iterable[Link]) -> str:
+    """Name each pair of objects once, although a user may repeat an identifier in many places."""
+    names: dict[tuple[str, str], str] = {}
+    for link in sorted(links, key=lambda link: len(link.attribute or "")):
+        name = link.address
+        if link.attribute:
+            name += f" (in {link.attribute} of {link.other_address})"
+        elif link.other_address not in ("", link.address):
+            name += f" (as {link.other_address})"
+        names.setdefault((link.address, link.other_address), name)
+    return shorten(sorted(names.values()))
 
 
 def find_refusal(links: Iterable[Link], roots: Mapping[str, str] | None = None) -> str | None:
