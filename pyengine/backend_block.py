@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from pyengine.errors import KilolockError
 from pyengine.module_directory import configuration_files, data_directory, init_record
+from pyengine.state_url import names_state
 from pyengine.textfile import read_text
 
 _CONNECTION: Final = {
@@ -22,7 +23,7 @@ def backend_settings(found: Mapping[str, Any] | None, env: Mapping[str, str]) ->
     if found is None:
         return {}
     address = found.get("address") or env.get("TF_HTTP_ADDRESS")
-    if not isinstance(address, str) or "/v1/states/" not in address:
+    if not isinstance(address, str) or not names_state(address):
         return {}
     values = {
         "state_url": address,

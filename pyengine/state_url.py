@@ -9,7 +9,8 @@ from pyengine.errors import KilolockError
 
 # The path under which a reverse proxy serves Kilolock.
 SERVER_PATH: Final = re.compile(r"(/(?!v1/|ui/|\.)[\w.~-]+)*/", re.ASCII)
-_STATES: Final = "/v1/states/"
+STATES_PATH: Final = "/v1/states/"
+UNLOCK_PATH: Final = "/v1/state-unlock/"
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 
@@ -47,7 +48,7 @@ class StateUrl:
     @classmethod
     def of_lock(cls, url: object) -> Self | None:
         """Return the state and slice of a `lock_address` or `unlock_address`."""
-        plain = str(url).replace("/v1/state-unlock/", _STATES)
+        plain = str(url).replace(UNLOCK_PATH, STATES_PATH)
         return cls.parse(re.sub(r"/lock(?=\?|\Z)", "", plain))
 
     @property
@@ -80,7 +81,7 @@ def split(url: str) -> tuple[str, str]:
     is_server = SERVER_PATH.fullmatch(parts.path or "/")
     if parts.scheme not in ("http", "https") or not parts.netloc or not (name or is_server):
         raise _invalid(url)
-    path = parts.path.partition(_STATES)[0] if name else parts.path.rstrip("/")
+    path = parts.path.partition(STATES_PATH)[0] if name else parts.path.rstrip("/")
     return f"{parts.scheme}://{parts.netloc}{path}", unquote(name)
 
 
@@ -89,7 +90,7 @@ def escaped_name(url: str) -> str:
 
     Terraform takes a stray space for a part of the name, and finds an empty state.
     """
-    name = urlsplit(url).path.partition(_STATES)[2]
+    name = urlsplit(url).path.partition(STATES_PATH)[2]
     ends = url[:1] + url[-1:] + name[:1] + name[-1:]
     if _CONTROL.search(url) or " " in ends or not ends.isprintable():
         raise _invalid(
@@ -116,7 +117,29 @@ def state_path(state: str) -> str:
         part.replace(".", "%2E") if part in (".", "..") else part
         for part in quote(state, safe="/@").split("/")
     )
-    return _STATES + "/".join(parts)
+    return STATES_PATH + "/".join(parts)
+
+
+def names_state(url: str) -> bool:
+    """Return whether a URL is meant for a state in Kilolock, even if it is invalid."""
+    return STATES_PATH in url
+
+
+def on_server(url: str, server: str) -> str:
+    """Return the URL of a state with another spelling of its server, and both queries."""
+    base, _, query = server.partition("?")
+    joined = base.rstrip("/") + url[url.index(STATES_PATH) :]
+    if query:
+        joined += ("&" if "?" in url else "?") + query
+    return joined
+
+
+def lock_address(url: str, model: str) -> str:
+    """Return a state's lock address in the form of another, which suits the backend's methods."""
+    if UNLOCK_PATH in model:
+        return url.replace(STATES_PATH, UNLOCK_PATH, 1)
+    path, mark, query = url.partition("?")
+    return f"{path}/lock{mark}{query}" if model.partition("?")[0].endswith("/lock") else url
 
 
 def with_slice(url: str, name: str) -> str:

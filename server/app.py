@@ -20,6 +20,7 @@ from pyengine.install import with_release
 from pyengine.places import Places
 from pyengine.query import Limits, QueryDoor
 from pyengine.settings import Settings
+from pyengine.state_url import STATES_PATH
 from server import auth, compatibility, logs, web
 from server.api import backend, call, engine, health, metrics, openapi, query, token
 from server.bodies import DRAIN_BYTES
@@ -140,7 +141,7 @@ class _Errors(ErrorHandler):
                 "invalid_request", f"unknown URL {request.path}; a state is at /v1/states/NAME"
             )
         if isinstance(exception, KilolockError):
-            if exception.http_status in (409, 423) and request.path.startswith("/v1/states/"):
+            if exception.http_status in (409, 423) and request.path.startswith(STATES_PATH):
                 # Terraform shows only the status.
                 logging.getLogger("kilolock.server").warning(
                     "%s %s failed with %s", request.method, request.path, exception.code

@@ -21,6 +21,7 @@ from pyengine.db import Caller
 from pyengine.errors import KilolockError
 from pyengine.places import Places
 from pyengine.settings import Settings, is_loopback
+from pyengine.state_url import STATES_PATH, UNLOCK_PATH
 
 COOKIE: Final = "kilolock_token"  # only the web UI reads it
 EXCHANGE: Final = "/v1/token"
@@ -35,7 +36,7 @@ _PUBLIC: Final = (
     "/ui/files/",
 )
 # Here the database may let an expired token finish an apply under its own lock.
-_FINISHING: Final = ("/v1/states/", "/v1/state-unlock/", "/v1/state-engine/")
+_FINISHING: Final = (STATES_PATH, UNLOCK_PATH, "/v1/state-engine/")
 _KNOWN_SECONDS: Final = 60
 _MOST_KNOWN: Final = 10_000  # every CI job has a token of its own
 _FREE_GUESSES: Final = 100

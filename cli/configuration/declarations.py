@@ -2,7 +2,8 @@
 
 import os
 import tempfile
-from collections.abc import Iterable
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 import msgspec
@@ -10,6 +11,7 @@ import msgspec
 from cli.configuration.checkout import Checkout, Directories
 from cli.configuration.data_files import repository_of
 from cli.configuration.evaluation import arguments
+from pyengine.errors import KilolockError
 from pyengine.settings.project_file import PROJECT_FILE, DeclaredRoot, read_declared_roots
 
 
@@ -47,3 +49,20 @@ def variable_flags(
         file.write_bytes(msgspec.json.encode(typed))
         flags.append(f"-var-file={file}")
     return flags
+
+
+def by_directory(top: Path, every_table: Sequence[DeclaredRoot]) -> dict[Path, list[DeclaredRoot]]:
+    """Return the tables that declare roots below `top`. Raises `invalid_configuration`."""
+    found = defaultdict(list)
+    for table in every_table:
+        if not table.pattern and table.directory.is_relative_to(top):
+            found[table.directory].append(table)
+    for directory, tables in found.items():
+        # Their data directories must differ on any file system.
+        names = {table.name.lower() for table in tables}
+        if len(tables) > 1 and ("" in names or len(names) < len(tables)):
+            raise KilolockError(
+                "invalid_configuration",
+                f"{tables[-1].file}: give each [[root]] of {directory} a different name",
+            )
+    return found

@@ -107,10 +107,8 @@ class Values:
         if not module:
             yield self
             return
-        assert self.configuration is not None
-        block = parent(module)
-        given = arguments(self.configuration.module(block.module), block.key)
-        for outer in self.in_module(block.module, with_disabled=with_disabled):
+        given = self._call_of(module)
+        for outer in self.in_module(parent(module).module, with_disabled=with_disabled):
             for caller in list(outer.instances(given)) or [outer] * with_disabled:
                 yield Values(self.configuration, self.variables, module, caller)
 
@@ -119,10 +117,7 @@ class Values:
 
         `self` must be the root module's values. A call without a version has "".
         """
-        assert self.configuration is not None
-        block = parent(module)
-        given = arguments(self.configuration.module(block.module), block.key)
-        values = self._before_expansion(block.module)
+        given, values = self._call_of(module), self._before_expansion(parent(module).module)
         source, version = (values.of(given.get(name, "null")) for name in ("source", "version"))
         version = "" if version is None else version
         return (
@@ -139,6 +134,11 @@ class Values:
             block = NativeFile(text + b"\n").elements()[0]
             name, given = "".join(block.labels), _arguments(block)
         return name, {key: self.of(expression) for key, expression in given.items()}
+
+    def _call_of(self, module: str) -> dict[str, str]:
+        assert self.configuration is not None
+        block = parent(module)
+        return arguments(self.configuration.module(block.module), block.key)
 
     def _before_expansion(self, module: str) -> "Values":
         """Return the values in a module as `init` has them: without `each` and `count`."""

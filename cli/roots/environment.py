@@ -11,15 +11,15 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from cli.terraform.backend import ADDRESSES
+
 if TYPE_CHECKING:
     from cli.roots.root import DiscoveredRoot
 
 Changes = dict[str, str | None]  # None removes a variable
 
 # These variables belong to one root module, so no root may inherit them.
-OF_ONE_ROOT: Final = (
-    *("TF_HTTP_ADDRESS", "TF_HTTP_LOCK_ADDRESS", "TF_HTTP_UNLOCK_ADDRESS", "TF_DATA_DIR"),
-)
+OF_ONE_ROOT: Final = (*ADDRESSES.values(), "TF_DATA_DIR")
 # As JSON, the flags that kl has put in front of the user's own in each TF_CLI_ARGS_COMMAND.
 ADDED: Final = "KL_ADDED_ARGS"
 _COMMANDS: Final = ("init", "plan", "apply", "destroy", "refresh", "import", "console")

@@ -12,7 +12,7 @@ import msgspec
 from cli.configuration.checkout import Checkout
 from cli.configuration.data_files import repository_of
 from cli.configuration.named_files import content_digest
-from cli.roots.finding.discovery import configuration_directories
+from cli.configuration.tree import configuration_directories
 
 # The files of either binary. `init` also reads test files, here and in the directory `tests`.
 _READ_BY_A_BINARY: Final = re.compile(

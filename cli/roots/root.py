@@ -4,16 +4,16 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from cli.configuration.addresses import Node, enclosing
 from cli.configuration.checkout import Checkout
 from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.state_reads import StateRead, find_reads
+from cli.terraform.backend import ADDRESSES
 from pyengine.backend_block import initialized_backend
 from pyengine.state_url import StateUrl
 
-ADDRESS_ARGUMENTS: Final = ("address", "lock_address", "unlock_address")
 # Yields each read of a root with each root that writes that state.
 Sources = Callable[["DiscoveredRoot"], Iterable[tuple[StateRead, "DiscoveredRoot"]]]
 
@@ -22,7 +22,7 @@ Sources = Callable[["DiscoveredRoot"], Iterable[tuple[StateRead, "DiscoveredRoot
 class DiscoveredRoot:
     """A directory with one state.
 
-    name: its path, with ":NAME" if it is declared. data: its TF_DATA_DIR, relative to it. sharing:
+    name: its path, and ":" with any `table_name`. data: its TF_DATA_DIR, relative to it. sharing:
     the addresses of the other roots with that directory. flags: its declared variables. backend:
     the arguments that Terraform must use; `overrides` are those that its backend block lacks.
     after: the paths that it is declared to follow. error: why its files cannot be planned.
@@ -39,6 +39,7 @@ class DiscoveredRoot:
     checkout: Checkout | None = None
     address: StateUrl | None = None
     error: str | None = None
+    table_name: str = ""
 
     @property
     def url(self) -> str:
@@ -53,20 +54,13 @@ class DiscoveredRoot:
         can reach the state of whichever root happened to run there last.
         """
         addresses = self.overrides if self.sharing else {}
-        return {"TF_DATA_DIR": self.data} | {
-            f"TF_HTTP_{k.upper()}": addresses[k] for k in addresses
-        }
+        return {"TF_DATA_DIR": self.data} | {ADDRESSES[k]: url for k, url in addresses.items()}
 
     @property
     def backend_flags(self) -> list[str]:
         """Return the flags with which `init` records the addresses that the environment lacks."""
         addresses = {} if self.sharing else self.overrides
         return [f"-backend-config={name}={url}" for name, url in addresses.items()]
-
-    @property
-    def table_name(self) -> str:
-        """Return the name in the root's table, or ""."""
-        return self.name.rpartition(":")[2] if ":" in self.name else ""
 
     @cached_property
     def reads(self) -> list[StateRead]:
@@ -117,8 +111,8 @@ class DiscoveredRoot:
         if record is None:
             return None
         if self.sharing:
-            return None if any(map(record.get, ADDRESS_ARGUMENTS)) else record
-        for name in ADDRESS_ARGUMENTS:
+            return None if any(map(record.get, ADDRESSES)) else record
+        for name in ADDRESSES:
             found = record.get(name)
             if found != self.backend.get(name, found) or (
                 found and StateUrl.of_lock(found) != StateUrl.parse(self.url)

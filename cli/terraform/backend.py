@@ -14,7 +14,7 @@ RECORD: Final = "terraform.tfstate"  # in the directory `.terraform`
 # Terraform then waits for over four minutes while the server is unreachable.
 RETRIES: Final = 12
 # The backend takes its addresses from these variables if the configuration has none.
-_ADDRESSES: Final = {
+ADDRESSES: Final = {
     "address": "TF_HTTP_ADDRESS",
     "lock_address": "TF_HTTP_LOCK_ADDRESS",
     "unlock_address": "TF_HTTP_UNLOCK_ADDRESS",
@@ -33,7 +33,7 @@ class BackendRecord:
 
     def address(self, name: str) -> str | None:
         """Return "address", "lock_address" or "unlock_address" of the backend."""
-        return self._record["backend"]["config"].get(name) or os.environ.get(_ADDRESSES[name])
+        return self._record["backend"]["config"].get(name) or os.environ.get(ADDRESSES[name])
 
     def for_slice(self, slice_name: str) -> bytes:
         """Return the record with the addresses of a slice.
@@ -44,7 +44,7 @@ class BackendRecord:
         config = self._record["backend"]["config"]
         changed: dict[str, Any] = {
             name: with_slice(address, slice_name)
-            for name in _ADDRESSES
+            for name in ADDRESSES
             if (address := self.address(name))
         }
         changed["retry_max"] = max(RETRIES, config.get("retry_max") or 0)

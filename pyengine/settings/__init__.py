@@ -32,6 +32,7 @@ from pyengine.settings.values import (
     parse_token,
     split_state_url,
 )
+from pyengine.state_url import names_state
 
 __all__ = [
     "DEFAULT_QUERY_SECONDS",
@@ -190,14 +191,17 @@ def load(
         "file": read_project_file(cwd),
     }
     named = next((place["state_url"] for place in places.values() if "state_url" in place), "")
-    names_state = "/v1/states/" in named
     recorded = recorded or initialized_backend(cwd, env)
-    if recorded is None and not backend_only and (not names_state or named.startswith("https:")):
+    if (
+        recorded is None
+        and not backend_only
+        and (not names_state(named) or named.startswith("https:"))
+    ):
         recorded = written_backend(cwd)
     backend = backend_settings(recorded, env)
     if backend_only:
         backend["token_is_trusted"] = use_only_backend(places, recorded or {}, env)
-    elif named and not names_state:
+    elif named and not names_state(named):
         backend = complete_server_url(places, recorded, env)
         recorded = recorded if "state_url" in backend else None
     elif named:

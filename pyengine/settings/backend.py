@@ -4,7 +4,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from pyengine.backend_block import backend_settings, connection_settings
-from pyengine.settings.trust import is_vouched_for, same_server
+from pyengine.settings.trust import is_vouched_for, locks_on_server, same_server
+from pyengine.state_url import names_state, on_server
 
 
 def complete_server_url(
@@ -17,12 +18,9 @@ def complete_server_url(
     backend = backend_settings(recorded, env)
     first, *others = (place for place in (*places.values(), backend) if "state_url" in place)
     server = first["state_url"]
-    url = next((each["state_url"] for each in others if "/v1/states/" in each["state_url"]), "")
+    url = next((each["state_url"] for each in others if names_state(each["state_url"])), "")
     if same_server(server, url):
-        base, _, query = server.partition("?")
-        first["state_url"] = base.rstrip("/") + url[url.index("/v1/states/") :]
-        if query:
-            first["state_url"] += ("&" if "?" in url else "?") + query
+        first["state_url"] = on_server(url, server)
     if same_server(server, backend.get("state_url")):
         return backend
     found = connection_settings({}, env)
@@ -46,11 +44,9 @@ def use_only_backend(
             place.pop("token", None)  # it is for that server
         for key in ("database_url", "data_dir"):
             place.pop(key, None)
-    # Terraform sends its password to these addresses, too.
-    locks = (backend.get(key) or address for key in ("lock_address", "unlock_address"))
     return (
         address is not None
         and any("token" in place for place in typed)
         and (is_named or is_vouched_for(address, env))
-        and all(same_server(address, lock) for lock in locks)
+        and locks_on_server(address, backend)
     )

@@ -48,10 +48,12 @@ def saved_token(url: str | None) -> str | None:
 def sign_in_settings(url: str | None, backend: Mapping[str, Any]) -> dict[str, Any]:
     """Return the settings that use the last sign-in at the server of a state URL, if any."""
     token = saved_token(url)
-    # Terraform sends its password to these addresses, too.
-    locks = (backend.get(key) or url for key in ("lock_address", "unlock_address"))
-    is_trusted = all(same_server(url, lock) for lock in locks)
-    return {"token": token, "token_is_trusted": is_trusted} if token else {}
+    return {"token": token, "token_is_trusted": locks_on_server(url, backend)} if token else {}
+
+
+def locks_on_server(url: str | None, backend: Mapping[str, Any]) -> bool:
+    """Return whether the lock addresses, which also get the password, are on a URL's server."""
+    return all(same_server(url, backend.get(k) or url) for k in ("lock_address", "unlock_address"))
 
 
 def _token_file(url: str) -> Path:

@@ -16,10 +16,11 @@ from sanic.response import json
 from pyengine import statefile, states
 from pyengine.errors import KilolockError
 from pyengine.places import Places
+from pyengine.state_url import STATES_PATH, UNLOCK_PATH
 from server.auth import caller_of, require_access
 from server.bodies import LOCK_INFO_BYTES, drain, read_body, send_document
 
-_STATES: Final = "/v1/states/<name:path>"
+_STATES: Final = f"{STATES_PATH}<name:path>"
 _PARAMETERS: Final = ("ID", "slice", "version", "source", "force", "output")
 _LOCK_SUFFIX: Final = "/lock"  # GitLab's lock address; no state name ends with it
 _DOCUMENT_FIELDS: Final = {"version", "serial", "resources", "encrypted_data"}
@@ -35,7 +36,7 @@ def blueprint() -> Blueprint:
     routes.add_route(unlock_state, _STATES, methods=["UNLOCK"], name="unlock")
     routes.add_route(read_outputs, "/v1/outputs/<name:path>", methods=["GET"])
     # For proxies that refuse the method UNLOCK.
-    routes.add_route(unlock_state, "/v1/state-unlock/<name:path>", methods=["POST"], name="post")
+    routes.add_route(unlock_state, f"{UNLOCK_PATH}<name:path>", methods=["POST"], name="post")
     return routes
 
 

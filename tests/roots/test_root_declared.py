@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from cli.roots.finding.discovery import discover
+from cli.roots.finding.discovery import Discovery
 from pyengine.errors import KilolockError
 
 EMPTY = 'terraform {\n  backend "http" {}\n}\n'
@@ -35,7 +35,7 @@ def found_in(top, files):
     for name, text in ({".git/HEAD": ""} | files).items():
         (top / name).parent.mkdir(parents=True, exist_ok=True)
         (top / name).write_text(text)
-    return {root.name: root for root in discover(top, (), top / ".git").roots}
+    return {root.name: root for root in Discovery(top, (), top / ".git").roots}
 
 
 @pytest.mark.slow
@@ -118,7 +118,7 @@ def test_the_variables_of_a_table_win_over_those_of_patterns(tmp_path):
     }
     expected = ["-var-file=../../outer", "-var-file=../inner", "-var-file=own"]
     assert found_in(tmp_path, files)["a/x"].flags == expected
-    assert discover(tmp_path / "a/x", (), tmp_path).roots[0].flags == expected
+    assert Discovery(tmp_path / "a/x", (), tmp_path).roots[0].flags == expected
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cli.configuration.evaluation import UNKNOWN
-from cli.roots.finding.discovery import discover
+from cli.roots.finding.discovery import Discovery
 from pyengine.errors import KilolockError
 from tests.support.documents import resource, state
 from tests.support.guarded import Guarded
@@ -26,7 +26,7 @@ def found_in(top, files, flags=()):
         (top / name).parent.mkdir(parents=True, exist_ok=True)
         (top / name).write_text(text.replace("S/", STATES))
     (top / ".scratch").mkdir(exist_ok=True)
-    return discover(top, flags, top / ".scratch")
+    return Discovery(top, flags, top / ".scratch")
 
 
 @pytest.mark.parametrize(
@@ -173,7 +173,7 @@ def test_roots_cannot_share_a_data_directory(tmp_path):
     files = {f"{name}/main.tf": BACKEND.replace('app"', f'{name}"') for name in "abc"}
     found_in(tmp_path, files)
     (tmp_path / "b/.terraform").symlink_to("../a/.terraform")
-    errors = {root.name: root.error for root in discover(tmp_path, (), tmp_path).roots}
+    errors = {root.name: root.error for root in Discovery(tmp_path, (), tmp_path).roots}
     assert ["shares its data directory" in str(errors[name]) for name in "ab"] == [True, True]
     assert errors["c"] is None
 
@@ -183,7 +183,7 @@ def test_declarations_above_the_directory_count(tmp_path):
         '[[root]]\ndirectory = "a/b"\naddress = "S/x"\nvariables = { n = 0.10, l = ["${a}"] }'
     )
     found_in(tmp_path, {"a/b/main.tf": BACKEND, ".kl.toml": declared, "a/.kl.toml": ""})
-    (root,) = discover(tmp_path / "a", (), tmp_path).roots
+    (root,) = Discovery(tmp_path / "a", (), tmp_path).roots
     assert (root.name, root.address.state) == ("b", "x")
     assert root.flags == ["-var=n=0.10", '-var=l=["$${a}"]']
 

@@ -11,6 +11,7 @@ from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.state_reads import StateRead
 from cli.output import shorten
 from cli.roots.finding.repository import Repository
+from cli.roots.finding.servers import own_states
 from cli.roots.root import DiscoveredRoot
 from pyengine.state_url import StateUrl
 
@@ -91,11 +92,11 @@ def _find_cycles(edges: _Graph) -> dict[DiscoveredRoot, tuple[DiscoveredRoot, ..
 
 def _read_records(repository: Repository) -> dict[DiscoveredRoot, list[StateRead]]:
     """Return the recorded reads that the files can neither show nor contradict."""
-    wanted = [
-        (root, root.address)
+    wanted = own_states(
+        root
         for root in repository.heads
-        if root.address and root.checkout and (root.checkout.remote or root.has_unknown_reads)
-    ]
+        if root.checkout and (root.checkout.remote or root.has_unknown_reads)
+    )
     found: dict[DiscoveredRoot, list[StateRead]] = defaultdict(list)
     for (root, own), record in zip(wanted, repository.servers.recorded_reads(wanted), strict=True):
         for address, state in record.items():
@@ -117,7 +118,8 @@ def _declared_order(repository: Repository) -> _Graph:
                 repository.errors[root] = (
                     f'"after" in .kl.toml names {name}, which has no root module'
                 )
-        after[root] = _named_by(root, repository, after)
+        # The order also holds across a root that is not selected.
+        after[root] = [each for each in repository.declared_before(root, after) if each in after]
     for root, cycle in _find_cycles(after).items():
         if len(cycle) > 1:
             after[root] = []
@@ -126,18 +128,6 @@ def _declared_order(repository: Repository) -> _Graph:
                 f'"after" in .kl.toml forms a cycle of {names}; remove an entry'
             )
     return after
-
-
-def _named_by(
-    root: DiscoveredRoot, repository: Repository, selected: _Graph
-) -> list[DiscoveredRoot]:
-    """The order also holds across a root that is not selected."""
-    found = [root]
-    for each in found:
-        if each is root or each not in selected:
-            named = (other for path in each.after for other in repository.by_path[path])
-            found += [other for other in dict.fromkeys(named) if other not in found]
-    return [other for other in found[1:] if other in selected]
 
 
 def _exists(path: Path) -> bool:

@@ -2,7 +2,7 @@
 
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from functools import cached_property
@@ -10,10 +10,11 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from cli.client import call_server
+from cli.configuration.checkout import Checkout
 from cli.configuration.state_reads import StateRead
 from cli.output import shorten
-from cli.roots.finding.discovery import discover
-from cli.roots.finding.servers import Servers, StateHead, Wanted, recorded_path
+from cli.roots.finding.discovery import Discovery
+from cli.roots.finding.servers import Servers, StateHead, Wanted, own_states, recorded_path
 from cli.roots.root import DiscoveredRoot
 from pyengine.errors import KilolockError
 from pyengine.settings.trust import same_server
@@ -39,11 +40,11 @@ class Repository:
     ) -> None:
         """Find the roots below `top`. started_in: the shell's directory. Raises KilolockError.
 
-        flags, scratch: as for `discover`.
+        flags, scratch: as for `Discovery`.
         """
         self.top, self.started_in, self.servers = top, started_in, servers
         self.flags, self.only, self.exclude = flags, list(only), list(exclude)
-        found = discover(top, flags, scratch)
+        found = Discovery(top, flags, scratch)
         self.discovered = found.roots
         if not found.roots:
             others = "".join(f"; {line}" for line in _uncovered(found.uncovered, most=3))
@@ -65,9 +66,8 @@ class Repository:
         self._on_server: dict[str, DiscoveredRoot] = {}
         self._read_heads()
         self._by_state: dict[str, list[DiscoveredRoot]] = defaultdict(list)
-        for root in self.discovered:
-            if root.address:
-                self._by_state[self.canonical(root.address).state].append(root)
+        for root, address in own_states(self.discovered):
+            self._by_state[self.canonical(address).state].append(root)
         self._selected = set(self.roots)
         self._refuse_shared_states()
         self.read_upstream(self.heads)
@@ -75,11 +75,15 @@ class Repository:
             {n: why for n, why in found.uncovered.items() if self.selects(n)}
         )
         self.id, recorded = servers.siblings(self.heads)
-        self.warnings += self._lost(recorded, found.roots)
+        self.warnings += self._lost(recorded)
 
     def selects(self, name: str) -> bool:
         """Return whether -only and -exclude select a root or a directory."""
         return not _matches(name, self.exclude) and (not self.only or _matches(name, self.only))
+
+    def read_again(self, root: DiscoveredRoot) -> Checkout:
+        """Return a root's files as they are now."""
+        return Checkout(root.directory, [*root.flags, *self.flags])
 
     def canonical(self, address: StateUrl) -> StateUrl:
         """Return an address with the shortest name of its state."""
@@ -100,17 +104,24 @@ class Repository:
                 found[path].append(root)
         return found
 
+    def declared_before(
+        self, root: DiscoveredRoot, ends: Container[DiscoveredRoot] = ()
+    ) -> list[DiscoveredRoot]:
+        """Return the roots that `after` names for a root, and for each of those except `ends`."""
+        found = [root]
+        for each in found:
+            if each is root or each not in ends:
+                named = (other for path in each.after for other in self.by_path[path])
+                found += [other for other in dict.fromkeys(named) if other not in found]
+        return found[1:]
+
     def reaching(self, root: DiscoveredRoot) -> set[DiscoveredRoot]:
         """Return the roots, selected or not, that `after` or their outputs put before a root."""
 
         def sources(reader: DiscoveredRoot) -> list[tuple[StateRead, DiscoveredRoot]]:
             return [(read, w) for read in reader.reads for w in self.all_writers(read.address)]
 
-        declared, todo = {root}, [root]
-        while todo:
-            named = {other for path in todo.pop().after for other in self.by_path[path]}
-            todo += named - declared
-            declared |= named
+        declared = {root, *self.declared_before(root)}
         return declared.union(*(each.reached_by(sources) for each in declared)) - {root}
 
     def looked_up_by(self, root: DiscoveredRoot) -> list[StateUrl]:
@@ -131,23 +142,25 @@ class Repository:
             return []
         address = self.canonical(address)
         is_named = address.server in self._on_server
-        return [
-            root
-            for root in self._by_state.get(address.state, ())
-            if root.address
-            for own in [self.canonical(root.address)]
-            if own.overlaps(address if is_named else replace(address, server=own.server))
-        ]
+        found = []
+        for root in self._by_state.get(address.state, ()):
+            assert root.address is not None
+            own = self.canonical(root.address)
+            if own.overlaps(address if is_named else replace(address, server=own.server)):
+                found.append(root)
+        return found
 
-    def _wanted_by(self, roots: Iterable[DiscoveredRoot]) -> list[Wanted]:
-        """Return the states that these roots read, each with a root that can reach its server."""
-        found = {}
+    def _read_digests(self, roots: Iterable[DiscoveredRoot]) -> dict[StateUrl, StateHead | None]:
+        """Return the states that these roots read. None: the token cannot see one."""
+        wanted: dict[StateUrl, Wanted] = {}
         for root in roots:
             direct = [read.address for read in root.reads if read.address]
             for address in direct + self.looked_up_by(root):
                 if other := self._client_for(root, address):
-                    found[address] = other
-        return [(root, address) for address, root in found.items()]
+                    wanted[address] = (other, address)
+        heads = self.servers.heads(list(wanted.values()), outputs=True)
+        found = (head if isinstance(head, StateHead) else None for head in heads)
+        return dict(zip(wanted, found, strict=True))
 
     def _client_for(self, reader: DiscoveredRoot, address: StateUrl) -> DiscoveredRoot | None:
         """Return a root whose credentials are for the server of an address."""
@@ -156,12 +169,9 @@ class Repository:
 
     def read_upstream(self, roots: Iterable[DiscoveredRoot]) -> None:
         """Fill `upstream` with the output digests of the states that these roots read."""
-        wanted = self._wanted_by(roots)
-        for (_, address), head in zip(
-            wanted, self.servers.heads(wanted, outputs=True), strict=True
-        ):
+        for address, head in self._read_digests(roots).items():
             self.upstream.pop(address, None)
-            if isinstance(head, StateHead):
+            if head:
                 self.upstream[address] = head
                 self._names[address.server, address.state] = head.name
 
@@ -181,24 +191,18 @@ class Repository:
 
     def unchanged_head(self, root: DiscoveredRoot) -> StateHead | None:
         """Return a root's state, unless it or an upstream state changed since it was read."""
-        assert root.address is not None
-        wanted = self._wanted_by([root])
-        (head,) = self.servers.heads([(root, root.address)], outputs=False)
-        before = [self.upstream.get(address) for _, address in wanted]
+        (head,) = self.servers.heads(own_states([root]), outputs=False)
         if not isinstance(head, StateHead) or head.digest != self.heads[root].digest:
             return None
-        found = self.servers.heads(wanted, outputs=True)
-        after = [each if isinstance(each, StateHead) else None for each in found]
-        return head if after == before else None
+        now = self._read_digests([root])
+        return head if all(now[each] == self.upstream.get(each) for each in now) else None
 
     def _read_heads(self) -> None:
         named = self.servers.named
         for root in self.roots:
             if named and root not in self.errors and not same_server(root.url, named):
                 self.errors[root] = "its backend is not on the server in KL_STATE_URL or -state-url"
-        wanted = [
-            (root, root.address) for root in self.roots if root.address and root not in self.errors
-        ]
+        wanted = own_states(root for root in self.roots if root not in self.errors)
         heads = self.servers.heads(wanted, outputs=False)
         for (root, address), head in zip(wanted, heads, strict=True):
             self._on_server.setdefault(address.server, root)
@@ -222,13 +226,11 @@ class Repository:
                         " module its own state or slice"
                     )
 
-    def _lost(
-        self, recorded: dict[StateUrl, str], discovered: Sequence[DiscoveredRoot]
-    ) -> list[str]:
+    def _lost(self, recorded: dict[StateUrl, str]) -> list[str]:
         """Return a warning for each state that was planned below `top`, and has no root now."""
-        present = {self.canonical(root.address) for root in discovered if root.address}
+        present = {self.canonical(root.address) for root in self.discovered if root.address}
         # An address that cannot be read now may still be the recorded one.
-        unknown = {recorded_path(r.directory, self.top) for r in discovered if not r.address}
+        unknown = {recorded_path(r.directory, self.top) for r in self.discovered if not r.address}
         top = recorded_path(self.top, self.top)
         return [
             f"the state {address} has no root module in this checkout; it was in {directory}."

@@ -14,12 +14,13 @@ from msgspec import Struct
 
 from cli.client import call_server
 from cli.configuration.data_files import repository_of
-from cli.roots.root import ADDRESS_ARGUMENTS, DiscoveredRoot
+from cli.roots.root import DiscoveredRoot
+from cli.terraform.backend import ADDRESSES
 from pyengine.errors import KilolockError
-from pyengine.settings import Settings, load, split_state_url
+from pyengine.settings import Settings, load
 from pyengine.settings.project_file import find_project_file
 from pyengine.settings.trust import is_vouched_for, same_server
-from pyengine.state_url import StateUrl
+from pyengine.state_url import StateUrl, split
 
 # A root, whose credentials are used, and the state that it needs.
 Wanted = tuple[DiscoveredRoot, StateUrl]
@@ -48,7 +49,7 @@ class Servers:
         """options: from the command line. runs_terraform: it sends TF_HTTP_PASSWORD anyway."""
         self.options, self._env, self._runs_terraform = options, dict(os.environ), runs_terraform
         self.named = str(options.get("state_url") or self._env.get("KL_STATE_URL") or "")
-        if self.named and split_state_url(self.named)[1]:
+        if self.named and split(self.named)[1]:
             raise KilolockError(
                 "invalid_configuration",
                 "with -recursive or -root, KL_STATE_URL and -state-url can name only a server, not"
@@ -70,7 +71,7 @@ class Servers:
             key = self._keys[root] = repr((
                 (root.address.server, parts.netloc, find_project_file(root.directory)),
                 [pair for pair in parse_qsl(parts.query) if pair[0] != "slice"],
-                sorted(pair for pair in backend.items() if pair[0] not in ADDRESS_ARGUMENTS),
+                sorted(pair for pair in backend.items() if pair[0] not in ADDRESSES),
             ))  # fmt: skip
             if key not in self._settings:
                 self._settings[key] = self._load(root, backend)
@@ -98,7 +99,7 @@ class Servers:
     def match(self, digests: Mapping[DiscoveredRoot, list[str]]) -> set[tuple[DiscoveredRoot, str]]:
         """Return the digests for which a root's state has a receipt, each with its root."""
         pairs = [(root, digest) for root in digests for digest in digests[root]]
-        wanted = [(root, root.address) for root, _ in pairs if root.address]
+        wanted = own_states(root for root, _ in pairs)
         rows = self._call_batched(
             "match_root_receipts", wanted, lambda ns: {"digests": [pairs[n][1] for n in ns]}
         )
@@ -114,7 +115,7 @@ class Servers:
 
     def siblings(self, roots: Iterable[DiscoveredRoot]) -> tuple[str, dict[StateUrl, str]]:
         """Return the repository's ID, and the recorded directory of each of its states."""
-        wanted = [(root, root.address) for root in roots if root.address]
+        wanted = own_states(roots)
         repositories, found = Counter[str](), dict[StateUrl, str]()
         for numbers in self._groups(wanted):
             root, first = wanted[numbers[0]]
@@ -161,6 +162,11 @@ class Servers:
         for number, (root, address) in enumerate(wanted):
             groups[self._key(root), address.environment].append(number)
         return list(groups.values())
+
+
+def own_states(roots: Iterable[DiscoveredRoot]) -> list[Wanted]:
+    """Return each root that has an address with its own state."""
+    return [(root, root.address) for root in roots if root.address]
 
 
 def recorded_path(directory: Path, top: Path) -> str:

@@ -5,7 +5,6 @@ from enum import Enum
 from typing import Final
 
 from cli.configuration.addresses import show
-from cli.configuration.checkout import Checkout
 from cli.configuration.evaluation import UNKNOWN
 from cli.planning.root_module import RootModule
 from cli.planning.state_reads import planned_urls
@@ -112,7 +111,7 @@ def receipts_for(
 
     before: the inputs as the survey read them, before `init`.
     """
-    checkout = Checkout(root.directory, [*root.flags, *repository.flags])
+    checkout = repository.read_again(root)
     after, whole = (
         read_inputs(root, each, checkout.variables, module.binary, module.settings)
         for each in (checkout, module.configuration)

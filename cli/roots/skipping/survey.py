@@ -44,8 +44,7 @@ class Survey:
         """Decide again with the outputs and files that earlier roots may have written."""
         if root in self.inputs:
             try:
-                checkout = Checkout(root.directory, [*root.flags, *self._repository.flags])
-                self.inputs[root] = self._read(root, checkout)
+                self.inputs[root] = self._read(root, self._repository.read_again(root))
             except (KilolockError, OSError) as exc:
                 self.inputs[root] = Inputs(str(exc))
             self._repository.read_upstream([root])
