@@ -1,6 +1,8 @@
 """[[root]] tables: a shared data directory, patterns, -root and kl env."""
 
+import fcntl
 import json
+import os
 import subprocess
 from dataclasses import replace
 
@@ -207,3 +209,21 @@ def test_root_selects_one_table(repository):
         state = json.loads(repository.kl(f"state pull -state-url {repository.address(name)}").out)
         inputs = [each["instances"][0]["attributes"]["input"] for each in state["resources"]]
         assert [each["value"] for each in inputs] == expected
+
+
+@pytest.mark.slow
+def test_init_waits_for_the_users_of_a_shared_data_directory(repository):
+    declare(repository, "dev", "prod")
+    used = repository.top / "app/.terraform/kl"
+    used.mkdir(parents=True)
+    descriptor = os.open(used, os.O_RDONLY)
+    fcntl.flock(descriptor, fcntl.LOCK_SH)
+    client = repository.client()
+    command = [*client.program, "env", "app:dev"]
+    pipes = {"stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE}
+    with subprocess.Popen(command, env=client.environment(), text=True, **pipes) as process:
+        first = process.stderr.readline()
+        os.close(descriptor)
+        rest = process.stderr.read()
+    assert "waiting for another kl process" in first
+    assert process.returncode == 0, rest
