@@ -12,6 +12,7 @@ import pytest
 from tests.support.documents import instance, lock_info, output, remote_state, resource, state
 from tests.support.readers import marks
 from tests.support.service import running_server
+from tests.support.together import write_together
 from tests.support.waiting import wait_for
 from tests.support.writing import put
 
@@ -192,9 +193,8 @@ def test_a_trimmed_secret(database, shared):
     assert masked(database) == {"a"}
 
 
-@pytest.mark.parametrize("order", [("db", "middle"), ("middle", "db")])
-@pytest.mark.parametrize("middle_reads", ["db", "elsewhere"])
-def test_a_secret_inside_a_used_output_of_another_state(database, order, middle_reads):
+def read_two_states(database, middle_reads):
+    """Store a reader that takes the password of db out of a URL of middle. Return those two."""
     other = remote_state("middle") | {"name": "middle"}
     put(
         database, "app", state(1, remote_state("db"), other, resource("a", instance({"x": SECRET})))
@@ -204,9 +204,22 @@ def test_a_secret_inside_a_used_output_of_another_state(database, order, middle_
     blocks.append({"block": block, "outputs": ["url"], "instances": {block: "middle"}})
     rows(database, "select kl.record_state_reads('app', %s, true)", json.dumps(blocks))
     url = output(f"pg://app:{SECRET}@db", sensitive=True)
-    documents = {"db": db(password=SECRET), "middle": app(1, middle_reads, {"url": url})}
+    return {"db": db(password=SECRET), "middle": app(1, middle_reads, {"url": url})}
+
+
+@pytest.mark.parametrize("order", [("db", "middle"), ("middle", "db")], ids="-".join)
+@pytest.mark.parametrize("middle_reads", ["db", "elsewhere"])
+def test_a_secret_inside_a_used_output_of_another_state(database, order, middle_reads):
+    documents = read_two_states(database, middle_reads)
     for name in order:
         put(database, name, documents[name])
+    assert masked(database) == {"a"}
+
+
+@pytest.mark.parametrize("order", [("db", "middle"), ("middle", "db")], ids="-".join)
+def test_two_unrelated_states_store_a_secret_at_the_same_moment(database, order):
+    documents = read_two_states(database, "elsewhere")
+    write_together(database, [(name, documents[name]) for name in order])
     assert masked(database) == {"a"}
 
 

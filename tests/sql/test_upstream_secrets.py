@@ -1,13 +1,13 @@
 """A sensitive output is masked in the states that read it through terraform_remote_state."""
 
 import json
-from concurrent.futures import ThreadPoolExecutor
 from itertools import permutations
 
 import pytest
 
 from tests.support.documents import instance, output, remote_state, resource, state
 from tests.support.readers import marks, query_results
+from tests.support.together import write_together
 from tests.support.waiting import wait_for
 from tests.support.writing import put
 
@@ -244,24 +244,6 @@ def test_a_resource_that_moved_to_another_state(database):
     put(database, "other", state(5, resource("app", instance({"renamed": SECRET}))))
     put(database, "db", upstream())
     assert shown(database, "other") == [MASKED, {"renamed": MASK}]
-
-
-def write_together(database, documents, lock="resource_cache in share"):
-    """Start writes in order, and stop each at a table's lock. Return what they all waited for."""
-    waiting = (
-        "select wait_event from pg_stat_activity"
-        " where datname = current_database() and wait_event_type = 'Lock'"
-    )
-    with ThreadPoolExecutor() as pool, database.connect("postgres") as gate, gate.transaction():
-        gate.execute(f"lock kl_internal.{lock} mode")
-        writes = []
-        for name, document in documents:
-            writes.append(pool.submit(put, database, name, document))
-            wait_for(lambda: len(rows(database, waiting)) == len(writes))
-        events = sorted(event for (event,) in rows(database, waiting))
-    for write in writes:
-        write.result()
-    return events
 
 
 @pytest.mark.parametrize("has_prefix", [False, True])

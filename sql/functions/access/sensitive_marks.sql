@@ -31,7 +31,7 @@ declare
     v_state   constant kl_internal.states := kl_internal.lock_state_row(p_state, false, 'admin');
     v_removed kl_internal.sensitive_marks[];
 begin
-    perform kl_internal.lock_secrets(v_state.id);
+    perform kl_internal.lock_upstreams(v_state.id);
     with removed as (
         delete from kl_internal.sensitive_marks as m
         where m.state_id = v_state.id and m.upstream = p_upstream and m.output = p_output
@@ -48,7 +48,7 @@ begin
             );
     end if;
     insert into kl_internal.removed_marks (state_id, digest)
-    select v_state.id, kl_internal.text_digest(f.match)
+    select v_state.id, f.digest
     from kl_internal.find_secrets(v_state.id, null, null) as f
     where f.upstream = p_upstream and f.output = p_output
         and (f.config_path, f.marks) in (select r.config_path, r.marks from unnest(v_removed) as r)

@@ -24,19 +24,21 @@ begin
     )
     select array_agg(a.config_path) into v_paths from added as a;
     if v_paths is not null then
-        perform kl_internal.follow_new_marks(p_state_id, v_paths);
+        perform kl_internal.invalidate_paths(p_state_id, v_paths);
+        perform kl_internal.follow_marks(p_state_id, v_paths);
     end if;
 end;
 $$;
 
-create or replace function kl_internal.follow_new_marks(p_state_id uuid, p_paths text[])
+-- Marks also apply to earlier addresses, and may make secrets of stored values.
+create or replace function kl_internal.follow_marks(p_state_id uuid, p_paths text[])
 returns void
 language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
-    select kl_internal.invalidate_paths(p_state_id, p_paths);
-    select kl_internal.share_marks(p_state_id, p_paths);
-    select kl_internal.follow_marks(p_state_id, p_paths);
+    select kl_internal.mark_secrets(p_state_id, kl_internal.objects_to_learn(
+        p_state_id, kl_internal.share_marks(p_state_id, p_paths)
+    ));
 $$;
 
 -- The digest of a mark that no document has brought. Inlined.
@@ -48,8 +50,9 @@ as $$
 $$;
 
 -- Copy the marks of configuration paths to every other address that their objects have had.
+-- Returns p_paths, and the other paths of this state that got a mark.
 create or replace function kl_internal.share_marks(p_state_id uuid, p_paths text[])
-returns void
+returns text[]
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
@@ -64,7 +67,7 @@ declare
     );
 begin
     if v_crosses_states is null then
-        return;
+        return p_paths;
     elsif v_crosses_states then
         -- We do not hold the other states' row locks, and a mark must not miss a concurrent rename
         -- there. This mode blocks neither reads nor inserts.
@@ -107,7 +110,7 @@ begin
     from added as a;
     perform kl_internal.invalidate_paths(p_state_id, v_own_paths);
     perform kl_internal.invalidate_states(v_other_states);
-    perform kl_internal.follow_marks(p_state_id, v_own_paths);
+    return p_paths || v_own_paths;
 end;
 $$;
 
@@ -136,8 +139,8 @@ begin
     where (p_state_id, p.path) <> (p_other_state_id, p.other_path)
     on conflict do nothing;
     if found then
-        perform kl_internal.share_marks(p_state_id, p_paths);
-        perform kl_internal.share_marks(p_other_state_id, p_other_paths);
+        perform kl_internal.follow_marks(p_state_id, p_paths);
+        perform kl_internal.follow_marks(p_other_state_id, p_other_paths);
     end if;
     if p_other_state_id <> p_state_id then  -- the objects may have secrets that are not marked yet
         perform kl_internal.record_upstreams(p_other_state_id, array(

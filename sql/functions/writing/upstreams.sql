@@ -1,7 +1,6 @@
 -- Which states a state reads (its upstreams), and which of their outputs it uses. Both only grow,
--- since old versions keep what an old configuration has read. output_secrets.sql has the rule that
--- needs them. A reader names its upstream by its name, or by the location that it was imported
--- from. No name looks like a location, which has an empty part.
+-- since old versions keep what an old configuration has read. A reader names its upstream by its
+-- name, or by the location that it was imported from. Only a location has an empty part.
 
 -- Record the states that these objects and the staged ones read, if they are terraform_remote_state
 -- data sources.
@@ -27,10 +26,10 @@ begin
         union all
         select s.address, s.body
         from kl_internal.staged_objects as s
-        where s.xact = pg_current_xact_id() and kl_internal.is_shared(s.address)
+        where s.xact = pg_current_xact_id()
     ) as o
     cross join lateral kl_internal.projected(o.body) as d (document)
-    where not starts_with(o.address, 'output.')
+    where strpos(o.address, 'data.terraform_remote_state.') > 0
     having count(*) > 0;
 end;
 $$;
@@ -81,36 +80,24 @@ returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
-declare
-    v_uses_more boolean;
 begin
     perform kl_internal.lock_upstreams(p_state_id);
-    with used as (
-        select u.place, u.name, u.outputs as before, array(
-            select unnest(u.outputs)
-            union
-            select jsonb_array_elements_text(jsonb_path_query_array(
-                jsonb_agg(coalesce(b.outputs, '["*"]')), '$[*][*]'
-            ))
-        ) as outputs
+    update kl_internal.upstreams as u
+    set outputs = array(select unnest(u.outputs) union select unnest(n.outputs))
+    from (
+        select u.place, u.name, array_remove(array_agg(o.name), null) as outputs
         from kl_internal.upstreams as u
         -- A block without known instances may read any of the upstreams.
-        join jsonb_to_recordset(p_reads) as b (outputs jsonb, instances jsonb)
+        join jsonb_to_recordset(p_reads) as b (outputs text[], instances jsonb)
             on coalesce(b.instances, '{}') = '{}'
             or jsonb_path_query_array(b.instances, '$.*') ? (u.place || u.name)
+        left join unnest(coalesce(b.outputs, '{*}')) as o (name) on true
         where u.state_id = p_state_id
-        group by u.place, u.name, u.outputs
-    ),
-    changed as (
-        update kl_internal.upstreams as u
-        set outputs = n.outputs
-        from used as n
-        where (u.state_id, u.place, u.name) = (p_state_id, n.place, n.name)
-            and (n.before @> n.outputs) is not true
-        returning n.before
-    )
-    select bool_or(c.before is not null) into v_uses_more from changed as c;
-    if v_uses_more then
+        group by u.place, u.name
+    ) as n
+    where (u.state_id, u.place, u.name) = (p_state_id, n.place, n.name)
+        and (u.outputs @> n.outputs) is not true;
+    if found then
         perform kl_internal.mark_secrets(p_state_id);
     end if;
 
@@ -147,12 +134,15 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    if p_is_native and p_version.source in ('move', 'refresh') then
+    if not exists (select from kl_internal.upstreams as u where u.state_id = p_version.state_id)
+    then
+        return;
+    elsif p_is_native and p_version.source in ('move', 'refresh') then
         insert into kl_internal.known_objects (state_id, id)
         select p_version.state_id, unnest(array_agg(w.id) filter (where w.side > 0))
         from kl_internal.written_objects(p_version.state_id, p_version.version_no) as w
         group by case p_version.source when 'move' then w.body::text else w.path end
-        having bool_and(kl_internal.is_known(p_version.state_id, w.id)) filter (where w.side < 0);
+        having kl_internal.are_known(p_version.state_id, array_agg(w.id) filter (where w.side < 0));
     elsif p_is_native and p_version.source = 'rollback' then
         insert into kl_internal.known_objects (state_id, id)
         select p_version.state_id, n.id
@@ -176,18 +166,21 @@ begin
 end;
 $$;
 
-create or replace function kl_internal.is_known(p_state_id uuid, p_id bigint)
+create or replace function kl_internal.are_known(p_state_id uuid, p_ids bigint[])
 returns boolean
 language sql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- a cached plan may date from when the table was small
 as $$
-    select exists (
-        select from kl_internal.known_objects as k where k.state_id = p_state_id and k.id = p_id
-    );
+    select bool_and(exists (
+        select from kl_internal.known_objects as k where k.state_id = p_state_id and k.id = i.id
+        offset 0
+    ))
+    from unnest(p_ids) as i (id);
 $$;
 
--- The upstreams get no new secrets until the transaction ends.
+-- A write searches its objects for all secrets, and a new secret is searched for in all objects.
+-- This lock and lock_readers make one of the two wait, so that it sees the other.
 create or replace function kl_internal.lock_upstreams(p_state_id uuid)
 returns void
 language plpgsql volatile
@@ -201,25 +194,34 @@ begin
     ), u.name))
     from kl_internal.upstreams as u
     where u.state_id = p_state_id
-    order by u.name ~ '(^|/)/';  -- names before locations, as in lock_secrets
+    order by u.name ~ '(^|/)/';  -- names before locations, as in lock_readers
 end;
 $$;
 
--- Wait for the writes of a state's readers. Upstreams are locked first, so that only states that
--- pass secrets to each other can deadlock. The server then repeats the write.
-create or replace function kl_internal.lock_secrets(p_state_id uuid)
-returns void
+-- Lock and return the readers of these states. Writes that pass secrets on in opposite orders can
+-- deadlock; the server then repeats one.
+create or replace function kl_internal.lock_readers(p_state_ids uuid[])
+returns uuid[]
 language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
-    select kl_internal.lock_upstreams(p_state_id);
-    select pg_advisory_xact_lock(kl_internal.secrets_key(e.public_id, s.name))
+    select pg_advisory_xact_lock(kl_internal.secrets_key(n.environment, n.name))
     from kl_internal.states as s
     join kl_internal.environments as e on e.id = s.environment_id
-    where s.id = p_state_id;
-    select pg_advisory_xact_lock(kl_internal.secrets_key('', s.origin))
-    from kl_internal.states as s
-    where s.id = p_state_id and s.origin is not null;
+    cross join lateral (values (e.public_id, s.name), ('', s.origin)) as n (environment, name)
+    where s.id = any (p_state_ids) and n.name is not null
+    order by s.id, n.environment desc;
+    -- Two upstreams of one reader take turns: one may store a secret, the other a string with it.
+    select coalesce(array_agg(distinct l.state_id), '{}')
+    from (
+        select u.state_id
+        from kl_internal.upstreams as u
+        where u.state_id = any (array(
+            select r.reader_id from kl_internal.readers as r where r.upstream_id = any (p_state_ids)
+        ))
+        order by u.state_id, u.place, u.name
+        for update
+    ) as l;
 $$;
 
 -- States share 1,024 locks, so that a transaction over all states cannot fill the lock table.

@@ -67,7 +67,7 @@ begin
         count(*) filter (where not o.is_output) as objects,
         count(*) filter (where o.is_output) as outputs,
         coalesce(bit_xor(kl_internal.digest_bits(o.digest)), 0) as bits, array_agg(o.id) as ids,
-        array_agg(o.id) filter (where kl_internal.is_shared(o.address)) as shared_ids
+        array_agg(o.id) filter (where strpos(o.address, 'terraform_remote_state') > 0) as read_ids
     into v_opened
     from opened as o;
     delete from kl_internal.staged_objects as s where s.xact = pg_current_xact_id();
@@ -115,9 +115,11 @@ begin
                 p_state_id, v_version.version_no, v_version.version_no
             );
         end if;
-        perform kl_internal.follow_secrets(
-            v_version, v_opened.ids, v_opened.shared_ids, p_is_native => p_scopes = '{}'
-        );
+        if v_opened.read_ids is not null then
+            perform kl_internal.find_upstreams(p_state_id, v_opened.read_ids);
+        end if;
+        perform kl_internal.record_known_objects(v_version, v_opened.ids, p_scopes = '{}');
+        perform kl_internal.mark_secrets(p_state_id, v_opened.ids);
     end if;
     perform kl_internal.settle_drift(p_state_id, v_version.version_no, p_origin.source, p_scopes);
     perform kl_internal.invalidate_objects(p_state_id, v_closed.ids || v_opened.ids);
