@@ -27,7 +27,11 @@ _HISTORY: Final = """
             'v' || h.version_no
         ) as m
         where h.place <= %(detailed)s and h.version_no > h.versions and h.added is not null
-    ) as modules
+    ) as modules, h.run_id in (
+        select a.apply_id::text
+        from kl.apply_runs as a
+        where a.state_id = (select kl.state_id(%(name)s)) and a.status = 'failed'
+    ) as failed
     from (
         select h.*, row_number() over (order by h.version_no desc) as place
         from kl.state_history(%(name)s, %(most)s) as h

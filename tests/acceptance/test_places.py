@@ -371,6 +371,13 @@ def test_analysts_see_all_databases_but_no_secret(split: Split) -> None:
             _rows(conn, query)
 
 
+def test_recorded_versions_are_in_the_views_of_the_main_database(split: Split) -> None:
+    with split.server.database.connect("kl_query") as conn:
+        for view in ("module_calls", "provider_versions", "root_modules"):
+            rows = _rows(conn, f"select state_name from {view} order by 1")
+            assert rows == [("app",), ("here",), ("net",)]
+
+
 def test_each_database_has_a_backup_of_its_own(split: Split, tmp_path: Path) -> None:
     main, file = split.server.database, str(tmp_path / "dump")
     for database, states in ((main, 1), (split.away, 2)):

@@ -130,6 +130,14 @@ def test_pages_and_status_show_failures_without_messages(written):
     assert "a secret" not in listed + overview + json.dumps(status)
 
 
+def test_the_history_marks_the_change_of_a_failed_apply(written):
+    kl_apply(written, "failed", 2)
+    kl_apply(written, "committed", 3)
+    history = page(written, "/ui/history", name=written.name)
+    assert 'v2</a> <span class="n bad">failed' in history
+    assert history.count("failed") == 1
+
+
 def test_the_list_of_runs_has_a_first_apply_that_wrote_nothing(backend):
     kl_apply(backend, "failed")
     name = f'<span class="name">{backend.name}</span>'
