@@ -7,8 +7,9 @@ import click
 
 from cli.client import call
 from cli.options import TEXT, Command, format_of, shared_options
-from cli.output import cell, kl_command, print_json
+from cli.output import cell, kl_command, print_json, print_notice
 from cli.state_options import explicit_state, explicit_state_argument
+from pyengine.errors import KilolockError
 
 
 @click.command(cls=Command)
@@ -21,17 +22,31 @@ def delete(
 ) -> None:
     """Delete the state STATE. No resource is destroyed.
 
-    The name can be used again. The history is kept, and kl undelete restores the state.
+    The name can be used again. The history is kept, and kl undelete restores the state. With or
+    without -yes, kl names the states that read its outputs or use its resources.
 
     Examples:
       kl delete preview-7 -yes
     """
     name = explicit_state(ctx, name, option_names)
+    readers = users = problem = None
+    try:
+        readers = sorted({row["state"] for row in call(ctx, "output_consumers", state=name)})
+        found = call(ctx, "object_users", state=name)
+        users = sorted({row["state_name"] for row in found if row["relation"] == "uses"})
+    except (KilolockError, click.ClickException) as exc:  # a token may write without viewing
+        problem = exc.message
+    if readers:
+        print_notice(f"warning: the outputs of {name} are read by: {', '.join(readers)}")
+    if users:
+        print_notice(f"warning: resources of {name} are used by: {', '.join(users)}")
     if not yes:
         raise click.UsageError(f"this deletes state {name}; add -yes to confirm", ctx)
     call(ctx, "delete_state", state=name)
+    if problem:
+        print_notice(f"warning: could not list the states that depend on {name}: {problem}")
     if format_of(ctx) == "json":
-        print_json({"state": name, "deleted": True})
+        print_json({"state": name, "deleted": True, "readers": readers, "users": users})
     else:
         click.echo(f"{cell(name)}: deleted; to restore it: {kl_command('undelete', name)}")
 

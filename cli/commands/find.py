@@ -1,12 +1,16 @@
-"""kl find: find the state that contains a resource."""
+"""kl find: find the state that contains a resource, and the resources that use it."""
 
-from typing import Final
+import re
+from itertools import groupby
+from typing import Any, Final
 
 import click
 
 from cli.client import call
 from cli.options import TEXT, Command, format_of, shared_options
 from cli.output import print_json, print_table
+
+_DATA: Final = re.compile(r"""(?:module\.[^.[]+(?:\[(?:\d+|"(?:[^"\\]|\\.)*")])?\.)*data\.""")
 
 
 @click.command(cls=Command)
@@ -17,13 +21,13 @@ from cli.output import print_json, print_table
 @shared_options
 @click.pass_context
 def find(ctx: click.Context, text: str, *, partial: bool) -> None:
-    """Find the resources whose ID or ARN is TEXT, in all states.
+    """Find the resources whose ID or ARN is TEXT, in all states, and their users.
 
-    Without an exact match, kl searches addresses and parts of IDs and ARNs. Masked values are not
-    searched. Exits with status 1 if nothing matches.
+    Without an exact match, kl searches addresses and parts of IDs and ARNs, and lists no users.
+    Masked values are not searched. Exits with status 1 if nothing matches.
 
     Examples:
-      kl find i-0abc123def4567890    # the state that manages this instance
+      kl find i-0abc123def4567890    # the state that manages this instance, and its users
       kl find aws_vpc                # addresses that contain aws_vpc
     """
     if not text.strip():
@@ -36,10 +40,34 @@ def find(ctx: click.Context, text: str, *, partial: bool) -> None:
             " cached their provider schemas"
         )
     found.sort(key=lambda row: (row["state"], row["path"]))
+    _add_users(ctx, [row for row in found if row["exact"] and not _DATA.match(row["address"])])
     if format_of(ctx) == "json":
         print_json(found)
         return
     print_table(("state", "address"), [(r["state"], r["address"]) for r in found], optional=())
+    users = {
+        (user["state"], user["address"], user["attribute"])
+        for row in found
+        for user in row.get("users", ())
+    }
+    if users:
+        click.echo()
+        print_table(("used in state", "address", "attribute"), sorted(users), optional=())
+
+
+def _add_users(ctx: click.Context, found: list[dict[str, Any]]) -> None:
+    """Add the field `users` to rows that are sorted by state."""
+    for state, rows in groupby(found, lambda row: row["state"]):
+        users = {row["address"]: row.setdefault("users", []) for row in rows}
+        for link in call(ctx, "object_users", state=state, addresses=list(users), same_state=True):
+            if link["relation"] == "uses":
+                users[link["used_address"]].append(
+                    {
+                        "state": link["state_name"],
+                        "address": link["address"],
+                        "attribute": link["attribute"],
+                    }
+                )
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (find,)

@@ -1,4 +1,4 @@
-"""One resource: its attributes, history, dependencies and dependents."""
+"""One resource: its attributes, history, dependencies, dependents and users."""
 
 import difflib
 import re
@@ -18,6 +18,12 @@ _DEPENDENCIES: Final = "select * from kl.dependencies_of(%(state)s, %(address)s)
 _DEPENDENTS: Final = "select * from kl.blast_radius(%(state)s, %(address)s)"
 _HOLDERS: Final = """
     select h.* from kl.holders_of(%(state)s, array[%(address)s]) as h where h.writes
+"""
+_USERS: Final = """
+    select u.relation, u.state_name, u.address, string_agg(u.attribute, ', ') as attributes
+    from kl.object_users(%(state)s, array[%(address)s]) as u
+    group by u.relation, u.state_name, u.address
+    order by u.state_name, u.address
 """
 _LISTED: Final = 7
 _PLAIN_KEY: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*")
@@ -46,12 +52,18 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
         }
     last = lives[-1]
     exists = last.delete_version_no is None and not state.encrypted
-    related: dict[str, list[Any]] = {"dependencies": [], "dependents": [], "holders": []}
+    related: dict[str, list[Any] | None] = {
+        "dependencies": [],
+        "dependents": [],
+        "holders": [],
+        "users": [],
+    }
     if exists:
         related = {
             "dependencies": await reader.rows(_DEPENDENCIES, **given),
             "dependents": await reader.rows(_DEPENDENTS, **given),
             "holders": await reader.rows(_HOLDERS, **given),
+            "users": await _users(reader, **given),
         }
     return "resource.html", given | related | {
         "state": state,
@@ -61,6 +73,19 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
         "attributes": _attributes(lives),
         "listed": _LISTED,
     }
+
+
+async def _users(reader: Reader, state: str, address: str) -> list[Any] | None:
+    """Return the users in other states, or None if a large import is not indexed yet."""
+    try:
+        async with reader.attempt():
+            return await reader.rows_everywhere(
+                _USERS, complete=False, state=state, address=address
+            )
+    except KilolockError as exc:
+        if exc.code != "query_busy":
+            raise
+        return None
 
 
 async def _nearest(reader: Reader, state: str, address: str) -> list[str]:

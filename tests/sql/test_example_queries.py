@@ -61,7 +61,11 @@ def _application(size: int) -> Json:
             type="terraform_remote_state",
         ),
         _aws("ami", "unused", mode="data"),
-        _aws("s3_bucket", "plain", instance({"bucket": "plain", "arn": "arn:plain", "tags": None})),
+        _aws(
+            "s3_bucket",
+            "plain",
+            instance({"bucket": "plain", "id": "plain", "arn": "arn:aws:s3:::plain", "tags": None}),
+        ),
         _aws("s3_bucket", "safe", instance({"bucket": "safe", "arn": "arn:safe"})),
         _aws("s3_bucket_server_side_encryption_configuration", "s", instance({"bucket": "safe"})),
         _aws("instance", "web", web, instance({"id": "i-0"}, deposed="0badcafe")),
@@ -71,7 +75,11 @@ def _application(size: int) -> Json:
 @pytest.fixture(scope="module")
 def estate(cluster: Cluster) -> Iterator[Database]:
     """Three states: a network that grows, an application that drifts, an old state with a lock."""
-    copy = _aws("s3_bucket", "copy", instance({"bucket": "plain", "arn": "arn:plain"}))
+    copy = _aws(
+        "s3_bucket",
+        "copy",
+        instance({"bucket": "plain", "id": "plain", "arn": "arn:aws:s3:::plain"}),
+    )
     with cluster.clone() as database:
         put(database, "network", _network(2), _network(3))
         put(database, "app", _application(1), source="apply", login="postgres")
@@ -106,7 +114,7 @@ ANSWERS: dict[str, tuple[tuple[str, ...], list[tuple[Any, ...]]]] = {
     "drift_by_state": (("state_name", "changed", "deleted"), [("app", 1, 0)]),
     "duplicated_arns": (
         ("arn", "places"),
-        [("arn:plain", ["app: aws_s3_bucket.plain", "legacy: aws_s3_bucket.copy"])],
+        [("arn:aws:s3:::plain", ["app: aws_s3_bucket.plain", "legacy: aws_s3_bucket.copy"])],
     ),
     "inventory_by_type_and_module": (
         ("type", "module", "instances"),
@@ -209,8 +217,9 @@ def test_a_bucket_may_belong_to_a_masked_encryption_resource(database):
 
 
 def test_a_topic_and_its_policy_are_no_duplicates(database):
+    prefix = "arn:aws:sns:eu-west-1:111111111111:"
     resources = [
-        _aws(kind, name, instance({"arn": f"arn:{arn}"}))
+        _aws(kind, name, instance({"id": f"{prefix}{arn}", "arn": f"{prefix}{arn}"}))
         for kind, name, arn in (
             ("sns_topic", "a", "once"),
             ("sns_topic_policy", "a", "once"),
@@ -221,7 +230,10 @@ def test_a_topic_and_its_policy_are_no_duplicates(database):
         )
     ]
     put(database, "s", state(1, *resources))
-    assert _ask(database, "duplicated_arns", "arn") == [("arn:twice",), ("arn:two-types",)]
+    assert _ask(database, "duplicated_arns", "arn") == [
+        (f"{prefix}twice",),
+        (f"{prefix}two-types",),
+    ]
 
 
 @pytest.mark.slow

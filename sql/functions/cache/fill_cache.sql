@@ -20,28 +20,32 @@ begin
     end if;
     perform kl_internal.require_read_committed();
     for v_state in
-        select b.state_id as id, s.environment_id
+        select b.state_id as id, b.is_cached, s.environment_id
         from (
-            select b.state_id from kl_internal.cache_backlog as b
+            select b.state_id, false as is_cached from kl_internal.cache_backlog as b
             union
-            select i.state_id from kl_internal.identifier_cache as i where i.identifier is null
+            select i.state_id, true
+            from kl_internal.identifier_cache as i
+            where i.identifier is null
         ) as b
         left join kl_internal.states as s on s.id = b.state_id  -- a backlog can outlive its state
-        order by random()  -- several servers then work on different states
+        order by b.is_cached, random()  -- several servers then work on different states
         limit 50
     loop
         exit when v_batches + v_indexed > 0 and clock_timestamp() > v_until;
-        if v_state.environment_id is null or pg_try_advisory_xact_lock_shared(
+        continue when v_state.environment_id is not null and not pg_try_advisory_xact_lock_shared(
             kl_internal.environment_key(v_state.environment_id)
-        ) then
-            v_batches := v_batches + kl_internal.fill_state(v_state.id, v_until);
+        );
+        if v_state.is_cached then
             v_indexed := v_indexed + kl_internal.index_identifiers(v_state.id, v_until);
+        else
+            v_batches := v_batches + kl_internal.fill_state(v_state.id, v_until);
         end if;
     end loop;
     if v_batches > 0 and not exists (select from kl_internal.cache_backlog as b) and (
         v_batches > 5 or pg_stat_get_mod_since_analyze('kl_internal.resource_cache'::regclass) > 999
     ) then  -- autovacuum would come too late for the next query
-        analyze (skip_locked) kl_internal.resource_cache, kl_internal.identifier_cache;
+        analyze (skip_locked) kl_internal.resource_cache;
     end if;
     return v_batches + v_indexed;
 end;

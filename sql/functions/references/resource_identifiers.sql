@@ -53,24 +53,26 @@ begin
         select '', p_attributes - kl_internal.backward_attributes(p_type)
         where jsonb_typeof(p_attributes) = 'object'
         union all
-        select b.path || m.step, m.value
+        select
+            b.path || case  -- as in kl_internal.changes_below
+                when m.key is null then '[' || m.no - 1 || ']'
+                when m.key collate "C" !~ '^[A-Za-z_][A-Za-z0-9_-]*$'
+                    then '[' || to_json(m.key) || ']'
+                when b.path = '' then m.key
+                else '.' || m.key
+            end,
+            m.value
         from below as b
         cross join lateral (
-            select
-                case  -- as in kl_internal.changes_below
-                    when k.key !~ '^[A-Za-z_][A-Za-z0-9_-]*$' then '[' || to_json(k.key) || ']'
-                    when b.path = '' then k.key
-                    else '.' || k.key
-                end,
-                k.value
+            select k.key, null, k.value
             from jsonb_each(case jsonb_typeof(b.value) when 'object' then b.value end) as k
-            where k.value::text ~ '[-/:0-9]'
             union all
-            select '[' || e.no - 1 || ']', e.value
+            select null, e.no, e.value
             from jsonb_array_elements(case jsonb_typeof(b.value) when 'array' then b.value end)
                 with ordinality as e (value, no)
-        ) as m (step, value)
-        where jsonb_typeof(b.value) <> 'string'
+        ) as m (key, no, value)
+        where jsonb_typeof(b.value) <> 'string'  -- for speed, as is the next line
+            and m.value::text collate "C" ~ '/|arn:|-[0-9a-f]{4}|[A-Z0-9]{13}'
     )
     select distinct w.identifier, b.path, case
         when p_mode = 'managed' and b.path in ('id', 'arn', 'self_link') and w.is_whole

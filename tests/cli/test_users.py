@@ -1,0 +1,45 @@
+"""kl find and kl delete name the users of an object."""
+
+import json
+import uuid
+
+import pytest
+
+from tests.support.documents import instance, remote_state, resource, state
+
+
+@pytest.fixture
+def shared(put, name):
+    """The ID of an object that its own state and another one use. A third reads the outputs."""
+    shared = str(uuid.uuid5(uuid.NAMESPACE_URL, name))
+    user = resource("user", instance({"id": "user", "parent": shared}))
+    put(state(1, resource("a", instance({"id": shared})), user))
+    put(state(1, user), state=f"{name}-user")
+    put(state(1, remote_state(name)), state=f"{name}-reader")
+    return shared
+
+
+def test_find_lists_the_users(at, name, shared):
+    assert [line.split() for line in at("find", shared).lines[2:]] == [
+        [],
+        ["USED", "IN", "STATE", "ADDRESS", "ATTRIBUTE"],
+        [name, "terraform_data.user", "parent"],
+        [f"{name}-user", "terraform_data.user", "parent"],
+    ]
+    (found,) = at("find", shared, "-json").json
+    assert [user["state"] for user in found["users"]] == [name, f"{name}-user"]
+
+
+@pytest.mark.usefixtures("shared")
+def test_delete_names_readers_and_users(at, name):
+    warnings = [
+        f"kl: warning: the outputs of {name} are read by: {name}-reader",
+        f"kl: warning: resources of {name} are used by: {name}-user",
+    ]
+    unconfirmed = at("delete", name)
+    assert unconfirmed.exit_code == 2
+    assert unconfirmed.err.splitlines()[:2] == warnings
+    done = at("delete", name, "-yes", "-json")
+    assert done.err.splitlines() == warnings
+    result = json.loads(done.out)
+    assert (result["readers"], result["users"]) == ([f"{name}-reader"], [f"{name}-user"])

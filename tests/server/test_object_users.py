@@ -1,0 +1,91 @@
+"""The users of an object in the web UI, and across databases."""
+
+import re
+import uuid
+
+import pytest
+from click.testing import CliRunner
+
+from server.commands import kld
+from tests.support.documents import instance, resource, state
+from tests.support.service import running_server
+from tests.support.waiting import wait_for
+
+NEAR, FAR = (str(uuid.uuid5(uuid.NAMESPACE_URL, name)) for name in ("near", "far"))
+
+
+def document(own, used=None):
+    return state(1, resource("a", instance({"id": own, "parent": used})))
+
+
+def page(server, name):
+    arguments = {"state": name, "address": "terraform_data.a"}
+    return server.client.get("/ui/resource", params=arguments).raise_for_status().text
+
+
+def test_the_page_of_a_resource_lists_users_and_other_managers(service):
+    owner, user, twin = (service.backend() for _ in range(3))
+    owner.post(document(NEAR)).raise_for_status()
+    assert "Users in other states" not in page(service, owner.name)
+    user.post(document("user", NEAR)).raise_for_status()
+    twin.post(document(NEAR)).raise_for_status()
+    before, _, after = page(service, owner.name).partition("Users in other states")
+    assert f"<b>{twin.name}</b> also manages this object" in before
+    assert f">{user.name}</span>" in after
+
+
+@pytest.mark.slow
+def test_the_page_survives_a_search_that_times_out(newest_cluster):
+    with (
+        newest_cluster.clone() as database,
+        running_server(database, KL_QUERY_SECONDS="3") as server,
+        database.connect("postgres") as root,
+    ):
+        server.backend("s").post(document(NEAR)).raise_for_status()
+        with root.transaction():
+            root.execute("lock table kl_internal.identifier_cache")
+            assert "The search took too long" in page(server, "s")
+
+
+@pytest.mark.slow
+def test_users_in_another_database(newest_cluster):
+    with (
+        newest_cluster.clone() as main,
+        newest_cluster.empty_database() as away,
+        running_server(main) as server,
+    ):
+
+        def run(*words):
+            env = {"KL_DATABASE_URL": main.conninfo("postgres")}
+            result = CliRunner().invoke(kld, words, env=env)
+            assert result.exit_code == 0, (result.output, result.exception)
+            return result.output
+
+        def users(name):
+            return [row["state_name"] for row in server.call("object_users", state=name)]
+
+        run("workspace", "create", "acme")
+        far = re.search(r"ws_\w+/env_\w+", run("environment", "create", "acme", "far"))[0] + "/far"
+        for name, own, used in (("near", NEAR, FAR), (far, FAR, NEAR), ("app", "app", NEAR)):
+            server.backend(name).post(document(own, used)).raise_for_status()
+        run("environment", "place", "acme/far", "--database-url", away.conninfo("postgres"))
+        with away.connect("postgres") as conn:
+            wait_for(lambda: conn.execute("select from kl_internal.identifier_cache").fetchall())
+
+        assert users("near") == ["app", far]
+        assert users(far) == ["near"]
+        assert server.call("unsearched_states", state=far) == []
+        assert server.rows("select count(*) from resource_references") == [(3,)]
+        assert ">near</span>" in page(server, far)
+
+        server.superuser.execute(f'alter database "{away.name}" allow_connections false')
+        server.superuser.execute(
+            "select pg_terminate_backend(pid, 60000) from pg_stat_activity where datname = %s",
+            (away.name,),
+        )
+        assert users("near") == ["app"]
+        assert server.call("unsearched_states", state="near") == [
+            {"state_name": None, "reason": "in a database that cannot be reached"}
+        ]
+        response = server.client.post("/v1/call/object_users", json={"state": far})
+        assert response.status_code == 503
