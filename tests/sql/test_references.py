@@ -102,6 +102,7 @@ TWINS = [
     (make("aws_ram_resource_share_accepter", id=TOPIC, share_arn=TOPIC), False),
     (make("aws_vpc_peering_connection_options", id=VPC, vpc_peering_connection_id=VPC), False),
     (make("aws_api_gateway_account", id="account", arn="arn:aws:apigateway:eu::/account"), False),
+    (make("aws_lakeformation_resource", id="arn:aws:s3:::lake", arn="arn:aws:s3:::lake"), False),
     (make("azapi_update_resource", id=SUBNET, resource_id=SUBNET), False),
     (make("terraform_data", id=UUID), True),
     (make("thing", id="00000000-0000-0000-0000-000000000000"), False),

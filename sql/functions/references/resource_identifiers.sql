@@ -139,7 +139,8 @@ declare
         'versionless_id', 'result', nullif(substring(p_type from '[^_]*$'), 'resource') || '_id'
     ];
 begin
-    if p_type !~ (case  -- elsewhere, such a string is a name that a person chose
+    if p_type !~ (case  -- other types only borrow such a string, or use it as a name
+        when p_identifier ~ '^arn:[^:]+:s3:::' then '^aws(?:cc)?_s3_'
         when p_identifier ~ '^arn:' then '^aws'
         when p_identifier ~ '^projects/' then '^google_'
         when p_identifier ~ '^[A-Z0-9]+$|^[a-z-]+-(?:\w{8}|\w{17})$' then '^aws'
