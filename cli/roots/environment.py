@@ -22,6 +22,7 @@ Changes = dict[str, str | None]  # None removes a variable
 OF_ONE_ROOT: Final = (*ADDRESSES.values(), "TF_DATA_DIR")
 # As JSON, the flags that kl has put in front of the user's own in each TF_CLI_ARGS_COMMAND.
 ADDED: Final = "KL_ADDED_ARGS"
+_FILES: Final = "kl/repeat-kl-env-here-"  # Terraform prints the name of a missing one
 _COMMANDS: Final = ("init", "plan", "apply", "destroy", "refresh", "import", "console")
 
 
@@ -54,16 +55,23 @@ def change(changes: Mapping[str, str | None]) -> None:
             os.environ[name] = value
 
 
+def invalidate_shells(root: "DiscoveredRoot") -> None:
+    """Make Terraform fail in the shells that rely on the backend in a root's data directory."""
+    for file in (root.directory / root.data).glob(f"{_FILES}*"):
+        file.unlink(missing_ok=True)
+
+
 def _lasting_flags(root: "DiscoveredRoot", scratch: Path) -> list[str]:
     """Return a root's flags, with their temporary files copied into the data directory.
 
     The first file is empty. It exists only for this directory, so Terraform fails in any other one
-    instead of planning that configuration against this state.
+    instead of applying that configuration to this state.
     """
 
     def keep(content: bytes) -> str:
-        digest = hashlib.sha256(os.fsencode(root.directory) + content).hexdigest()[:16]
-        path = f"{root.data}/kl/repeat-kl-env-here-{digest}.tfvars.json"
+        facts = repr((root.directory, root.url, root.environment, content))
+        digest = hashlib.sha256(facts.encode()).hexdigest()[:16]
+        path = f"{root.data}/{_FILES}{digest}.tfvars.json"
         if not (root.directory / path).exists():
             (root.directory / path).write_bytes(content)
         return f"-var-file={path}"

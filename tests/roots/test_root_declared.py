@@ -168,7 +168,8 @@ def test_env_sets_the_address_and_the_variables_together(repository, keys):
         tf plan -detailed-exitcode >&2; echo terraform_data.a.input | tf console
         eval "$(kl env prod)"; tf plan -detailed-exitcode >&2
         echo terraform_data.a.input | tf console
-        (cd ../other; tf init >&2 || true; tf plan >&2 || echo refused)
+        cd ../other; (unset TF_CLI_ARGS_init; tf init >&2)
+        tf apply -auto-approve >&2 || echo refused; cd ../app
         eval "$(kl env typo)" || echo "failed $TF_CLI_ARGS_plan [$TF_DATA_DIR$TF_HTTP_ADDRESS]"
         """,
         TF_CLI_ARGS_plan="-no-color",
@@ -195,6 +196,7 @@ def test_root_selects_one_table(repository):
         kl plan -root prod -target terraform_data.a -out=part
         kl apply -root prod part
         kl refresh -root prod
+        kl plan -root prod -changed -verify
         kl recover -root prod
         eval "$(kl env)"
         kl plan || echo failed
@@ -204,7 +206,6 @@ def test_root_selects_one_table(repository):
     assert f"whole was planned for the state {repository.prefix}/dev" in done.err
     assert "to apply it, run: kl apply -root=prod part" in done.err
     assert "for -root or kl env, the names are dev, prod" in done.err
-    assert "full plan" not in done.err
     for name, expected in (("dev", ["dev", "dev"]), ("prod", [["prod"], "prod"])):
         state = json.loads(repository.kl(f"state pull -state-url {repository.address(name)}").out)
         inputs = [each["instances"][0]["attributes"]["input"] for each in state["resources"]]
@@ -227,3 +228,18 @@ def test_init_waits_for_the_users_of_a_shared_data_directory(repository):
         rest = process.stderr.read()
     assert "waiting for another kl process" in first
     assert process.returncode == 0, rest
+
+
+@pytest.mark.slow
+def test_a_shell_fails_once_its_data_directory_records_another_state(repository):
+    declare(repository, "prod")
+    (repository.top / ".kl.toml").rename(repository.top / "only-prod")
+    declare(repository, "dev", "prod")
+    script = """
+        kl apply -root prod -auto-approve
+        eval "$(kl env dev)"
+        mv ../only-prod ../.kl.toml
+        kl plan -root prod
+        tf apply -auto-approve && exit 1 || true
+        """
+    assert "repeat-kl-env-here" in shell(repository, script).err

@@ -10,6 +10,7 @@ from pathlib import Path
 from cli.configuration.checkout import Checkout
 from cli.configuration.variables import Variables
 from cli.output import print_notice, print_output
+from cli.roots.environment import invalidate_shells
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.plugin_cache import plugin_cache
 from cli.terraform import flags as terraform_flags
@@ -94,6 +95,8 @@ def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[s
     forget(root)  # a failed init may leave anything behind
     had_lock_file = (root.directory / LOCK_FILE).exists()
     is_own, anew = root.recorded_backend() is not None, ["-reconfigure", *root.backend_flags]
+    if not is_own:
+        invalidate_shells(root)
     with plugin_cache(_checkout(root), binary) as variables:
         # Without -reconfigure, credentials from an earlier -backend-config stay.
         code, output = _run(binary, [*flags, *([] if is_own else anew)], variables)
