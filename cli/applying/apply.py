@@ -14,7 +14,7 @@ from cli.applying import apply_run
 from cli.applying.saved_plan import Manifest
 from cli.applying.withheld_outputs import WithheldOutputs
 from cli.output import print_notice, shorten
-from cli.planning import state_reads
+from cli.planning import inventory, state_reads
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import NATIVE, Round
 from cli.planning.runs import ERRORED, Run
@@ -79,6 +79,7 @@ def apply_plan(
             outputs.add_left_out(manifest)
         if code == 0:
             state_reads.record(root, manifest.reads)
+            inventory.record(root, manifest.inventory)
             _compute_outputs(root, apply_id, outputs, manifest, flags)
         outputs.report()
         error = f"{name} exited with status {code}" if code else None

@@ -15,6 +15,7 @@ from cli.configuration.addresses import Node, addresses, is_root_output
 from cli.configuration.fingerprints import Fingerprints, Surroundings, with_values
 from cli.configuration.variables import Variables
 from cli.planning import git
+from cli.planning.inventory import Inventory
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import NATIVE, Round
 from cli.planning.state_reads import FinalRound, Reads
@@ -29,6 +30,7 @@ class Manifest(Struct, frozen=True):
     their blocks. outputs: the outputs to compute after the apply. output_inputs: for a saved plan,
     `inputs_of_outputs`. needs_variables: the plan file lacks some variable values. destroys: the
     slice lists objects that the plan replaces or destroys. reads: the reads from other states.
+    inventory: the modules and providers that the plan used.
     """
 
     lane: str
@@ -43,6 +45,7 @@ class Manifest(Struct, frozen=True):
     needs_variables: bool = True
     destroys: bool = False
     reads: Reads | None = None
+    inventory: Inventory | None = None
 
 
 def describe(root: RootModule, last: Round, reason: str | None) -> Manifest:
@@ -67,6 +70,7 @@ def describe(root: RootModule, last: Round, reason: str | None) -> Manifest:
         ),
         bool(last.cut and last.plan.destroyed),
         last.reads if isinstance(last, FinalRound) else None,
+        last.inventory if isinstance(last, FinalRound) else None,
     )
 
 
@@ -99,7 +103,7 @@ def save(
     else:  # OpenTofu has encrypted it, and the envelope is JSON
         envelope = msgspec.json.decode(plan.read_bytes(), type=dict[str, Raw])
         public = msgspec.structs.replace(
-            manifest, blocks=[], reason=None, output_inputs={}, reads=None
+            manifest, blocks=[], reason=None, output_inputs={}, reads=None, inventory=None
         )
         plan.write_bytes(msgspec.json.encode({**envelope, _ENTRY: public}))
     plan.chmod(0o600)  # it has secrets

@@ -42,6 +42,18 @@ def test_only_an_empty_plan_records(terraform, backend, use, scope):
     assert versions(backend) == [("module.web", "v1")]
 
 
+def test_a_scoped_apply_records_the_modules_of_its_scope(terraform, backend, use):
+    use("v1")
+    run(terraform, "apply -target=T.a -auto-approve")
+    assert versions(backend) == [("module.web", None)]
+    run(terraform, "plan -target=module.web -out=saved")
+    use("v2")
+    run(terraform, "apply saved")
+    assert versions(backend) == [("module.web", "v1")]
+    run(terraform, "apply -changed -auto-approve")
+    assert versions(backend) == [("module.web", "v2")]
+
+
 @pytest.mark.opentofu
 def test_a_plan_file_has_its_own_modules(terraform, backend, use):
     use("v1")

@@ -100,6 +100,7 @@ def test_every_call_of_an_apply_outlives_a_gateway_error(repository, front):
     assert "cannot" not in done.out + done.err + scoped.err
     assert calls[::2] == calls[1::2]
     assert {"record_root", "record_state_reads", "delete_slice"} <= set(calls)
+    assert "record_inventory" in calls
     assert "create_slice" in calls  # the native lane
 
 
