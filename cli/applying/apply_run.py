@@ -1,4 +1,4 @@
-"""The row of a scoped apply in kl.apply_runs."""
+"""The row of an apply in kl.apply_runs."""
 
 import os
 import pwd
@@ -7,7 +7,7 @@ import socket
 import subprocess
 import threading
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from typing import Final
@@ -15,10 +15,38 @@ from typing import Final
 from cli import client
 from cli.applying.saved_plan import Manifest
 from cli.output import print_notice
+from cli.planning import git
 from cli.planning.root_module import RootModule
+from cli.planning.rounds import FALLBACK
+from cli.terraform import flags
 from pyengine.errors import KilolockError
 
 _POLL_SECONDS: Final = 1
+
+
+def run_whole_apply(root: RootModule, args: Sequence[str]) -> int:
+    """Run Terraform's own `apply` as a row of kl.apply_runs. Return its exit code."""
+    given = [*flags.from_environment("apply"), *args[1:]]
+    manifest = Manifest(FALLBACK, root.state.slice_name, commit=git.current_commit(root.directory))
+    locks = flags.is_on(given, "-lock", default=True) and root.backend.address("lock_address")
+    try:
+        apply_id = begin(root, manifest, locks=bool(locks))
+    except KilolockError:  # Terraform names the problem, if it has one
+        return root.binary.run(args)
+    with watching(root, apply_id) as watch:
+        code = root.binary.run(args, watch=watch)
+    has_plan_file = not all(arg.startswith("-") for arg in args[1:])
+    is_approved = has_plan_file or flags.is_on(given, "-auto-approve")
+    try:
+        if code == 0:
+            finish(root, apply_id, "committed")
+        elif is_approved or has_written(root, apply_id):
+            finish(root, apply_id, "failed", f"{root.binary.name} exited with status {code}")
+        else:
+            finish(root, apply_id, "aborted", "the plan failed or was not approved")
+    except KilolockError as exc:
+        print_notice(f"cannot record the end of the run: {exc.message}")
+    return code
 
 
 def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:

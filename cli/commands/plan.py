@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import click
 
-from cli.applying import saved_plan
+from cli.applying import apply_run, saved_plan
 from cli.commands.env import root_option
 from cli.commands.recursive import (
     is_recursive,
@@ -254,7 +254,7 @@ def _run_relayed(ctx: click.Context, args: Sequence[str]) -> int:
     if args[0] == "apply":
         if len(args) > 1 and not args[-1].startswith("-"):
             _prepare_saved(root, Path(args[-1]))
-        return run_observed(root, args, root.binary.run)
+        return run_observed(root, args, partial(apply_run.run_whole_apply, root))
     code = run_observed(root, args, partial(_plan_whole, root))
     for name in flags.values(args, "-out"):
         if environment.ADDED in os.environ and code != EXIT_FAILED and zipfile.is_zipfile(name):

@@ -56,7 +56,7 @@ from kl_internal.run_results as r
 join kl_internal.visible_states as s on s.id = r.state_id;
 
 comment on view kl.apply_runs is
-'One row for each scoped kl apply and each run of the state engine protocol, finished or not.
+'One row for each kl apply and each run of the state engine protocol, finished or not.
 
 lane: native-slice or full-trunk-fallback for kl apply, otherwise null.';
 
