@@ -318,7 +318,7 @@ begin
         serial_no = coalesce(p_version_no, s.serial_no)
     where s.state_id = p_state_id and s.name = p_slice;
     if p_changes.clashing <> '{}' then
-        perform kl_internal.learn_outputs(p_state_id, '{}');
+        perform kl_internal.mark_secrets(p_state_id, '{}');
     end if;
 end;
 $$;

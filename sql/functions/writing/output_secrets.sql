@@ -226,15 +226,6 @@ as $$
     ) as s;
 $$;
 
--- Learn from the clashing outputs that a slice has just stored.
-create or replace function kl_internal.learn_outputs(p_state_id uuid, p_ids bigint[])
-returns void
-language sql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-    select kl_internal.mark_secrets(p_state_id, p_ids);
-$$;
-
 -- Delete the strings that no marked output has any more. Their marks in other states stay.
 create or replace function kl_internal.forget_secrets(p_state_id uuid)
 returns void
