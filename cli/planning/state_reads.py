@@ -23,7 +23,8 @@ from cli.configuration.state_reads import reading_blocks
 from cli.output import print_notice, shorten
 from cli.planning import inventory
 from cli.planning.inventory import Inventory
-from cli.planning.request import Request
+from cli.planning.links import find_links, read_moves, warnings
+from cli.planning.request import PARTIAL, Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import CHANGES, Round
 from cli.terraform import flags
@@ -33,7 +34,6 @@ from pyengine.errors import KilolockError
 from pyengine.settings import split_state_url
 
 _MOST_READERS: Final = 20
-_PARTIAL: Final = ("-target", "-target-file", "-exclude", "-exclude-file", "-refresh-only")
 # A read-only token, a first plan, or a token that sees no other state.
 _EXPECTED: Final = ("forbidden", "state_not_found")
 
@@ -82,16 +82,16 @@ def _reads_of(root: RootModule, request: Request, last: Round) -> Reads | None:
     nodes = remote_states(root.configuration)
     if last.cut:
         evaluated = last.cut.keep
-    elif request.changed or not nodes:
+    elif request.is_complete or not nodes:
         evaluated = set(nodes)
     else:  # the plan also has stored data sources that -target has left alone
         targets = [n for n in last.plan.evaluated if n in root.configuration and n.is_object]
         evaluated = root.configuration.closure(targets, guesses=False)
     known = evaluated - {change.node for change in last.plan.changes}  # not read during apply
-    blocks = [node for node in nodes if request.changed or node in evaluated]
-    if not (blocks or request.changed or (nodes and last.cut)):
+    blocks = [node for node in nodes if request.is_complete or node in evaluated]
+    if not (blocks or request.is_complete or (nodes and last.cut)):
         return None  # only a cut proves that the scope reads none of them
-    return _describe(root, blocks, last.plan.state, known, complete=request.changed)
+    return _describe(root, blocks, last.plan.state, known, complete=request.is_complete)
 
 
 @contextmanager
@@ -168,15 +168,15 @@ def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[
         return run(args)
     is_recorded = outline["may_write"] and bool(nodes or outline.get("has_reads"))
     # A plan file of Terraform may be older than the configuration, or have targets.
-    complete = not flags.values(given, *_PARTIAL) and all(arg.startswith("-") for arg in args[1:])
-    takes_inventory = outline["may_write"] and not flags.values(given, *_PARTIAL, "-destroy")
+    complete = not flags.values(given, *PARTIAL) and all(arg.startswith("-") for arg in args[1:])
+    takes_inventory = outline["may_write"] and not flags.values(given, *PARTIAL, "-destroy")
     if args[0] == "apply":
         code = inventory.run_apply(root, args, run) if takes_inventory else run(args)
         if code == 0 and is_recorded:
             with _never_failing():
                 _record_stored(root, nodes, complete=complete)
         return code
-    if not (is_recorded or takes_inventory or (outline["outputs"] and _has_readers(root))):
+    if not (is_recorded or takes_inventory or outline["version_no"]):
         return run(args)
     with _saving_plan(root, args, given) as (saving_args, path):
         code = run(saving_args)
@@ -184,11 +184,12 @@ def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[
             if code in (0, CHANGES) and path and path.is_file():
                 plan = read_plan_file(root, path, given)
                 if is_recorded and not (plan.changes or flags.is_on(given, "-destroy")):
-                    known = set() if flags.values(given, *_PARTIAL) else set(nodes)
+                    known = set() if flags.values(given, *PARTIAL) else set(nodes)
                     record(root, _describe(root, nodes, plan.state, known, complete=complete))
                 if takes_inventory and not plan.has_changes:
                     inventory.record(root, inventory.take(root))
-                for notice in reader_notices(root, plan):
+                links = find_links(root.state, plan, read_moves(root.state))
+                for notice in reader_notices(root, plan) + warnings(links):
                     print_notice(notice)
     return code
 
@@ -210,12 +211,6 @@ def _saving_plan(
                 args = [*args, f"-out={os.path.relpath(path, root.directory)}"]
                 root.binary.variables["TF_IN_AUTOMATION"] = "1"  # without hints about the file
         yield args, path
-
-
-def _has_readers(root: RootModule) -> bool:
-    with suppress(KilolockError):
-        return bool(root.state.call("output_consumers"))
-    return False
 
 
 def read_plan_file(root: RootModule, path: Path, given: Sequence[str]) -> Plan:
