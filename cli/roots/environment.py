@@ -41,7 +41,7 @@ def leaving() -> Changes:
     if not os.environ.get(ADDED):
         return {}
     changes: Changes = dict.fromkeys((*OF_ONE_ROOT, ADDED))
-    for name, flags in json.loads(os.environ[ADDED]).items():
+    for name, flags in json.loads(os.environ[ADDED], parse_float=str).items():
         changes[name] = os.environ.get(name, "").replace(flags, "", 1).strip() or None
     return changes
 
