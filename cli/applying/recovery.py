@@ -8,7 +8,7 @@ from cli.applying import apply_run
 from cli.applying.withheld_outputs import WithheldOutputs
 from cli.output import print_notice
 from cli.planning.root_module import RootModule
-from cli.planning.runs import ERRORED, unfinished_runs
+from cli.planning.runs import ERRORED
 from pyengine.errors import KilolockError
 from pyengine.wording import count
 
@@ -17,7 +17,7 @@ def recover(root: RootModule) -> None:
     """Finish the runs of this directory whose process has ended."""
     root.runs.lock_directory()
     errored = root.directory / ERRORED
-    unfinished = unfinished_runs(root.binary.data)
+    unfinished = root.runs.unfinished()
     # The ID of each apply, with its outcome if kl recorded one.
     outcomes = dict(
         run.apply_id.read_text("ascii").partition(" ")[::2]

@@ -17,7 +17,7 @@ from cli.options import TERRAGRUNT_HINT
 from cli.output import kl_command_in, print_notice
 from cli.planning.credentials import CheckedBinary, check_credentials
 from cli.planning.remote_state import RemoteState
-from cli.planning.runs import Runs, unfinished_runs
+from cli.planning.runs import Runs
 from cli.terraform import flags
 from cli.terraform.backend import RECORD, BackendRecord
 from cli.terraform.binary import TerraformBinary, find_binary
@@ -86,6 +86,6 @@ class RootModule:
     def print_locks(self) -> None:
         """Print the locks on the state, and any unfinished apply. Either may block a plan."""
         self.state.print_locks()
-        if unfinished_runs(self.binary.data):
+        if self.runs.unfinished():
             recover = self.command("recover")
             print_notice(f"an earlier apply in this directory did not finish; run: {recover}")

@@ -43,6 +43,11 @@ class Run:
         return self.directory / "lock"
 
     @property
+    def state(self) -> Path:
+        """Return the file with the name of its state. Several roots may share `.terraform`."""
+        return self.directory / "state"
+
+    @property
     def apply_id(self) -> Path:
         """Return the file with the ID of its unfinished row in kl.apply_runs."""
         return self.directory / "apply_id"
@@ -75,7 +80,17 @@ class Runs:
         run.directory.mkdir(parents=True, exist_ok=True)
         run.directory.chmod(0o700)  # plans have secrets
         self._active[run] = _locked(run.lock)
+        run.state.write_text(self._state.name, "utf-8")
         return run
+
+    def unfinished(self) -> list[Run]:
+        """Return the interrupted runs of this state, and those that name none."""
+        found = []
+        for run in unfinished_runs(self._data):
+            name = run.state.read_text("utf-8") if run.state.exists() else ""
+            if name in ("", self._state.name):
+                found.append(run)
+        return found
 
     def end(self, run: Run, *, keep_slice: bool = False) -> None:
         """Delete a run whose Terraform has ended, with locks that it may have left on its slice.

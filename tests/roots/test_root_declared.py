@@ -243,3 +243,15 @@ def test_a_shell_fails_once_its_data_directory_records_another_state(repository)
         tf apply -auto-approve && exit 1 || true
         """
     assert "repeat-kl-env-here" in shell(repository, script).err
+
+
+@pytest.mark.slow
+def test_recover_ends_only_the_runs_of_the_selected_root(repository):
+    # The provisioner's parent is Terraform, whose parent is kl.
+    kill = "kill -9 $(cut -d ' ' -f 4 /proc/$PPID/stat)"
+    text = f'R "b" {{\nprovisioner "local-exec" {{ command = "{kill}" }}\n}}'
+    declare(repository, "dev", "prod", text=text)
+    for name in ("dev", "prod"):
+        repository.kl(f"apply -root app:{name} -changed -auto-approve", -9)
+    for name in ("dev", "prod"):
+        assert "ended 1 unfinished run" in repository.kl(f"recover -root app:{name}").err
