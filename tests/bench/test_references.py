@@ -4,7 +4,6 @@ One account of 20 states is uploaded and indexed. The other accounts are copies 
 with other identifiers; neither query reads anything else.
 """
 
-import asyncio
 import json
 import os
 from collections import defaultdict
@@ -15,12 +14,11 @@ from statistics import median
 
 import pytest
 
-from pyengine import db, statefile, states
-from pyengine.places import Places
 from tests.bench.table import SizeTable, Table
 from tests.support.clusters import running_cluster
 from tests.support.documents import encoded, instance, resource, state
-from tests.support.measuring import Clock, milliseconds
+from tests.support.measuring import Clock, milliseconds, request
+from tests.support.service import running_server
 from tests.support.writing import put
 
 pytestmark = pytest.mark.bench
@@ -152,23 +150,13 @@ def show_uploads(indexed, plain):
             text = text.replace(old, new)
         root.execute(text)
     taken, table, uploads = defaultdict(list), Table(), range(PER_ACCOUNT, PER_ACCOUNT + 201)
-    with asyncio.Runner() as runner:
-        pools = {"indexed": db.Database(indexed.conninfo()), "plain": db.Database(plain.conninfo())}
-        for pool in pools.values():
-            runner.run(pool.__aenter__())
+    with running_server(indexed) as first, running_server(plain) as second:
+        servers = {"indexed": first, "plain": second}
         for no, serial in product(uploads, (1, 2)):
             body = encoded(document(no, serial))
-            for name in sorted(pools, reverse=no % 2 == 1):
-                write = states.write_state(
-                    Places(pools[name]),
-                    db.Caller(),
-                    f"new/{no}",
-                    statefile.split(body),
-                    source="import",
-                )
-                taken[name, serial].append(milliseconds(partial(runner.run, write)))
-        for pool in pools.values():
-            runner.run(pool.close())
+            for name in sorted(servers, reverse=no % 2 == 1):
+                upload = partial(request, servers[name], "POST", f"new/{no}", body)
+                taken[name, serial].append(milliseconds(upload))
     for serial, name in ((1, "first upload"), (2, "upload with one change")):
         table.note(f"{name}, ms", median(taken["indexed", serial]))
         # The two uploads of a pair run back to back, so a slow phase of the machine affects both.
