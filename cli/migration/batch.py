@@ -37,7 +37,8 @@ class Batch:
 
     async def move_in(self, client: ServerClient, *, history: bool) -> list[TransferResult]:
         """Import the states of the store."""
-        files = await asyncio.to_thread(self._sources)
+        entries = await asyncio.to_thread(list, self.store.find(()))
+        files = await asyncio.to_thread(self._sources, await self._keep_names(client, entries))
         if not files:
             raise KilolockError(
                 "state_not_found",
@@ -62,10 +63,23 @@ class Batch:
             client, files, lambda each: each.move_out(locks[each.result.state], force=force)
         )
 
-    def _sources(self) -> dict[str, list[Entry]]:
+    async def _keep_names(self, client: ServerClient, entries: list[Entry]) -> list[Entry]:
+        """Give each file that was imported under its former name that name again."""
+        prefix = self.prefixes[-1]
+        names = {_full_name(prefix, entry.former_name) for entry in entries if entry.former_name}
+        statuses = await read_statuses(client, names)
+        origins = {status.origin for status in statuses.values()}
+        return [
+            replace(entry, name=entry.former_name)
+            if entry.former_name and self.store.location(entry.key) in origins
+            else entry
+            for entry in entries
+        ]
+
+    def _sources(self, found: list[Entry]) -> dict[str, list[Entry]]:
         """Return the files for each state name, and count all others. Several are a conflict."""
         files: dict[str, list[Entry]] = {}
-        for entry in self.store.find(()):
+        for entry in found:
             name = _full_name(self.prefixes[-1], entry.name)
             if entry.rule or not self._is_selected(name, entry.key):
                 self.ignored[entry.rule or "excluded"] += 1

@@ -1,6 +1,7 @@
 """State files in a bucket, as Terraform's s3 backend writes them."""
 
 import posixpath
+from collections import defaultdict
 from collections.abc import Callable, Collection, Container, Iterator, Sequence
 from contextlib import contextmanager
 from hashlib import md5
@@ -25,6 +26,7 @@ from pyengine.errors import KilolockError
 
 PAGE_SIZE: Final = 1000
 _UNSUPPORTED: Final = (405, 501)  # HTTP statuses
+_UNNAMED: Final = frozenset({"", "env:/"})  # workspace prefixes that say nothing about a state
 _ENCRYPTION: Final = ("ServerSideEncryption", "SSEKMSKeyId", "BucketKeyEnabled")
 
 
@@ -74,14 +76,13 @@ class Bucket:
         root = self.location("")
         known = {place.removeprefix(root) for place in former if place.startswith(root)}
         sizes = dict.fromkeys(known) | sizes
-        for key, size in sizes.items():
-            if (name := self._name(key, sizes)) is None:
-                continue
+        for key, name, former_name in self._names(sizes):
+            size = sizes[key]
             if key in known or (key.endswith(".tfstate") and CACHES.isdisjoint(key.split("/"))):
-                yield Entry(key, name, is_certain=True)
+                yield Entry(key, name, is_certain=True, former_name=former_name)
             elif size is not None:
                 rule = "backup" if is_backup(key, originals) else "" if size else "other"
-                yield Entry(key, name, rule=rule)
+                yield Entry(key, name, rule=rule, former_name=former_name)
 
     @_translated()
     def start(self, key: str) -> bytes:
@@ -101,6 +102,8 @@ class Bucket:
                     prefixes.add(prefix)
                     keys.add(relative.key.removeprefix(f"{prefix}{other}/"))
                     break
+        if workspace and not keys and directory in set(self._workspaces) - _UNNAMED:
+            prefixes, keys = {directory}, {f"{self._prefix}{STATE_FILE}"}
         keys = keys or {f"{self._prefix}{directory}{STATE_FILE}"}
         if not workspace:
             return sorted(keys)
@@ -210,8 +213,25 @@ class Bucket:
         )
         return [item for page in pages for field in fields for item in page.get(field, ())]
 
-    def _name(self, key: str, keys: Container[str]) -> str | None:
-        """Return the state name of a key, or None if it belongs to another source."""
+    def _names(self, keys: Collection[str]) -> Iterator[tuple[str, str, str]]:
+        """Yield the keys of this source, each with its state name and its `former_name`.
+
+        The workspace prefix is part of the name if the key alone does not identify a root module.
+        """
+        parts = {key: found for key in keys if (found := self._split(key, keys))}
+        prefixes = defaultdict(set)
+        for prefix, workspace, path in parts.values():
+            if workspace:
+                prefixes[path].add(prefix)
+        for key, (prefix, workspace, path) in parts.items():
+            name = state_name(path, workspace)
+            if prefix not in _UNNAMED and (path == STATE_FILE or len(prefixes[path]) > 1):
+                yield key, state_name(prefix + path, workspace), name
+            else:
+                yield key, name, ""
+
+    def _split(self, key: str, keys: Container[str]) -> tuple[str, str, str] | None:
+        """Return a key's workspace prefix, workspace and path, or None if it is outside."""
         is_inside = key.startswith(self._prefix)
         for prefix in self._workspaces:
             workspace, _, rest = key.removeprefix(prefix).partition("/")
@@ -223,8 +243,8 @@ class Bucket:
                 # Without a prefix, only the default key distinguishes a workspace from a directory.
                 and (prefix or not is_inside or rest in keys)
             ):
-                return state_name(rest.removeprefix(self._clean_prefix), workspace)
-        return state_name(key.removeprefix(self._prefix)) if is_inside else None
+                return prefix, workspace, rest.removeprefix(self._clean_prefix)
+        return ("", "", key.removeprefix(self._prefix)) if is_inside else None
 
 
 def _directory(path: str) -> str:

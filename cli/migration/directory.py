@@ -22,6 +22,7 @@ from cli.migration.store import (
 from pyengine.errors import KilolockError
 
 _STATE_BACKUP: Final = re.compile(r".*\.tfstate(\.\d+)?\.backup")
+_GCS_DEFAULT: Final = "default.tfstate"  # the gcs backend's object for the default workspace
 _ERRORED: Final = (
     "Terraform could not save this state, so it may be newer than the one in its backend;"
     " upload it with terraform state push and delete the file, or -exclude it"
@@ -95,6 +96,10 @@ class Directory:
     def repair(self, key: str, revision: Revision, *, dry_run: bool) -> bool:  # noqa: ARG002
         return False
 
+    def _has_namesake(self, directory: Path) -> bool:
+        """Return whether another file gets the name of a directory."""
+        return (directory / STATE_FILE).exists() or Path(f"{directory}.tfstate").exists()
+
     def _walk(self, directory: Path, linked: set[Path], obstacle: str = "") -> Iterator[Entry]:
         """Unlike rglob, fail on an unreadable directory: it may contain states."""
         names = sorted(os.listdir(directory))  # noqa: PTH208
@@ -120,5 +125,8 @@ class Directory:
                 yield Entry(key, name, rule="backup")
             elif file == "errored.tfstate":
                 yield Entry(key, name, obstacle=_ERRORED)
+            elif file == _GCS_DEFAULT and not self._has_namesake(directory):
+                short = state_name(key.removesuffix(file) + STATE_FILE)
+                yield Entry(key, short, is_certain=True, obstacle=obstacle, former_name=name)
             else:
                 yield Entry(key, name, file.endswith(".tfstate"), obstacle=obstacle)

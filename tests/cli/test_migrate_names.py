@@ -1,0 +1,55 @@
+"""kl migrate from gives each root module's states their own names, and keeps earlier ones."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.support.buckets import Bucket, use_cloud
+from tests.support.cloud import running_cloud
+from tests.support.documents import encoded, state
+from tests.support.switching import Repository, write
+
+
+@pytest.fixture
+def repository(kl, service):
+    return Repository(kl, service)
+
+
+def names(repository, *words):
+    done = repository.run(*words, "-json")
+    assert done.exit_code == 0, done.err
+    return [row["state"].partition("/")[2] for row in json.loads(done.out)["states"]]
+
+
+def test_the_default_workspace_of_gcs(repository, monkeypatch):
+    write({"old/default.tfstate": encoded(state())})
+    with monkeypatch.context() as earlier:
+        earlier.setattr("cli.migration.directory._GCS_DEFAULT", "")
+        assert names(repository, "from", ".") == ["old/default"]
+    for name in ("net/default.tfstate", "db/default.tfstate", "db/terraform.tfstate"):
+        write({name: encoded(state())})
+    assert names(repository, "from", ".") == ["db", "db/default", "net", "old/default"]
+    names(repository, "to", ".")
+    assert not Path("net/terraform.tfstate").exists()
+
+
+@pytest.mark.slow
+def test_workspace_prefixes(repository, monkeypatch):
+    prefixes = [f"-workspace-key-prefix={name}" for name in ("net", "net/cluster", "old")]
+    with running_cloud() as url:
+        use_cloud(monkeypatch, url)
+        bucket, other = Bucket(url), Bucket(url)
+        bucket.put("old/live/terraform.tfstate", state())
+        with monkeypatch.context() as earlier:
+            earlier.setattr("cli.migration.bucket._UNNAMED", {"", "old/"})
+            assert names(repository, "from", bucket.url, *prefixes) == ["default@live"]
+        for prefix in ("net", "net/cluster"):
+            bucket.put(f"{prefix}/live/terraform.tfstate", state())
+        expected = ["default@live", "net/cluster@live", "net@live"]
+        assert names(repository, "from", bucket.url, *prefixes) == expected
+        names(repository, "to", other.url, *prefixes, "-only=*net*")
+        assert {item["Key"] for item in other.versions()} == {
+            "net/live/terraform.tfstate",
+            "net/cluster/live/terraform.tfstate",
+        }
