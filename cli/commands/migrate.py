@@ -128,7 +128,9 @@ def move_in(ctx: click.Context, /, source: str, *, no_history: bool, **options: 
     "-backend-config",
     multiple=True,
     metavar="KEY=VALUE|FILE",
-    help="Complete partial backend blocks. FILE is relative to each root module. Can be repeated.",
+    help="Complete partial backend blocks. In VALUE, {dir} is a root module's name, {path} its"
+    " path below DIRECTORY, and {env} any environment. FILE is relative to each root module."
+    " Can be repeated.",
 )
 @shared_options
 @click.pass_context
@@ -143,18 +145,19 @@ def switch(
 ) -> int:
     """Point root modules at their imported states.
 
-    Below DIRECTORY, kl rewrites s3 and local backend blocks and terraform_remote_state data
-    sources, and declares Terraform workspaces in .kl.toml. It lists the blocks that it cannot
-    rewrite. The exit status is 1 while a data source still reads a switched state from the old
-    backend.
+    Below DIRECTORY, kl rewrites s3, gcs, azurerm and local backend blocks and
+    terraform_remote_state data sources. It declares workspaces and environments in .kl.toml, and
+    replaces terraform.workspace by a variable. It lists the blocks that it cannot rewrite. The
+    exit status is 1 while a data source may still read a switched state from the old backend.
 
     Examples:
       kl migrate switch . -dry-run    # show the diff
       kl migrate switch . -state-url https://kilolock.example.com
-      kl migrate switch . -backend-config bucket=acme-states
+      kl migrate switch . -backend-config 'key={dir}/{env}.tfstate'
     """
     from cli.migration.switch.imports import Imports
     from cli.migration.switch.repository import Switch
+    from cli.terraform.binary import find_binary
 
     if not (server := _server(ctx)):
         raise invalid("backend blocks need the URL of a server; set KL_STATE_URL or -state-url")
@@ -164,8 +167,10 @@ def switch(
             "state_not_found",
             "there is no imported state that you can read; run kl migrate from first",
         )
-    planned = Switch(directory, imports, backend_config)
-    planned.add_recorded_reads(call(ctx, "external_state_reads"))
+    settings = settings_of(ctx)
+    planned = Switch(
+        directory, imports, backend_config, lambda root: find_binary(root, Path.cwd(), settings)
+    )
     report = {
         "dry_run": dry_run,
         "roots": [os.path.relpath(root.directory) for root in planned.roots],
@@ -173,6 +178,9 @@ def switch(
         "diffs": [file.diff(os.path.relpath(file.path)) for file in planned.changed],
         "backups": [os.path.relpath(path) for path in planned.state_files],
         "left": planned.left,
+        "empty_states": planned.empty_states,
+        "unclaimed_states": planned.unclaimed_states,
+        "scripts": [os.path.relpath(path) for path in planned.scripts],
     }
     if not dry_run:
         planned.save()

@@ -1,12 +1,14 @@
 """Print the results of kl migrate, and the steps that the user must take next."""
 
 from collections import Counter
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from cli.migration.batch import Batch
 from cli.migration.store import split_name, state_url
+from cli.migration.switch.left import NEXT_STEPS, Left
 from cli.migration.transfer import TransferResult
 from cli.options import format_of
 from cli.output import escaped, print_json, print_notice, print_table, shorten
@@ -32,12 +34,13 @@ In a checkout without .terraform and local state files, run `terraform init`.
 `terraform plan` must then show no changes.
 `kl migrate switch DIRECTORY` rewrites backend blocks and terraform_remote_state for you."""
 _WORKSPACES: Final = (
-    'with the http backend, terraform.workspace is always "default". Replace it with a variable'
-    " before you switch, or Terraform may REPLACE RESOURCES. See docs/migrate.md."
+    'with the http backend, terraform.workspace is always "default". kl migrate switch replaces it'
+    " with a variable. If you switch by hand, do the same, or Terraform may REPLACE RESOURCES."
 )
 _UNLINKED: Final = (
     "secrets from terraform_remote_state stay unmasked if the state that it reads is encrypted or"
-    " not imported. Before you grant state:view, import that state or see docs/migrate.md. Readers:"
+    " not imported. Before you grant state:view, import that state or see docs/migration-rules.md."
+    " Readers:"
 )
 _STALE_READS: Final = (
     "These data sources still read another backend. Its values go stale once you switch:"
@@ -45,6 +48,16 @@ _STALE_READS: Final = (
 _AFTER_SWITCH: Final = """
 Before you merge, stop applies and repeat `kl migrate from` for each bucket. Then run
 `kl plan -recursive`, which initializes each root module. It must show no changes."""
+_LISTS: Final = {
+    "empty_states": "These states are empty, so their [[root]] tables are commented out:",
+    "unclaimed_states": "No root module here matches these imported states:",
+    "scripts": "These scripts still select a workspace or pass -backend-config:",
+}
+_NOT_REWRITTEN: Final = {
+    False: "Not rewritten:",
+    True: "Not rewritten, and may be STALE after the switch:",
+}
+_READ_COLUMNS: Final = ["state", "address", "backend", "location", "workspace", "linked"]
 _RULES: Final = {
     "backup": "backups",
     "cache": "cache directories",
@@ -80,7 +93,7 @@ def print_import(
         if reads:
             click.echo(f"\n{_STALE_READS}\n")
             rows = [row | {"linked": "yes" if row.get("linked") else "no"} for row in reads]
-            print_table(list(rows[0]), [list(row.values()) for row in rows])
+            print_table(_READ_COLUMNS, [[row[name] for name in _READ_COLUMNS] for row in rows])
     unlinked = {row["state"] for row in reads if not row.get("linked")}
     if exposed := [one.state for one in results if one.state in unlinked]:
         print_notice(f"warning: {_UNLINKED} {shorten(exposed)}")
@@ -111,22 +124,44 @@ def print_totals(
 
 
 def print_switch(planned: "Switch", report: dict[str, Any]) -> None:
-    """Print the diffs of a switch, and the blocks that it did not rewrite."""
+    """Print the diffs of a switch, what it did not rewrite, and last the totals."""
     lines = [line.expandtabs() for diff in report["diffs"] for line in diff.split("\n")]
     lines += [f"{path} becomes a backup" for path in report["backups"]]
-    note = " (dry run: nothing was written)" if report["dry_run"] else ""
-    totals = f"{count(len(planned.roots), 'root module')} and {count(planned.readers, 'reader')}"
-    lines += [""] * bool(lines) + [f"Switched {totals}{note}"]
-    for is_stale, title in (
-        (False, "Not rewritten:"),
-        (True, "Not rewritten, and may be STALE after the switch:"),
-    ):
-        found = [f"  {e.place}: {e.reason}" for e in planned.left if e.is_stale == is_stale]
-        lines += ["", title, *found] if found else []
-    click.echo("\n".join(map(escaped, lines)))
+    lists = {title: report[name] for name, title in _LISTS.items()}
+    for is_stale, title in _NOT_REWRITTEN.items():
+        lists[title] = [f"{e.place}: {e.reason}" for e in planned.left if e.is_stale == is_stale]
+    for title, items in lists.items():
+        if items:
+            lines += ["", title, *(f"  {item}" for item in items)]
     if planned.roots and not report["dry_run"]:
-        click.echo(_AFTER_SWITCH)
-        if any(root.has_workspaces for root in planned.roots):
-            click.echo(
-                "Check the variables of each workspace in .kl.toml, and see docs/migrate.md."
-            )
+        lines += _AFTER_SWITCH.split("\n")
+        if any(root.needs_tables for root in planned.roots):
+            lines.append("Check the variables of each new [[root]] in .kl.toml.")
+    if lines:
+        lines.append("")
+    lines += _switch_totals(planned, dry_run=report["dry_run"])
+    click.echo("\n".join(map(escaped, lines)).lstrip("\n"))
+
+
+def _switch_totals(planned: "Switch", *, dry_run: bool) -> Iterator[str]:
+    if planned.roots or planned.readers:
+        note = " (dry run: nothing was written)" if dry_run else ""
+        yield f"Switched {_blocks(len(planned.roots), planned.readers)}{note}"
+    elif planned.left:
+        yield "NOTHING was switched."
+    else:
+        yield "Nothing was switched: no backend block or reader here names an old backend."
+    if planned.left:
+        yield f"Left on the old backend: {_left(planned.left)}"
+    for cause, step in NEXT_STEPS.items():
+        if found := [left for left in planned.left if left.cause == cause]:
+            yield f"- {cause} ({_left(found)}): {step}"
+
+
+def _left(found: Sequence[Left]) -> str:
+    readers = sum(left.is_reader for left in found)
+    return _blocks(len(found) - readers, readers)
+
+
+def _blocks(roots: int, readers: int) -> str:
+    return f"{count(roots, 'root module')} and {count(readers, 'reader')}"

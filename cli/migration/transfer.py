@@ -36,6 +36,7 @@ class MigrationStatus(Struct):
     refusal: str | None = None
     only_refreshed: bool = False
     origin: str | None = None
+    is_empty: bool = False
 
 
 class _InvalidStateError(KilolockError):

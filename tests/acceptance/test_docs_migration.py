@@ -34,11 +34,13 @@ def test_migration_guide(reader, monkeypatch):
         bucket = Bucket(url, name="acme-states")
         bucket.put("live/network.tfstate", state())
         arguments = f'backend = "s3"\nconfig = {bucket.backend_arguments("live/network.tfstate")}'
-        reader.write("network.tf", f'data "terraform_remote_state" "network" {{\n{arguments}\n}}')
-        reader.write("backend.tf", bucket.backend_block("live/app/terraform.tfstate"))
-        reader.write("main.tf", DATABASE)
+        reader.run("git init -q; mkdir app network")
+        reader.write("network/backend.tf", bucket.backend_block("live/network.tfstate"))
+        reader.write("app/net.tf", f'data "terraform_remote_state" "network" {{\n{arguments}\n}}')
+        reader.write("app/backend.tf", bucket.backend_block("live/app/terraform.tfstate"))
+        reader.write("app/main.tf", DATABASE)
         for command in ("init", "workspace new prod", "apply -auto-approve"):
-            reader.run(f"terraform {command}", must_succeed=True)
+            reader.run(f"terraform -chdir=app {command}", must_succeed=True)
         reader.read("docs/migrate.md")
 
         reader.run("terraform apply -auto-approve", must_succeed=True)
@@ -46,9 +48,9 @@ def test_migration_guide(reader, monkeypatch):
         assert "1 advanced, 1 unchanged" in report
         assert "data.terraform_remote_state" not in report
 
-    reader.write("main.tf", DATABASE)  # the hazard that the guide avoids
+    reader.write("main.tf", DATABASE)  # the hazard that the switch avoids
     assert '"db-prod" -> "db-default"' in reader.run("terraform plan")
-    reader.run("cp main.tf ~/exported/app; cd ~/exported/app")
+    reader.run('eval "$(kl env)"; cp main.tf ~/exported/app; cd ~/exported/app')
     assert "No changes" in reader.run("TF_WORKSPACE=prod terraform plan")
 
 

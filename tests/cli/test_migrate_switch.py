@@ -98,7 +98,6 @@ def test_other_repositories(repository):
 @pytest.mark.parametrize(
     ("files", "reason"),
     [
-        ({"m.tf": 'locals { a = "db-${terraform.workspace}" }'}, "m.tf:1 uses terraform.workspace"),
         (
             {
                 "m.tf": 'module "m" { source = "../m" }',
@@ -106,13 +105,13 @@ def test_other_repositories(repository):
             },
             "../m/m.tf:1 uses",
         ),
-        ({"m.tf.json": '{"locals": {"a": "${terraform.workspace}"}}'}, "m.tf.json:1 uses"),
+        ({"m.tf.json": '{"locals": {"a": "terraform.workspace"}}'}, "m.tf.json:1 uses"),
         ({"b_override.tf": backend("net.tfstate")}, "several backend blocks"),
         ({"b.tf": backend("other.tfstate")}, "imported from s3://sw/other.tfstate"),
         ({"b.tf": backend("half.tfstate")}, "has not finished"),
         ({"b.tf": backend("${var.key}")}, "no constant key"),
-        ({"b.tf": 'terraform {\n  backend "s3" {}\n}'}, "-backend-config"),
-        ({"b.tf": 'terraform {\n  backend "gcs" {}\n}'}, "its backend is gcs"),
+        ({"b.tf": 'terraform {\n  backend "s3" {}\n}'}, "has no key"),
+        ({"b.tf": 'terraform {\n  backend "pg" {}\n}'}, "its backend is pg"),
         ({"m.tf": "locals {"}, "syntax error"),
         ({"terragrunt.hcl": ""}, "Terragrunt"),
         ({"../twin/b.tf": backend("net.tfstate")}, "shares its state with twin"),
@@ -144,7 +143,6 @@ def test_workspaces_are_declared(repository, encoding):
     module = 'variable "workspace" {}\nmodule "m" { source = "a/b/c" }'
     write({".kl.toml": old, "net/b.tf": backend("net.tfstate"), "net/m.tf": module})
     write({"net/env/prod.tfvars": ""})
-    assert "terraform init" in repository.switch("net")["net"]
     manifest = {"Modules": [{"Key": "m", "Source": "a/b/c", "Dir": ".terraform/modules/m"}]}
     write({"net/.terraform/modules/modules.json": json.dumps(manifest)})
     write({"net/.terraform/modules/m/m.tf": "locals { a = terraform.workspace }"})
@@ -156,7 +154,7 @@ def test_workspaces_are_declared(repository, encoding):
     new = Path(".kl.toml").read_bytes()
     assert new.startswith(old)
     assert "\n" not in new.decode(encoding).replace("\r\n", "")
-    common = {"directory": "net"}
+    common = {"directory": "net", "data_dir": ".terraform"}
     assert tomllib.loads(new.decode(encoding))["root"] == [
         common
         | {"name": "default", "address": f"{repository.url}/net"}
@@ -191,13 +189,13 @@ WORKSPACE = "  workspace = var.space\n"
         (reader('"net.tfstate"'), "null", '/net"', "net"),
         (reader('"a/${var.key}.tfstate"'), "null", '/a/${var.key}"', "a/net"),
         (reader("var.file"), "null", "}[var.file]", "net"),
-        (reader("var.file", bucket="var.bucket"), "null", "[join(", "net"),
+        (reader("var.file", bucket="var.bucket"), "null", '["${var.bucket}/${var.file}"]', "net"),
         (reader('"net.tfstate"', WORKSPACE), "null", "[coalesce(", "net"),
         (reader('"net.tfstate"', WORKSPACE), '""', "[coalesce(", "net"),
         (reader('"net.tfstate"', WORKSPACE), '"1"', "[coalesce(", "net@1"),
         (reader('"net.tfstate"', WORKSPACE), "1", "[coalesce(", "net@1"),
-        (reader("var.file", WORKSPACE, "var.bucket"), '"1"', ", coalesce(", "net@1"),
-        (LOCAL, "null", '["${path.module}', "dev"),
+        (reader("var.file", WORKSPACE, "var.bucket"), '"1"', "/${coalesce(", "net@1"),
+        (LOCAL, "null", '["${path.module}/../${var.env}"]', "dev"),
     ],
     ids=range(10),
 )
@@ -239,7 +237,7 @@ def test_keys_of_workspaces_and_disabled_readers(repository):
     }
     write({f"{name}/r.tf": 'variable "env" {}\n' + text for name, text in readers.items()})
     assert repository.switch() == {}
-    assert f'"env:/dev/a/net.tfstate" = "{repository.url}/dev"' in read("workspace/r.tf")
+    assert f'{{ "dev" = "{repository.url}/dev" }}[var.env]' in read("workspace/r.tf")
     assert f'"{repository.url}/${{var.env}}/net"' in read("default/r.tf")
     assert f'"{repository.url}/a/net"' in read("disabled/r.tf")
 
@@ -247,7 +245,7 @@ def test_keys_of_workspaces_and_disabled_readers(repository):
 @pytest.mark.parametrize(
     ("files", "reason"),
     [
-        ({"r.tf": 'variable "b" {}\n' + reader('"net.tfstate"', bucket="var.b")}, "TF_VAR_"),
+        ({"r.tf": 'variable "k" {}\n' + reader("var.k")}, "no state records it"),
         ({"r.tf": reader('lower("NET.tfstate")')}, "key cannot be evaluated"),
         (
             {"r.tf": reader('"${each.key}.tfstate"', '  for_each = toset(["net", "other"])\n')},
@@ -271,10 +269,10 @@ def test_a_declared_variable_file_completes_a_reader(repository):
     repository.imported("net")
     repository.imported("app")
     write({"net/b.tf": backend("net.tfstate"), "app/b.tf": backend("app.tfstate")})
-    write({"app/r.tf": 'variable "b" {}\n' + reader('"net.tfstate"', bucket="var.b")})
-    assert "var_files" in repository.switch(".", "-dry-run", exit_code=1)["app/r.tf"]
+    write({"app/r.tf": 'variable "k" {}\n' + reader("var.k")})
+    assert "in .kl.toml" in repository.run("switch", ".", "-dry-run").lines[-1]
     table = '[[root]]\ndirectory = "app"\nvar_files = ["prod.tfvars"]\n'
-    write({".kl.toml": table, "app/prod.tfvars": 'b = "sw"'})
+    write({".kl.toml": table, "app/prod.tfvars": 'k = "net.tfstate"'})
     done = repository.run("switch", ".")
     assert (done.exit_code, b"`kl plan -recursive`" in done.out) == (0, True)
     assert f"{repository.url}/net" in read("app/r.tf")

@@ -45,7 +45,7 @@ def test_a_template_cannot_reach_a_state_of_another_bucket(repository):
     old = 'variable "env" { default = "dev" }\n' + reader('"${var.env}/net.tfstate"')
     write({"net/b.tf": backend("dev/net.tfstate"), "app/r.tf": old})
     assert repository.switch() == {}
-    assert f'"dev/net.tfstate" = "{repository.url}/dev/net"' in read("app/r.tf")
+    assert f'{{ "dev" = "{repository.url}/dev/net" }}[var.env]' in read("app/r.tf")
 
 
 def test_a_module_keeps_following_its_arguments(repository):
@@ -53,7 +53,7 @@ def test_a_module_keeps_following_its_arguments(repository):
     module = 'variable "key" {}\n' + reader("var.key")
     write({"net/b.tf": backend("net.tfstate"), "app/m.tf": CALL, "m/r.tf": module})
     assert repository.switch() == {}
-    assert f'"net.tfstate" = "{repository.url}/net"\n    }}[var.key]' in read("m/r.tf")
+    assert f'"net.tfstate" = "{repository.url}/net" }}[var.key]' in read("m/r.tf")
 
 
 def test_opentofu_files_are_rewritten(repository, monkeypatch):
@@ -126,8 +126,12 @@ def test_a_directory_that_cannot_be_listed(repository, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    "text", ['{"data": {"terraform_remote_state": 1}}', '{"terraform": {"backend": 1}}']
+    ("text", "reason"),
+    [
+        ('{"data": {"terraform_remote_state": 1}}', "syntax error"),
+        ('{"terraform": {"backend": 1}}', "its backend is invalid"),
+    ],
 )
-def test_json_that_is_no_configuration(repository, text):
+def test_json_that_is_no_configuration(repository, text, reason):
     write({"app/m.tf.json": text})
-    assert "syntax error" in repository.switch()["app"]
+    assert reason in repository.switch()["app"]

@@ -1,10 +1,11 @@
 """Files and imported states for `kl migrate switch`, without S3 or Terraform."""
 
 import json
+import tomllib
 from pathlib import Path
 from uuid import uuid4
 
-from tests.support.documents import state
+from tests.support.documents import instance, output, resource, state
 
 
 def backend(key, more=""):
@@ -16,6 +17,21 @@ def backend(key, more=""):
 def reader(key, more="", bucket='"sw"'):
     config = f"  config = {{\n    bucket = {bucket}\n    key    = {key}\n  }}\n"
     return f'data "terraform_remote_state" "up" {{\n  backend = "s3"\n{more}{config}}}\n'
+
+
+def having_read(*configs, backend="s3", workspace=None):
+    """Return a state whose reader `up` has an instance for each configuration."""
+    instances = [
+        instance({"backend": backend, "config": {"value": c}, "workspace": workspace}, index_key=n)
+        for n, c in enumerate(configs)
+    ]
+    return state(1, resource("up", *instances, mode="data", type="terraform_remote_state"))
+
+
+def tables():
+    """Return the [[root]] tables by directory and name."""
+    found = tomllib.loads(read(".kl.toml"))["root"]
+    return {f"{table['directory']}:{table['name']}": table for table in found}
 
 
 def write(files):
@@ -42,11 +58,12 @@ class Repository:
         self.url = f"{service.url}/v1/states/{self.prefix}"
 
     def imported(self, name, key=None, document=None, *, is_latest=True):
+        document = document or state(outputs={"name": output(name)})
         origin = {"location": f"s3://{self.bucket}/{key or f'{name}.tfstate'}", "revision": "1"}
         origin |= {"written_at": "2020-01-01T00:00:00Z", "after": None, "is_latest": is_latest}
         made = self._service.backend(f"{self.prefix}/{name}")
         options = {"source": "import", "migrated_from": json.dumps(origin)}
-        made.post(document or state(), **options).raise_for_status()
+        made.post(document, **options).raise_for_status()
         return made
 
     def run(self, *words):

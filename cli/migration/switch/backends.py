@@ -1,44 +1,54 @@
 """Decide whether a root module can switch, and rewrite its backend."""
 
-import json
 import os
 import re
 import tomllib
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
+
+import msgspec
 
 from cli.configuration.checkout import Checkout
-from cli.configuration.graph import Configuration
-from cli.configuration.items import UnreadableError
 from cli.migration.directory import Directory
 from cli.migration.store import STATE_FILE
-from cli.migration.switch.files import ConfigurationFile, Element, Files, backend_lines
-from cli.migration.switch.imports import ARGUMENTS, Imports, LeftError, SourceState
-from pyengine import hcl, textfile
-from pyengine.module_directory import configuration_files, data_directory
+from cli.migration.switch import workspaces
+from cli.migration.switch.files import ConfigurationFile, Files, TextFile, backend_lines, decoded
+from cli.migration.switch.left import Cause, LeftError
+from cli.migration.switch.matching import Claim, OldBackend
+from pyengine.module_directory import configuration_files
 from pyengine.settings.project_file import DeclaredRoot
 from pyengine.settings.values import invalid
 
 _ROOT_NAME: Final = re.compile(r"(?a)(?!\.+$)[\w.-]+")
+_BLOCK: Final = "terraform.backend"
+_BACKEND: Final = re.compile(rb'\bbackend"?\s*(?:"?\w+"?\s*\{|:\s*[{[])')
+_VARIABLE: Final = """variable "{}" {{
+  description = "The former Terraform workspace. It must match the state; see .kl.toml."
+  type        = string
+}}
+"""
 
 
-@dataclass
+@dataclass(eq=False)
 class OldRoot:
-    """A directory that does not use the http backend, and may be a root module.
+    """A directory with one of the old backends, which may be a root module.
 
-    locations: of its imported workspaces. declared: its [[root]] tables. is_partial: its key or
-    path comes from -backend-config.
+    declared: its [[root]] tables. claims: its imported states. problem: why it cannot switch.
+    workspace_files: its files that use terraform.workspace, which `variable` replaces.
+    is_shared: other root modules have the same file with the backend block.
     """
 
     checkout: Checkout
+    backend: OldBackend
     files: Files
-    imports: Imports
     declared: Sequence[DeclaredRoot]
-    locations: dict[str, str] = field(default_factory=dict)
-    is_partial: bool = False
-    _block: tuple[ConfigurationFile, Element] | None = None
+    claims: list[Claim]
+    problem: LeftError | None = None
+    workspace_files: list[ConfigurationFile] = field(default_factory=list)
+    variable: str = "workspace"
+    is_shared: bool = False
 
     @property
     def directory(self) -> Path:
@@ -46,152 +56,187 @@ class OldRoot:
         return self.checkout.directory
 
     @property
+    def origins(self) -> list[str]:
+        """Return the old locations of its states."""
+        return [claim.match.origin for claim in self.claims]
+
+    @property
     def has_workspaces(self) -> bool:
         """Return whether a workspace other than the default one was imported."""
-        return bool(self.locations.keys() - {"default"})
+        return any(claim.match.workspace != "default" for claim in self.claims)
 
-    def examine(self, backend_config: Sequence[str]) -> None:
-        """Fill in `locations`; none unless the directory is a root module. Raises LeftError."""
-        files = map(self._parse, configuration_files(self.directory))
-        blocks = [(file, *found) for file in files for found in file.backends]
-        backend, given = blocks[-1][2:] if blocks else ("local", {})
-        if backend not in ARGUMENTS:
-            raise LeftError(f"its backend is {backend}; only s3 and local are rewritten")
-        options = _partial_arguments(self.directory, backend_config if blocks else ())
-        # Terraform would prefer the option, but one option applies to many root modules here.
-        for name in ARGUMENTS[backend]:
-            if name in options and given.get(name) not in (None, options[name]):
-                raise LeftError(f"-backend-config and its backend block set {name} differently")
-        self.is_partial = bool({"key", "path"} & (options.keys() - given.keys()))
-        given = given | options
-        source = SourceState.of(backend, self.directory, given)
-        if missing := source.unknown:
-            hint = "" if given.keys() & missing else "; pass it with -backend-config"
-            named = (each for each in backend_config if "=" not in each)
-            if hint and (absent := [f for f in named if not (self.directory / f).is_file()]):
-                hint = f", and its directory has no file {absent[0]} for -backend-config"
-            raise LeftError(f"its backend block has no constant {missing[0]}{hint}")
-        self.locations = self.imports.workspaces(source)
-        if len(blocks) > 1:
-            raise LeftError("it has several backend blocks, as in an override file")
-        self._block = (blocks[0][0], blocks[0][1]) if blocks else None
-        if backend == "local":
-            self._require_current(source)
-        if blocks or self.locations:
-            for location in self.locations.values() or [source.location]:
-                self.imports.state_at(location)
-            self._require_no_workspace_use()
-            self._require_editable()
+    @property
+    def needs_tables(self) -> bool:
+        """Return whether no one address is right, so that the backend block gets none."""
+        has_environments = any(claim.environment for claim in self.claims)
+        return self.has_workspaces or has_environments or self.is_shared or self._uses_workspace
 
-    def settings(self, workspace: str) -> tuple[list[str], dict[str, str]]:
-        """Return the variable files and the variables that evidently belong to a workspace."""
-        names = {f"{workspace}.tfvars", f"{workspace}.tfvars.json"}
-        paths = [*self.directory.glob("*.tfvars*"), *self.directory.glob("[!.]*/*.tfvars*")]
-        found = [p.relative_to(self.directory).as_posix() for p in paths if p.name in names]
-        has_variable = "var.workspace" in self.checkout.module("")
-        return found if len(found) == 1 else [], {"workspace": workspace} if has_variable else {}
+    @property
+    def backend_file(self) -> Path:
+        """Return the real path of the file that has the backend block, or gets one."""
+        files = self.checkout.module("").files_of(_BLOCK)
+        return (self.directory / (files[0].name if files else "backend.tf")).resolve()
+
+    @property
+    def empty_origins(self) -> list[str]:
+        """Return the states whose tables are inactive: an apply would create them again."""
+        return [e for e in self.origins if self.needs_tables and self.backend.imports.is_empty(e)]
+
+    def examine(self) -> None:
+        """Raise LeftError unless the directory itself allows the switch."""
+        self._require_readable()
+        if self.backend.kind == "local":
+            self._require_current()
+        if not self.claims and not self.checkout.backend():
+            return  # it is no root module
+        self.backend.require_complete(self.claims)
+        for origin in self.origins:
+            self.backend.imports.state_at(origin)
+        self.backend.name_environments(self.claims)
+        if self.checkout.problem and self.has_workspaces:  # that module may use the workspace
+            raise LeftError(self.checkout.problem)
+        workspaces.require_no_use_in_modules(self.checkout, self.files)
+        self.workspace_files = workspaces.files_with_uses(self.directory, self.files)
+        for file in self.workspace_files:
+            workspaces.require_replaceable(file, self.directory)
+        self._require_editable()
+        if self.needs_tables:
+            self._require_declarable()
+
+    def settings(self, claim: Claim) -> tuple[list[str], dict[str, str]]:
+        """Return the variable files and the variables that evidently belong to a state."""
+        declared = {key.removeprefix("var.") for key in self.checkout.module("").keys("var")}
+        workspace = claim.match.workspace
+        names = [claim.environment, workspace if self.has_workspaces else ""]
+        paths = [
+            path
+            for name in filter(None, names)
+            for path in self.backend.files.variable_files(
+                self.directory, name, declared, claim.file
+            )
+        ]
+        files = [Path(os.path.relpath(path, self.directory)).as_posix() for path in paths]
+        variables = {}
+        if self._uses_workspace:
+            variables[self.variable] = workspace
+        elif self.has_workspaces and "workspace" in declared:
+            variables["workspace"] = workspace
+        return list(dict.fromkeys(files)), variables
 
     def rewrite(self, project_file: Path) -> None:
-        """Add the edits. With workspaces, no address is right for all, so the block has none."""
-        url = None if self.has_workspaces else self.imports.url(self.locations["default"])
-        if self._block:
-            self._block[0].replace_backend(self._block[1], url)
+        """Add the edits, except those of `workspace_files`."""
+        url = None if self.needs_tables else self.backend.imports.url(self.origins[0])
+        if blocks := self.checkout.module("").items(_BLOCK):
+            self.files.configuration(self.backend_file).replace_backend(blocks[0], url)
         else:
             body = "".join(f"\n    {line}" for line in backend_lines(url)) + ("\n  " if url else "")
             text = f'terraform {{\n  backend "http" {{{body}}}\n}}\n'
-            self.files.text(self.directory / "backend.tf").append(text)
-        if self.has_workspaces:
-            self._declare(project_file)
+            self.files.text(self.backend_file).append(text)
+        if self._uses_workspace:
+            self.files.text(self.directory / "workspace.tf").append(_VARIABLE.format(self.variable))
+        if self.needs_tables and not self.declared:
+            for claim in self.claims:
+                self.files.text(project_file).append(self._table(claim, project_file.parent))
 
     def state_files(self) -> list[Path]:
         """Return the imported files that `terraform init` would offer to copy over the states."""
-        paths = map(Path, self.locations.values())
         usual = [self.directory / STATE_FILE, *self.directory.glob(f"{STATE_FILE}.d/*/*")]
-        return [path for path in paths if path in usual and path.exists()]
+        return [path for path in map(Path, self.origins) if path in usual and path.exists()]
 
-    def _parse(self, path: Path) -> ConfigurationFile:
-        try:
-            return self.files.configuration(path)
-        except UnreadableError:
-            name = os.path.relpath(path, self.directory)
-            raise LeftError(f"{name} has a syntax error, or is not UTF-8") from None
+    @property
+    def _uses_workspace(self) -> bool:
+        return bool(self.workspace_files)
 
-    def _require_current(self, source: SourceState) -> None:
+    def _require_readable(self) -> None:
+        module = self.checkout.module("")
+        if bad := next((file.name for file in module.files if file.bad_line), None):
+            raise LeftError(f"{bad} has a syntax error, or is not UTF-8")
+        unread = [p for p in configuration_files(self.directory) if p.name not in module.sources]
+        if len(module.items(_BLOCK)) > 1 or any(_BACKEND.search(p.read_bytes()) for p in unread):
+            raise LeftError("it has several backend blocks, as in an override file")
+
+    def _require_current(self) -> None:
         """Local files can be compared with the import. Those in a bucket need credentials."""
+        source, imports = self.backend.source, self.backend.imports
         others = self.directory.joinpath(source.values["workspace_dir"] or "").glob("*/")
         for workspace in ["default", *(path.name for path in others)]:
             path = Path(source.having(workspace=workspace).location)
             if not path.is_file() or not path.stat().st_size:
                 continue
-            store, state = Directory(path.parent), self.imports.state_at(str(path))
+            store, state = Directory(path.parent), imports.state_at(str(path))
             if store.lock(path.name):
-                raise LeftError(f"{path} is locked; wait until Terraform has finished")
-            if store.revisions(path.name)[-1].id != self.imports.statuses[state].revision:
-                raise LeftError(f"{path} has changed since its import; run kl migrate from")
-
-    def _require_no_workspace_use(self) -> None:
-        checkout = self.checkout
-        if checkout.problem:
-            raise LeftError(checkout.problem)
-        modules = [checkout.module(module) for module in checkout.modules]
-        # In the default workspace, the value stays the same, and users cannot edit these modules.
-        if checkout.remote and self.has_workspaces:
-            installed = Configuration(self.directory, data_directory(self.directory), tofu=True)
-            if checkout.remote - installed.installed.keys():
-                raise LeftError(
-                    "its remote modules may use terraform.workspace; run terraform init first"
-                )
-            modules = [installed.module(module) for module in installed.modules]
-        directories = dict.fromkeys(each.path for each in modules)
-        for path in (path for each in directories for path in configuration_files(each)):
-            if line := self._parse(path).workspace_line():
-                raise LeftError(
-                    f"{os.path.relpath(path, self.directory)}:{line} uses terraform.workspace,"
-                    ' which is always "default" with the http backend; use a variable'
-                )
+                reason = f"{path} is locked; wait until Terraform has finished"
+                raise LeftError(reason, Cause.NOT_IMPORTED)
+            if store.revisions(path.name)[-1].id != imports.statuses[state].revision:
+                raise LeftError(f"{path} has changed since its import", Cause.NOT_IMPORTED)
 
     def _require_editable(self) -> None:
         if (self.directory / "terragrunt.hcl").exists():
             raise LeftError("it is a Terragrunt unit; see docs/terragrunt.md")
-        path = self._block[0].path if self._block else (self.directory / "backend.tf").resolve()
-        if path.parent != self.directory:
-            raise LeftError(f"its backend file is a link to {path}, which may be shared")
-        if not self._block and (self.directory / "backend.tofu").exists():
-            raise LeftError("backend.tofu would hide a new backend.tf from OpenTofu")
-        if self.declared and self.has_workspaces:
-            urls = {self.imports.url(location) for location in self.locations.values()}
-            if urls != {table.address for table in self.declared}:
-                raise LeftError(f"{self.declared[0].file} declares it with different addresses")
-        for name in self.locations:
-            if not _ROOT_NAME.fullmatch(name):
-                raise LeftError(f"the workspace name {name} is not a valid name for a [[root]]")
+        new = [] if self.checkout.backend() else ["backend"]
+        if self._uses_workspace:
+            new.append("workspace")
+        for stem in new:
+            if (self.directory / f"{stem}.tofu").exists():
+                raise LeftError(f"{stem}.tofu would hide a new {stem}.tf from OpenTofu")
+            if (self.directory / f"{stem}.tf").is_symlink():
+                raise LeftError(f"its {stem}.tf is a link, which may be shared")
 
-    def _declare(self, path: Path) -> None:
-        if self.declared:
-            return
-        project_file = self.files.text(path)
-        directory = self.directory.relative_to(path.parent).as_posix()
-        for workspace, location in self.locations.items():
-            var_files, variables = self.settings(workspace)
-            values = {"directory": directory, "name": workspace}
-            values["address"] = self.imports.url(location)
-            lines = [f"{key} = {json.dumps(v, ensure_ascii=False)}" for key, v in values.items()]
-            lines += [f"var_files = {json.dumps(var_files, ensure_ascii=False)}"] * len(var_files)
-            lines += [f'variables = {{ {name} = "{value}" }}' for name, value in variables.items()]
-            project_file.append("\n".join(["[[root]]", *lines, ""]))
-        try:
-            tomllib.loads(textfile.decode(project_file.result, str(project_file.path)))
-        except tomllib.TOMLDecodeError as exc:
-            raise invalid(f"{project_file.path}: cannot append a [[root]]: {exc}") from exc
+    def _require_declarable(self) -> None:
+        url = self.backend.imports.url
+        active = {url(origin) for origin in self.origins if origin not in self.empty_origins}
+        if not active:
+            raise LeftError("all its workspaces and environments are empty")
+        addresses = {table.address for table in self.declared}
+        if self.declared and not active <= addresses <= set(map(url, self.origins)):
+            raise LeftError(f"{self.declared[0].file} declares it with different addresses")
+        names = list(map(self._name, self.claims))
+        for name in names:
+            if not _ROOT_NAME.fullmatch(name) or [e.lower() for e in names].count(name.lower()) > 1:
+                raise LeftError(f"{name} is not a valid and unique name for a [[root]]")
+
+    def _name(self, claim: Claim) -> str:
+        environment, workspace = claim.environment, claim.match.workspace
+        if environment and workspace != "default":
+            return f"{environment}-{workspace}"
+        return environment or workspace
+
+    def _table(self, claim: Claim, top: Path) -> str:
+        var_files, variables = self.settings(claim)
+        values: dict[str, str | list[str]] = {
+            "directory": self.directory.relative_to(top).as_posix(),
+            "name": self._name(claim),
+            "address": self.backend.imports.url(claim.match.origin),
+            "data_dir": ".terraform",  # path.module of a downloaded module begins with it
+        }
+        if var_files:
+            values["var_files"] = var_files
+        lines = ["[[root]]", *(f"{key} = {_toml(value)}" for key, value in values.items())]
+        lines += [f"variables = {{ {key} = {_toml(value)} }}" for key, value in variables.items()]
+        if claim.match.origin in self.empty_origins:
+            lines = [f"# {e}" for e in ("This state is empty. An apply would create it.", *lines)]
+        return "\n".join([*lines, ""])
 
 
-def _partial_arguments(directory: Path, backend_config: Sequence[str]) -> dict[str, Any]:
-    """Return the values of -backend-config. A root module need not have each file."""
-    found: dict[str, Any] = {}
-    for option in backend_config:
-        name, is_pair, value = option.partition("=")
-        if is_pair:
-            found[name] = value
-        elif (path := directory / option).is_file():
-            found |= hcl.parse(textfile.read_text(path), str(path)).literals()
-    return found
+def replace_workspace_uses(roots: Collection[OldRoot]) -> None:
+    """Edit the files of all root modules, with one name, since links may share a file."""
+    users = [root for root in roots if root.workspace_files]
+    variable = "workspace"
+    while any(f"var.{variable}" in root.checkout.module("") for root in users):
+        variable = f"terraform_{variable}"
+    for root in users:
+        root.variable = variable
+    for file in {file for root in users for file in root.workspace_files}:
+        workspaces.replace_uses(file, variable)
+
+
+def require_valid(project_file: TextFile) -> None:
+    """Raise `invalid_configuration` unless the new tables leave valid TOML."""
+    try:
+        tomllib.loads(decoded(project_file.result))
+    except tomllib.TOMLDecodeError as exc:
+        raise invalid(f"{project_file.path}: cannot append a [[root]]: {exc}") from exc
+
+
+def _toml(value: str | list[str]) -> str:
+    return msgspec.json.format(msgspec.json.encode(value), indent=0).decode()

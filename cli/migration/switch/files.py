@@ -8,22 +8,22 @@ from collections.abc import Iterator, Sequence
 from difflib import unified_diff
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final
+from typing import Final
 
-from cli.configuration.evaluation import Values
+from cli.configuration.items import Item
 from cli.configuration.json_syntax import JsonElement, JsonFile
 from cli.configuration.syntax import Edit, NativeElement, NativeFile, edited
 from pyengine import textfile
 from pyengine.errors import KilolockError
+from pyengine.quoting import quoted
 
 Element = NativeElement | JsonElement
 _ADDRESSES: Final = ("address", "lock_address", "unlock_address")
 _COMMENT: Final = re.compile(rb"(?:#|//)[^\r\n]*|/\*.*?\*/", re.DOTALL)
-_WORKSPACE: Final = re.compile(rb"(?<![\w.-])(?:terraform|tofu)\s*\.\s*(?:workspace|env)(?![\w-])")
 _SECRET: Final = re.compile(
     r"""(?i)((?:(?:secret|access|customer)_key|secret|token|password)"?\s*[=:]\s*)"(?:[^"\\]|\\.)*\""""
 )
-_OTHER_BACKEND: Final = re.compile(rb'[=:]\s*"(?!s3"|local")\w+"\s*\Z')
+_HTTP: Final = re.compile(rb'[=:]\s*"http"\s*\Z')
 _ENCODINGS: Final = ("UTF-8", "UTF-16LE", "UTF-16BE", "UTF-32LE", "UTF-32BE")
 
 
@@ -41,15 +41,19 @@ class TextFile:
 
     def append(self, text: str) -> None:
         """Add a paragraph, in the file's encoding and with its line endings."""
-        old = textfile.decode(self.result, str(self.path))
-        encoding = next(name for name in _ENCODINGS if self.result.endswith(old.encode(name)))
-        text = ("" if not old else "\n" if old.endswith("\n") else "\n\n") + text
+        source = self.source
+        old = decoded(source)
+        encoding = next((e for e in _ENCODINGS if source.endswith(old.encode(e))), "UTF-8")
+        if any(start == len(source) for start, _, _ in self.edits) or old.endswith("\n"):
+            text = f"\n{text}"
+        elif old:
+            text = f"\n\n{text}"
         text = text.replace("\n", "\r\n") if "\r\n" in old else text
-        self.edits.append((len(self.source), len(self.source), text.encode(encoding)))
+        self.edits.append((len(source), len(source), text.encode(encoding)))
 
     def diff(self, name: str) -> str:
         """Return the edits as a unified diff, without the credentials that backends may have."""
-        old, new = (textfile.decode(each, name).splitlines() for each in (self.source, self.result))
+        old, new = (decoded(each).splitlines() for each in (self.source, self.result))
         lines = unified_diff(old, new, f"a/{name}", f"b/{name}", n=1, lineterm="")
         return _SECRET.sub(r"\1(sensitive)", "\n".join(lines))
 
@@ -76,54 +80,41 @@ class ConfigurationFile(TextFile):
         super().__init__(path)
         # Spaces in place of a byte order mark keep the offsets.
         plain = self.source.removeprefix(codecs.BOM_UTF8).rjust(len(self.source))
-        self._parsed = JsonFile(plain) if path.suffix == ".json" else NativeFile(plain)
-        # JSON of the wrong shape is noticed only here.
-        self.backends, self.old_readers = list(self._backends()), list(self._old_readers())
-
-    def _backends(self) -> Iterator[tuple[Element, str, dict[str, Any]]]:
-        """Yield each backend or cloud block with its type and its constant arguments."""
-        for block in self._parsed.elements():
-            for member in block.members(("backend",)) if block.name == "terraform" else ():
-                if member.name == "cloud":
-                    yield member, "cloud", {}
-                elif member.name == "backend" and isinstance(member, JsonElement):
-                    for inner in member.members():
-                        text = b"{%s}" % inner.strings()
-                        yield inner, *Values(None, None).backend(text, is_json=True)
-                elif member.name == "backend":
-                    yield member, *Values(None, None).backend(member.strings(), is_json=False)
+        self.parsed = JsonFile(plain) if path.suffix == ".json" else NativeFile(plain)
+        self.old_readers = list(self._old_readers())  # notices JSON of the wrong shape
 
     def reader(self, name: str) -> dict[str, Element]:
         """Return the arguments of a terraform_remote_state data source."""
         return {
             member.name: member
-            for block in self._parsed.elements()
+            for block in self.parsed.elements()
             if block.name == "data" and block.labels == ["terraform_remote_state", name]
             for member in block.members()
         }
 
     def _old_readers(self) -> Iterator[str]:
-        """Yield the names of the readers that may use s3 or local, also inside `check` blocks."""
-        for outer in self._parsed.elements():
+        """Yield the names of the readers that may use an old backend, also in `check` blocks."""
+        for outer in self.parsed.elements():
             for block in outer.members(("data",)) if outer.name == "check" else [outer]:
                 if block.name == "data" and block.labels[:1] == ["terraform_remote_state"]:
                     backends = (each for each in block.members() if each.name == "backend")
-                    if not all(_OTHER_BACKEND.search(each.strings()) for each in backends):
+                    if not all(_HTTP.search(each.strings()) for each in backends):
                         yield block.labels[-1]
 
-    def workspace_line(self) -> int | None:
-        """Return the first line that uses terraform.workspace."""
-        parsed = self._parsed
-        for match in _WORKSPACE.finditer(self.source):
-            if isinstance(parsed, JsonFile) or match.start() in parsed.starts:
-                return self.source.count(b"\n", 0, match.start()) + 1
-        return None
+    def expression(self, member: NativeElement) -> str:
+        """Return an argument's value without comments, and with the edits inside it."""
+        assert isinstance(self.parsed, NativeFile)
+        value = member.expression.encode()
+        start = self.parsed.text.rindex(value, member.start, member.end)
+        end = start + len(value)
+        inside = [(a - start, b - start, new) for a, b, new in self.edits if start <= a < b <= end]
+        return edited(self.parsed.text[start:end], inside).decode()
 
-    def replace_backend(self, block: Element, url: str | None) -> None:
+    def replace_backend(self, block: Item, url: str | None) -> None:
         """Make a backend an http backend. Without a URL, it has no arguments."""
-        if isinstance(block, JsonElement):
-            body = json.dumps(dict.fromkeys(_ADDRESSES, url) if url else {})
-            self.edits.append((block.start, block.end, f'"http": {body}'.encode()))
+        if isinstance(self.parsed, JsonFile):
+            body = json.dumps({"http": dict.fromkeys(_ADDRESSES, url) if url else {}})
+            self.edits.append((block.start, block.end, f'"backend": {body}'.encode()))
         else:
             self._replace(block.start, block.end, 'backend "http" ', backend_lines(url))
 
@@ -163,9 +154,9 @@ class ConfigurationFile(TextFile):
         self.edits.append((start, end, b"%s{%s%s}" % (head.encode(), inside, closing)))
 
     def _comments(self, start: int, end: int) -> Iterator[bytes]:
-        assert isinstance(self._parsed, NativeFile)
+        assert isinstance(self.parsed, NativeFile)
         while match := _COMMENT.search(self.source, start, end):
-            is_comment = self._parsed.text[match.start()] == ord(" ")  # and not in a string
+            is_comment = self.parsed.text[match.start()] == ord(" ")  # and not in a string
             if is_comment:
                 yield match[0]
             start = match.end() if is_comment else match.start() + 1
@@ -182,13 +173,25 @@ class Files(dict[Path, TextFile]):
         return file
 
     def text(self, path: Path) -> TextFile:
-        """Return any other file."""
-        return self.setdefault(path.resolve(), TextFile(path.resolve()))
+        """Return a file to append to. Raises UnreadableError."""
+        if path.suffix == ".tf" and path.exists():
+            return self.configuration(path)
+        if (path := path.resolve()) not in self:
+            self[path] = TextFile(path)
+        return self[path]
+
+
+def decoded(content: bytes) -> str:
+    """Return a file's text. Terraform accepts comments in any code page."""
+    try:
+        return textfile.decode(content, "")
+    except KilolockError:
+        return content.decode(errors="replace")
 
 
 def backend_lines(url: str | None) -> list[str]:
     """Return the arguments of an http backend, aligned as by `terraform fmt`."""
-    return [f'{name:<14} = "{url}"' for name in _ADDRESSES] if url else []
+    return [f"{name:<14} = {quoted(url)}" for name in _ADDRESSES] if url else []
 
 
 def _content(path: Path) -> bytes:

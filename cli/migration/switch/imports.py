@@ -1,131 +1,167 @@
-"""Where the s3 and local backends keep a state, and which state was imported from there."""
+"""The server's records: where each state came from, and what each reader last read."""
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
 
 from cli.client import ServerClient, decode
-from cli.migration.store import STATE_FILE, state_url, workspace_key
+from cli.migration.store import state_url
+from cli.migration.switch.left import Cause, LeftError
+from cli.migration.switch.sources import BUCKETS, KEYS, SourceState
 from cli.migration.transfer import MigrationStatus, read_status, read_statuses
 
-# The arguments that select a state, with their defaults.
-ARGUMENTS: Final[Mapping[str, Mapping[str, str | None]]] = {
-    "s3": {"bucket": None, "key": None, "workspace_key_prefix": "env:", "workspace": "default"},
-    "local": {"path": STATE_FILE, "workspace_dir": f"{STATE_FILE}.d", "workspace": "default"},
-}
-_PLACEHOLDER: Final = "\0"
-
-
-class LeftError(Exception):
-    """A block cannot be rewritten safely. The message says why."""
+_MARK: Final = "\ue000"  # around the name of an unknown argument
 
 
 @dataclass(frozen=True)
-class SourceState:
-    """A state of the s3 or local backend. A value of None is unknown.
+class Match:
+    """An import that a backend can name.
 
-    directory: the root module, in which relative paths begin.
+    origin: the location that it was imported from. source: the arguments that name it. place: its
+    S3 bucket, or the directory that is the copy of its bucket.
     """
 
-    backend: str
-    directory: Path
-    values: Mapping[str, str | None]
-
-    @classmethod
-    def of(cls, backend: str, directory: Path, given: Mapping[str, Any]) -> "SourceState":
-        """Convert the arguments of a backend. A missing or null one has its default."""
-        values = {
-            name: default if given.get(name) is None else given[name]
-            for name, default in ARGUMENTS[backend].items()
-        }
-        values["workspace"] = values["workspace"] or "default"
-        known = {name: value if isinstance(value, str) else None for name, value in values.items()}
-        return cls(backend, directory, known)
+    origin: str
+    source: SourceState
+    place: str
 
     @property
-    def unknown(self) -> list[str]:
-        """Return the names of the unknown arguments."""
-        return [name for name, value in self.values.items() if value is None]
+    def workspace(self) -> str:
+        """Return the Terraform workspace."""
+        return self.source.values["workspace"] or ""
 
-    @property
-    def location(self) -> str:
-        """Return the location as an import records it. All arguments must be known."""
-        values = {name: value or "" for name, value in self.values.items()}
-        workspace = values["workspace"]
-        if self.backend == "s3":
-            key = values["key"]
-            if workspace != "default":
-                key = workspace_key(values["workspace_key_prefix"], workspace, key)
-            return f"s3://{values['bucket']}/{key}"
-        if workspace == "default":
-            return str((self.directory / values["path"]).resolve())
-        return str((self.directory / values["workspace_dir"]).resolve() / workspace / STATE_FILE)
-
-    def having(self, **values: str | None) -> "SourceState":
-        """Return a copy with other values."""
-        return SourceState(self.backend, self.directory, {**self.values, **values})
+    def is_in(self, *buckets: str) -> bool:
+        """Return whether the origin shows that the state came from a bucket."""
+        return set(buckets) <= set(self.place.split("/"))
 
 
-@dataclass(frozen=True)
 class Imports:
-    """The readable states of one server. names: the states that came from each location."""
+    """The readable states of one server.
 
-    server: str
-    statuses: Mapping[str, MigrationStatus]
-    names: Mapping[str, Sequence[str]]
+    names: the states that came from each origin. reads: the rows of kl.external_state_reads.
+    copies: for a file in the copy of a bucket, the backend that a root module names it with.
+    """
+
+    def __init__(
+        self,
+        server: str,
+        statuses: Mapping[str, MigrationStatus],
+        reads: Sequence[Mapping[str, Any]],
+    ) -> None:
+        self.server, self.statuses, self.reads = server, statuses, reads
+        self.copies: dict[str, SourceState] = {}
+        names = defaultdict(list)
+        for name, status in statuses.items():
+            if status.origin:
+                names[status.origin].append(name)
+        self.names = dict(names)
 
     @classmethod
     async def read(cls, client: ServerClient, server: str, prefixes: Sequence[str]) -> "Imports":
         """Read the import status of the states whose names have one of the prefixes."""
         states = [row["name"] for row in decode(await client.call("list_states", {}))]
         selected = [name for name in states if name.startswith(tuple(prefixes))]
-        statuses, names = await read_statuses(client, selected), defaultdict(list)
+        statuses = await read_statuses(client, selected)
         for name, status in statuses.items():
             if status.origin:
                 statuses[name] = await read_status(client, name, status.origin)
-                names[status.origin].append(name)
-        return cls(server, statuses, dict(names))
+        return cls(server, statuses, decode(await client.call("external_state_reads", {})))
 
-    def state_at(self, location: str) -> str:
+    def state_at(self, origin: str) -> str:
         """Return the state that was imported from a location. Raises LeftError."""
-        names = self.names.get(location, ())
+        names = self.names.get(origin, ())
         if not names:
-            raise LeftError(f"no state that you can read was imported from {location}")
+            reason = f"no state that you can read was imported from {origin}"
+            raise LeftError(reason, Cause.NOT_IMPORTED)
         if len(names) > 1:
-            raise LeftError(f"{location} was imported as {' and '.join(names)}; add -prefix")
+            reason = f"{origin} was imported as {' and '.join(names)}; add -prefix"
+            raise LeftError(reason, Cause.AMBIGUOUS)
         if not self.statuses[names[0]].is_latest:
-            raise LeftError(f"the import of {names[0]} has not finished; run kl migrate from")
+            reason = f"the import of {names[0]} has not finished; run kl migrate from"
+            raise LeftError(reason, Cause.NOT_IMPORTED)
         return names[0]
 
-    def url(self, location: str) -> str:
+    def url(self, origin: str) -> str:
         """Return the address of the state from a location. Raises LeftError."""
-        return state_url(self.server, self.state_at(location))
+        return state_url(self.server, self.state_at(origin))
 
-    def workspaces(self, source: SourceState) -> dict[str, str]:
-        """Return the location of each imported workspace of a backend, the default one first."""
-        default = source.having(workspace="default").location
-        found = {"default": default} if default in self.names else {}
-        before, _, after = source.having(workspace=_PLACEHOLDER).location.partition(_PLACEHOLDER)
-        for location in self.names:
-            if location.startswith(before) and location.endswith(after):
-                name = location[len(before) : -len(after)]
-                if name not in ("", "default") and "/" not in name:
-                    found[name] = location
-        return found
+    def is_empty(self, origin: str) -> bool:
+        """Return whether the state from a location has no resources and no outputs."""
+        return all(self.statuses[name].is_empty for name in self.names[origin])
 
-    def like(self, source: SourceState) -> Iterator[SourceState]:
-        """Yield the arguments with which a backend of this type reads each imported state."""
-        prefix = source.values.get("workspace_key_prefix")
-        start = "env:/" if prefix is None else f"{prefix}/".lstrip("/")
-        for location in self.names:
-            if source.backend == "local" and not location.startswith("s3://"):
-                yield SourceState.of("local", source.directory, {"path": location})
-            elif source.backend == "s3" and location.startswith("s3://"):
-                bucket, _, key = location.removeprefix("s3://").partition("/")
-                base = source.having(bucket=bucket, workspace_key_prefix=start.rstrip("/"))
-                workspace, _, rest = key.removeprefix(start).partition("/")
-                if key.startswith(start) and rest:
-                    yield base.having(key=rest, workspace=workspace)
-                yield base.having(key=key, workspace="default")
+    def origin_of(self, state: str) -> str:
+        """Return the old location of a state, or its name if it was not imported."""
+        status = self.statuses.get(state)
+        return status.origin if status and status.origin else state
+
+    def has_bucket(self, backend: str, name: str) -> bool:
+        """Return whether anything was imported from a bucket, or from a copy with its name."""
+        return name in (self._s3_buckets if backend == "s3" else self._directories)
+
+    def knows_bucket_of(self, source: SourceState) -> bool:
+        """Return whether an import of a state would show where it came from."""
+        is_local = source.backend == "local"
+        return is_local or any(self.has_bucket(source.backend, name) for name in source.buckets)
+
+    def locate(self, source: SourceState) -> str:
+        """Return the origin that an import of a state has. All arguments must be known.
+
+        Another bucket may have an object of the same name. So a copy counts only if its path names
+        the bucket, or if a root module with that bucket uses it.
+        """
+        found = []
+        for match in self.matching(source) if source.is_copied else ():
+            used = self.copies.get(match.origin)
+            is_used = used and used.name == source.name and set(used.buckets) <= {*source.buckets}
+            if is_used or match.is_in(*source.buckets):
+                found.append(match.origin)
+        return found[0] if len(found) == 1 else source.location
+
+    def matching(
+        self, source: SourceState, patterns: Mapping[str, str] | None = None
+    ) -> Iterator[Match]:
+        """Yield the imports that a backend names with some values of its unknown arguments.
+
+        patterns: regular expressions that restrict those values.
+        """
+        if source.backend == "local" and "path" in source.unknown:
+            return  # many paths name one file
+        if "workspace" in source.unknown:
+            yield from self.matching(source.having(workspace="default"), patterns)
+        marked = source.having(**{name: f"{_MARK}{name}{_MARK}" for name in source.unknown})
+        pieces = re.escape(marked.name if source.is_copied else marked.location).split(_MARK)
+        given = {KEYS[source.backend]: ".+", **(patterns or {})}
+        pieces[1::2] = [f"(?P<{name}>{given.get(name, '[^/]+')})" for name in pieces[1::2]]
+        pattern = re.compile(("(?P<place>/.*)/" if source.is_copied else "") + "".join(pieces))
+        for origin in sorted(self.names):
+            if (found := pattern.fullmatch(origin)) is None:
+                continue
+            values = found.groupdict()
+            place = values.pop("place", None)
+            if values.get("workspace") == "default" or "/" in values.get("workspace", ""):
+                continue
+            if place is None or self._may_be_copy(Path(place), source):
+                filled = source.having(**values)
+                yield Match(origin, filled, place or "".join(filled.buckets))
+
+    def _may_be_copy(self, directory: Path, source: SourceState) -> bool:
+        """If any directory has a bucket's name, only that one is the bucket's copy."""
+        *outer, inner = (source.values[name] for name in BUCKETS[source.backend])
+        # Without a prefix, the name default.tfstate would fit every state of a gcs bucket.
+        needs_name = inner in self._directories or source.values.get("prefix") == ""
+        if needs_name and inner != directory.name:
+            return False
+        return all(name in directory.parts for name in outer if name in self._directories)
+
+    @cached_property
+    def _s3_buckets(self) -> set[str]:
+        return {origin.split("/")[2] for origin in self.names if origin.startswith("s3://")}
+
+    @cached_property
+    def _directories(self) -> set[str]:
+        paths = (origin for origin in self.names if origin.startswith("/"))
+        return {part for path in paths for part in path.split("/")[1:-1]}

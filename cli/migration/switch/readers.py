@@ -1,194 +1,233 @@
 """Find the states that a terraform_remote_state block can read, and rewrite it.
 
-A pipeline may set variables to other values than the files do. So an expression that depends on
-a root variable stays in the new address, and all states that it can select must have switched.
-The arguments of a module stay, too, because it may have callers in other repositories.
+The states' records say what the block has read, and the files may add more. A pipeline, or a
+module's caller in another repository, may pass other values. So an argument that depends on a
+variable or on `each` stays in the new address.
 """
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from functools import cached_property
+from typing import Any
 
 from cli.configuration.addresses import Node
 from cli.configuration.checkout import Checkout
 from cli.configuration.evaluation import UNKNOWN, Values, arguments
 from cli.configuration.syntax import NativeElement
-from cli.migration.store import STATE_FILE, state_url
+from cli.migration.store import state_url
+from cli.migration.switch.addresses import Target, as_lookup, as_template, pattern_of
 from cli.migration.switch.files import ConfigurationFile
-from cli.migration.switch.imports import ARGUMENTS, Imports, LeftError, SourceState
+from cli.migration.switch.imports import Imports
+from cli.migration.switch.left import Cause, LeftError
+from cli.migration.switch.sources import ARGUMENTS, BUCKETS, KEYS, SourceState
 from pyengine.quoting import quoted
-
-# A quoted template: the text before its first interpolation, the rest, and the text after the last.
-_TEMPLATE: Final = re.compile(r'"([^"\\$%]*)((?:[^"\\$%]*\$\{[^{}~"]*\})+)([^"\\$%]*)"')
-_INPUT: Final = re.compile(r"\b(?:var|local)\.")
 
 
 @dataclass
 class RemoteStateBlock:
     """One block, with its instances in all root modules that use it.
 
-    general: the instances with the root variables unknown. actual: with the values that files
-    give them. is_unknown: the backend of an instance cannot be evaluated.
+    fixed: for each use, the arguments that no input can change. read: the states that it reads,
+    by the records or the files. unplaced: the instances for which neither tells. problem: why
+    its backend cannot be rewritten.
     """
 
     file: ConfigurationFile
     name: str
+    imports: Imports
     is_overridden: bool = False
-    is_unknown: bool = False
-    is_in_module: bool = False
-    general: list[SourceState] = field(default_factory=list)
-    actual: list[SourceState] = field(default_factory=list)
+    problem: str = ""
+    has_records: bool = False
+    fixed: list[SourceState] = field(default_factory=list)
+    read: list[SourceState] = field(default_factory=list)
+    unplaced: list[SourceState] = field(default_factory=list)
 
-    def add_use(self, variants: Sequence[Checkout], node: Node) -> None:
-        """Add the block's instances in a root module. variants: the root with each variable set."""
+    def add_use(
+        self, variants: Sequence[Checkout], node: Node, rows: Sequence[Mapping[str, Any]]
+    ) -> None:
+        """Add the block's instances in a root module.
+
+        variants: the root with each set of variables. rows: its states' records of the block.
+        """
         first = variants[0]
-        self.is_in_module |= bool(node.module)
-        unknown = dict.fromkeys(first.module("").keys("var"), UNKNOWN)
-        general = list(self._sources(first, Values(first, first.variables, known=unknown), node))
-        actual = general
-        if any(source.unknown for source in general):
-            roots = ((each, Values(each, each.variables)) for each in variants)
-            actual = [source for root in roots for source in self._sources(*root, node)] or general
-        self.general += general
-        self.actual += actual
+        given = arguments(first.module(node.module), node.key)
+        inputs = dict.fromkeys(first.module(node.module).keys("var"), UNKNOWN)
+        general = Values(first, first.variables, node.module, known=inputs)
+        instances = [
+            (each, values)
+            for each in variants
+            for module in Values(each, each.variables).in_module(node.module, with_disabled=True)
+            for values in list(module.instances(given)) or [module]  # it may be enabled later
+        ]
+        backend = general.of(given.get("backend", "?"))
+        if backend not in list(ARGUMENTS) or not re.fullmatch(r'"\w+"', given["backend"]):
+            self._note_other_backend([values for _, values in instances], given, rows)
+            return
+        fixed = _source(backend, first, general, given)
+        found = (SourceState.recorded(row, first.directory) for row in rows)
+        # A record from before an edit of the block does not fit it.
+        recorded = [each for each in found if each and self._fits(each, fixed)]
+        self.fixed.append(fixed)
+        self.read += recorded
+        self.has_records |= bool(recorded)
+        for checkout, values in instances:
+            source = _source(backend, checkout, values, given)
+            if source.unknown:
+                if not any(self._fits(each, source) for each in recorded):
+                    self.unplaced.append(source)
+            elif not recorded or not self._is_unused_default(source, given):
+                self.read.append(source)
 
-    def targets(self, imports: Imports) -> list[SourceState]:
-        """Return the states that the block is known to read, and the imports that it may read."""
-        found = [source for source in self.actual if not source.unknown]
-        is_open = len(found) < len(self.actual)
-        patterns = {name: _pattern(text) for name, text in self._expressions().items()}
-        # Otherwise `key = var.key` would stand for the whole bucket.
-        is_narrow = patterns.get("key", ".*") != ".*"
-        for source in (source for source in self.general if source.unknown):
-            if is_open or (source.backend == "s3" and (is_narrow or source.values["key"])):
-                found += [each for each in imports.like(source) if _fits(each, source, patterns)]
-        return found
+    @property
+    def origins(self) -> set[str]:
+        """Return the locations that the block is known to read."""
+        return set(map(self.imports.locate, self.read))
 
-    def rewrite(self, imports: Imports, switched: Collection[str]) -> None:
-        """Add the edits. switched: the old locations of the switched states. Raises LeftError."""
+    @property
+    def possible_origins(self) -> set[str]:
+        """Return also the imports that it may read with values that kl does not know."""
+        return self.origins | self._candidates.keys()
+
+    def rewrite(self, switched: Collection[str], staying: Collection[str]) -> None:
+        """Add the edits. Raises LeftError.
+
+        switched: the origins of the switched states. staying: those of the root modules here that
+        do not switch. Any other import that only fits the block's templates may be abandoned.
+        """
         self._require_understood()
-        targets = self.targets(imports)
-        if not targets:
-            raise LeftError("it matches no imported state")
-        for target in targets:
-            state = imports.state_at(target.location)
-            if target.location not in switched:
-                raise LeftError(f"it can read {state}, which has not switched yet")
+        sources = [(self.imports.locate(source), source) for source in self.read]
+        for origin, source in self._candidates.items():
+            is_used = origin in switched or (origin in staying and not self.has_records)
+            if is_used and self.imports.locate(source) == origin:
+                sources.append((origin, source))
+        if not sources:
+            raise LeftError("it matches no state that has switched", Cause.UPSTREAM)
+        for origin, _ in sources:
+            state = self.imports.state_at(origin)
+            if origin not in switched:
+                raise LeftError(f"it can read {state}, which has not switched yet", Cause.UPSTREAM)
         members = self.file.reader(self.name)
         if "config" not in members:
             raise LeftError("it has no config argument")
-        self.file.replace_reader(members, self._address(targets, imports))
+        targets = [(source, self.imports.url(origin)) for origin, source in sources]
+        self.file.replace_reader(members, self._address(targets, switched))
 
-    def _sources(self, checkout: Checkout, root: Values, node: Node) -> Iterator[SourceState]:
-        given = arguments(checkout.module(node.module), node.key)
-        is_literal = re.fullmatch(r'"\w+"', given.get("backend", ""))
-        for module in root.in_module(node.module, with_disabled=True):
-            for values in list(module.instances(given)) or [module]:  # it may be enabled later
-                backend, config, workspace = (
-                    values.of(given.get(name, "null"))
-                    for name in ("backend", "config", "workspace")
-                )
-                if not isinstance(backend, str) or (backend in ARGUMENTS and not is_literal):
-                    self.is_unknown = True
-                if isinstance(backend, str) and backend in ARGUMENTS:
-                    if not isinstance(config, dict):
-                        config = dict.fromkeys(ARGUMENTS[backend], config)
-                    yield SourceState.of(
-                        backend, checkout.directory, config | {"workspace": workspace}
-                    )
+    def _note_other_backend(
+        self,
+        instances: Sequence[Values],
+        given: Mapping[str, str],
+        rows: Sequence[Mapping[str, Any]],
+    ) -> None:
+        """Set `problem`, unless every instance may read Kilolock."""
+        for values in instances:
+            backend, config = (values.of(given.get(name, "?")) for name in ("backend", "config"))
+            url = config.get("address") if isinstance(config, dict) else None
+            is_other = any(row["backend"] == "http" for row in rows)
+            if isinstance(url, str):
+                is_other = "/v1/states/" not in url
+            if not isinstance(backend, str) or backend in ARGUMENTS:
+                self.problem = "its backend is an expression"
+            elif backend != "http":
+                self.problem = f"its backend is {backend}, which kl does not rewrite"
+            elif is_other and "/v1/states/" not in given.get("config", ""):
+                self.problem = "its backend is an http server other than Kilolock"
+
+    def _is_unused_default(self, source: SourceState, given: Mapping[str, str]) -> bool:
+        """Return whether the files select no import, so the pipeline must pass other values."""
+        is_repeated = "for_each" in given or "count" in given  # a new instance has no record
+        return not is_repeated and self.imports.locate(source) not in self.imports.names
 
     def _require_understood(self) -> None:
-        if self.is_unknown:
-            raise LeftError("its backend is an expression")
+        if self.problem:
+            raise LeftError(self.problem)
         if self.is_overridden:
             raise LeftError("an override file changes it")
-        is_narrow = _pattern(self._expressions().get("key", "")) != ".*"
-        for source in self.actual:
-            for name in source.unknown:
-                if source.backend == "local" or not (
-                    name == "workspace" or (name == "key" and is_narrow)
-                ):
-                    raise LeftError(
-                        f"its {name} cannot be evaluated; if it needs a variable, set TF_VAR_NAME,"
-                        " or declare a [[root]] with var_files in .kl.toml"
-                    )
+        for source in self.unplaced:
+            if not self._is_narrow(source):
+                reason = f"its {source.unknown[0]} cannot be evaluated, and no state records it"
+                raise LeftError(reason, Cause.UNKNOWN_VALUE)
 
+    @property
+    def _candidates(self) -> dict[str, SourceState]:
+        """Return the imports that fit the block where no record tells what it reads."""
+        return self._fitting(self.unplaced if self.has_records else [*self.unplaced, *self._narrow])
+
+    @property
+    def _narrow(self) -> list[SourceState]:
+        return [source for source in self.fixed if source.unknown and self._is_narrow(source)]
+
+    def _is_narrow(self, source: SourceState) -> bool:
+        """Return whether the imports can stand in for a source's unknown arguments.
+
+        `key = var.key` would stand for the whole bucket, and a copy does not tell its bucket.
+        """
+        open_names = {"workspace"}
+        if source.backend != "local" and self._patterns.get(KEYS[source.backend], ".*") != ".*":
+            open_names.add(KEYS[source.backend])
+        if source.backend == "s3":
+            open_names.update(BUCKETS["s3"])
+        return open_names.issuperset(source.unknown)
+
+    def _fitting(self, sources: Sequence[SourceState]) -> dict[str, SourceState]:
+        """Return the imports that some sources can name, by origin."""
+        patterns = dict(self._patterns)
+        if patterns.get("key", "").startswith(".*"):  # it stands for a directory, not a workspace
+            patterns["key"] = f"(?!env:/){patterns['key']}"
+        if "bucket" in patterns:
+            patterns["bucket"] = patterns["bucket"].replace(".*", "[^/]*")
+        matches = (match for each in sources for match in self.imports.matching(each, patterns))
+        return {match.origin: match.source for match in matches}
+
+    def _fits(self, candidate: SourceState, source: SourceState) -> bool:
+        return candidate.backend == source.backend and all(
+            re.fullmatch(self._patterns.get(name, ".*"), candidate.values[name] or "")
+            if value is None
+            else value == candidate.values[name]
+            for name, value in source.values.items()
+        )
+
+    @cached_property
+    def _patterns(self) -> dict[str, str]:
+        return {name: pattern_of(text) for name, text in self._expressions.items()}
+
+    @cached_property
     def _expressions(self) -> dict[str, str]:
         """Return the arguments that are written out in native syntax."""
         members = self.file.reader(self.name)
         found = [*members["config"].members()] if "config" in members else []
-        found += [members["workspace"]] if "workspace" in members else []
-        return {each.name: each.expression for each in found if isinstance(each, NativeElement)}
+        if "workspace" in members:
+            found.append(members["workspace"])
+        return {e.name: self.file.expression(e) for e in found if isinstance(e, NativeElement)}
 
-    def _address(self, targets: Sequence[SourceState], imports: Imports) -> list[str]:
+    def _address(self, targets: Sequence[Target], switched: Collection[str]) -> list[str]:
         """Return the lines of an expression: a constant, a template, or a lookup in a map."""
-        urls = [imports.url(target.location) for target in targets]
-        expressions = self._expressions()
-        varying = [
-            name
-            for name, value in self.general[0].values.items()
-            if value is None
-            or any(source.values[name] != value for source in self.general)
-            or (self.is_in_module and _INPUT.search(expressions.get(name, "")))
-        ]
-        is_open = any(source.unknown for source in self.general) or (self.is_in_module and varying)
-        if len(set(urls)) == 1 and not is_open:
-            return [quoted(urls[0])]
-        for name in varying:
-            if "\n" in expressions.get(name, "\n"):
-                raise LeftError(
-                    f"its {name} varies, and is not a one-line expression in a .tf file"
-                )
-        selectors = [" ".join(each.values[name] or "" for name in varying) for each in targets]
-        table = dict(zip(selectors, urls, strict=True))
-        if [table[selector] for selector in selectors] != urls:
-            raise LeftError("its arguments select different states in different root modules")
-        if varying == ["key"] and (template := _as_template(expressions["key"], table)):
-            # Another value must not select a state that came from elsewhere.
-            others = {state_url(imports.server, name) for name in imports.statuses} - set(urls)
-            if not any(re.fullmatch(_pattern(template), url) for url in others):
+        first = self.fixed[0]
+        varying = {
+            name: self._expressions.get(name, "\n")
+            for name, value in first.values.items()
+            if value is None or any(source.values[name] != value for source in self.fixed)
+        }
+        urls = {url for _, url in targets}
+        if len(urls) == 1 and not any(source.unknown for source in self.fixed):
+            return [quoted(urls.pop())]
+        for name, expression in varying.items():
+            if "\n" in expression:
+                reason = f"its {name} varies, and is not a one-line expression in a .tf file"
+                raise LeftError(reason)
+        if list(varying) == [key := KEYS[first.backend]]:
+            fitting = ((e, self.imports.locate(e)) for e in self._fitting(self._narrow).values())
+            more = [(e, self.imports.url(origin)) for e, origin in fitting if origin in switched]
+            every = [state_url(self.imports.server, name) for name in self.imports.statuses]
+            if template := as_template(key, varying[key], [*targets, *more], every):
                 return [template]
-        # cli.configuration.evaluation must be able to evaluate the selector.
-        if "workspace" in varying:  # null means the default one
-            expressions["workspace"] = f'coalesce({expressions["workspace"]}, "default")'
-        selector = ", ".join(expressions[name] for name in varying)
-        selector = selector if len(varying) == 1 else f'join(" ", [{selector}])'
-        width = max(len(quoted(key)) for key in table)
-        rows = [f"  {quoted(key):<{width}} = {quoted(url)}" for key, url in sorted(table.items())]
-        return ["{", *rows, f"}}[{selector}]"]
+        return as_lookup(varying, targets)
 
 
-def _pattern(expression: str) -> str:
-    """Return a regular expression for the values of an expression."""
-    if not _TEMPLATE.fullmatch(expression):
-        return ".*"
-    return ".*".join(map(re.escape, re.split(r"\$\{[^{}]*\}", expression[1:-1])))
-
-
-def _fits(candidate: SourceState, source: SourceState, patterns: Mapping[str, str]) -> bool:
-    if source.backend == "local":  # many paths name one file
-        return True
-    key, prefix = candidate.values["key"] or "", candidate.values["workspace_key_prefix"]
-    if re.match(r"\.\*.", patterns.get("key", "")) and key.startswith(f"{prefix}/"):
-        return False  # a leading variable stands for a directory, not for env:/WORKSPACE
-    return all(
-        re.fullmatch(patterns.get(name, ".*"), candidate.values[name] or "")
-        if value is None
-        else value == candidate.values[name]
-        for name, value in source.values.items()
-    )
-
-
-def _as_template(key: str, urls: Mapping[str, str]) -> str | None:
-    """Return the key's template as an address, if that gives the right URL for each key."""
-    if not (match := _TEMPLATE.fullmatch(key)):
-        return None
-    before, middle, after = match.groups()
-    ending = after.removesuffix(f"/{STATE_FILE}").removesuffix(".tfstate")
-    starts = set()
-    for value, url in urls.items():
-        rest = value.removeprefix(before).removesuffix(after) + ending
-        starts.add(url.removesuffix(rest) if url.endswith(rest) else None)
-    start = starts.pop()
-    return None if starts or start is None else f'"{start}{middle}{ending}"'
+def _source(
+    backend: str, checkout: Checkout, values: Values, given: Mapping[str, str]
+) -> SourceState:
+    config, workspace = (values.of(given.get(name, "null")) for name in ("config", "workspace"))
+    if not isinstance(config, dict):
+        config = dict.fromkeys(ARGUMENTS[backend], config)
+    return SourceState.of(backend, checkout.directory, config | {"workspace": workspace})

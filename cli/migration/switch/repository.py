@@ -1,47 +1,34 @@
-"""Plan the switch of a directory, and carry it out.
-
-The whole repository is read, because upstream root modules and readers may be outside the
-directory. Only files below the directory, and .kl.toml, are changed.
-"""
+"""Plan the switch of a directory, and carry it out. Only its files and .kl.toml are changed."""
 
 import os
 import time
-from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import count
 from pathlib import Path
 from typing import Any, Final
 
-from msgspec import Struct
-
-from cli.configuration.addresses import node_of
-from cli.configuration.checkout import Checkout, Directories
-from cli.configuration.data_files import repository_of
+from cli.configuration.addresses import Node, node_of
+from cli.configuration.checkout import Checkout
 from cli.configuration.items import UnreadableError
-from cli.migration.store import state_url
-from cli.migration.switch.backends import OldRoot
+from cli.migration.store import STATE_FILE, state_url
+from cli.migration.switch import workspaces
+from cli.migration.switch.backends import OldRoot, replace_workspace_uses, require_valid
+from cli.migration.switch.claims import settle
 from cli.migration.switch.files import Files, TextFile
-from cli.migration.switch.imports import Imports, LeftError
+from cli.migration.switch.imports import Imports
+from cli.migration.switch.layout import Layout
+from cli.migration.switch.left import Cause, Left, LeftError
+from cli.migration.switch.matching import OldBackend
 from cli.migration.switch.readers import RemoteStateBlock
-from cli.roots.finding.discovery import configuration_directories
+from cli.migration.switch.sources import ARGUMENTS, SourceState
+from cli.migration.switch.value_files import ValueFiles
 from pyengine.module_directory import configuration_files
-from pyengine.settings.project_file import (
-    PROJECT_FILE,
-    DeclaredRoot,
-    find_project_file,
-    read_declared_roots,
-)
+from pyengine.settings.project_file import PROJECT_FILE, find_project_file
 from pyengine.state_url import StateUrl
 
 _BLOCK: Final = ": data.terraform_remote_state."
-
-
-class Left(Struct):
-    """A block left on the old backend. is_stale: it uses the old copy of a switched state."""
-
-    place: str
-    reason: str
-    is_stale: bool = False
+_UNSURE: Final = "; kl cannot tell whether it reads a switched state"
 
 
 class Switch:
@@ -50,22 +37,33 @@ class Switch:
     roots: those that switch now. readers: the number of rewritten ones.
     """
 
-    def __init__(self, directory: Path, imports: Imports, backend_config: Sequence[str]) -> None:
-        self._directory, self._imports, self._files = directory.resolve(), imports, Files()
-        is_below = not directory.is_absolute() and self._directory.is_relative_to(Path.cwd())
-        self._top = repository_of(self._directory) or (Path.cwd() if is_below else self._directory)
-        self.roots: list[OldRoot] = []
+    def __init__(
+        self,
+        directory: Path,
+        imports: Imports,
+        backend_config: Sequence[str],
+        find_binary: workspaces.FindBinary,
+    ) -> None:
+        self._layout, self._imports, self._files = Layout(directory), imports, Files()
         self.readers = 0
         self.left: list[Left] = []
-        self._shared: Directories = {}
-        self._declared: defaultdict[Path, list[DeclaredRoot]] = defaultdict(list)
-        self._unlisted: set[Path] = set()
-        self._checkouts = self._read_directories()
-        self._owners: dict[str, Checkout] = {}  # by `_origin` of their state
+        self._owners: dict[str, Path] = {}  # the directories, by the origins of their states
         # A root module here uses a state whose origin the token or -prefix hides.
         self._has_hidden_state = False
-        self._switched = self._switch_roots(backend_config)
+        old = self._find_roots(backend_config)
+        earlier = self._owners.keys() & imports.names.keys()
+        self.roots = self._choose_roots(old, find_binary)
+        self._rewrite_roots()
+
+        self._owners = {e: root.directory for root in old for e in root.origins} | self._owners
+        now = {origin for root in self.roots for origin in root.origins}
+        self._staying = {origin for root in old for origin in root.origins} - now
+        # A root module in another repository has switched if its state was written here.
+        statuses = imports.statuses.values()
+        written = {e.origin for e in statuses if e.origin and e.refusal and not e.only_refreshed}
+        self._switched = earlier | now | (written - self._staying)
         self._switch_readers()
+        self._list_recorded_readers()
 
     @property
     def changed(self) -> list[TextFile]:
@@ -78,17 +76,23 @@ class Switch:
         """Return the local state files that become backups."""
         return [path for root in self.roots for path in root.state_files()]
 
-    def add_recorded_reads(self, rows: Sequence[Mapping[str, Any]]) -> None:
-        """List the stale readers that no file here has. rows: of kl.external_state_reads."""
-        for row in rows:
-            owner = self._owners.get(self._origin(row["state"]))
-            module = node_of(row["address"]).module
-            if owner and not any(f"{module}.".startswith(f"{each}.") for each in owner.remote):
-                continue
-            if stale := [each for each in self._switched if _was_read(row, each)]:
-                where = "a remote module" if owner else "another repository"
-                reason = f"its last apply read {stale[0]}; it is in {where}"
-                self.left.append(Left(f"state {row['state']}: {row['address']}", reason, True))
+    @property
+    def empty_states(self) -> list[str]:
+        """Return the states that get no active [[root]] table."""
+        return [self._imports.state_at(e) for root in self.roots for e in root.empty_origins]
+
+    @property
+    def unclaimed_states(self) -> list[str]:
+        """Return the imports with content that have not switched, and that no directory matches."""
+        origins = self._imports.names.keys() - self._owners.keys() - self._switched
+        used = (origin for origin in origins if not self._imports.is_empty(origin))
+        return sorted(name for origin in used for name in self._imports.names[origin])
+
+    @property
+    def scripts(self) -> list[Path]:
+        """Return the scripts that still select a state in the old way."""
+        has_switched = any(origin in self._switched for origin in self._owners)
+        return list(workspaces.selecting_scripts(self._layout.top)) if has_switched else []
 
     def save(self) -> None:
         """Write the files."""
@@ -101,122 +105,152 @@ class Switch:
             names = (f"{path}.{second}.tfstate.backup" for second in count(int(time.time())))
             path.rename(next(name for name in names if not os.path.lexists(name)))
 
-    def _read_directories(self) -> dict[Path, Checkout]:
-        def note(error: OSError) -> None:
-            self._unlisted.add(Path(error.filename))
-
-        # The first walk leaves out a hidden directory, which the user may have named.
-        places = dict(configuration_directories(self._top, note))
-        places |= dict(configuration_directories(self._directory, note))
-        project_files = {place / PROJECT_FILE for place in (*self._top.parents, *places)}
-        for path in sorted(filter(Path.is_file, project_files)):
-            if path.is_relative_to(self._top) or path == find_project_file(self._top):
-                for table in read_declared_roots(path):
-                    self._declared[table.directory].append(table)
-        return {
-            directory: Checkout(directory, (), self._shared)
-            for directory in sorted(places)
-            if configuration_files(directory)
-        }
-
-    def _switch_roots(self, backend_config: Sequence[str]) -> set[str]:
-        """Rewrite the backends. Return the old locations of all states that have switched."""
-        switched, staying = set[str](), dict[str, Path]()
-        shared_config = [each for each in backend_config if not each.startswith(("key=", "path="))]
-        for directory, checkout in self._checkouts.items():
-            backend, given = checkout.backend() or ("local", {})
-            if backend == "http":
-                switched.update(self._origins_of(checkout, given.get("address")))
-                continue
-            root = OldRoot(checkout, self._files, self._imports, self._declared[directory])
-            can_switch = self._is_inside(directory)
-            try:
-                root.examine(backend_config if can_switch else shared_config)
-            except LeftError as exc:
-                can_switch = False
-                self._leave(directory, str(exc))
-            self._owners |= dict.fromkeys(root.locations.values(), checkout)
-            if can_switch and root.locations:
-                self.roots.append(root)
+    def _find_roots(self, backend_config: Sequence[str]) -> list[OldRoot]:
+        """Return the directories with an old backend, and note the states of the others."""
+        layout, found = self._layout, []
+        value_files = ValueFiles(layout.paths, layout.checkouts, self._imports)
+        for directory, checkout in layout.checkouts.items():
+            kind, written = checkout.backend() or ("local", {})
+            address = written.get("address")
+            if kind in ARGUMENTS:
+                applies = layout.is_inside(directory) and checkout.backend()
+                options = backend_config if applies else ()
+                backend = OldBackend(
+                    kind, directory, written, self._imports, value_files, layout.directory, options
+                )
+                declared = layout.declared[directory]
+                found.append(OldRoot(checkout, backend, self._files, declared, backend.claims()))
+            elif kind == "http" and (not isinstance(address, str) or "/v1/states/" in address):
+                self._note_states(directory, address)
             else:
-                staying |= dict.fromkeys(root.locations.values(), directory)
-        for location in sorted(switched & staying.keys()):
-            reason = f"it still writes {location}, though another directory has switched"
-            self._leave(staying[location], reason, is_stale=True)
-        self._leave_sharing_roots(switched, staying)
-        for root in self.roots:
-            root.rewrite(find_project_file(root.directory) or self._top / PROJECT_FILE)
-            switched.update(root.locations.values())
-        # A root module in another repository has switched if its state was written here.
-        statuses = self._imports.statuses.values()
-        written = (each for each in statuses if each.refusal and not each.only_refreshed)
-        return switched | ({each.origin for each in written if each.origin} - staying.keys())
+                reason = f"its backend is {kind or 'invalid'}; kl rewrites {', '.join(ARGUMENTS)}"
+                self._leave(directory, LeftError(reason))
+        return found
 
-    def _leave_sharing_roots(self, switched: set[str], staying: dict[str, Path]) -> None:
-        """Move the roots that cannot switch because of another directory into `staying`."""
-        uses = Counter([*switched, *(e for root in self.roots for e in root.locations.values())])
-        for root in sorted(self.roots, key=lambda root: not root.is_partial):
-            locations = root.locations.values()
-            if root.is_partial and (shared := [each for each in locations if uses[each] > 1]):
-                reason = f"-backend-config selects {shared[0]}, which another directory uses, too"
-            elif shared := [each for each in locations if each in staying]:
-                other = os.path.relpath(staying[shared[0]])
-                reason = f"it shares its state with {other}, which stays on the old backend"
-            else:
-                continue
-            self._leave(root.directory, reason)
-            self.roots.remove(root)
-            for location in locations:
-                staying.setdefault(location, root.directory)
-
-    def _origins_of(self, checkout: Checkout, written: object) -> Iterator[str]:
-        """Note the states of a root module on this server, and yield their old locations."""
-        urls = [table.address or written for table in self._declared[checkout.directory]]
+    def _note_states(self, directory: Path, written: object) -> None:
+        """Note the states that a root module has on this server."""
+        urls = [table.address or written for table in self._layout.declared[directory]]
         here = StateUrl.parse(state_url(self._imports.server, "any"))
         for address in filter(None, map(StateUrl.parse, urls or [written])):
             if here and address.server == here.server:
-                self._owners[self._origin(address.state)] = checkout
-                status = self._imports.statuses.get(address.state)
-                self._has_hidden_state |= status is None
-                if status and status.origin:
-                    yield status.origin
+                self._owners[self._imports.origin_of(address.state)] = directory
+                self._has_hidden_state |= address.state not in self._imports.statuses
 
-    def _origin(self, state: str) -> str:
-        """Return the old location of a state, or its name if it was not imported."""
-        status = self._imports.statuses.get(state)
-        return status.origin if status and status.origin else state
+    def _choose_roots(
+        self, old: Sequence[OldRoot], find_binary: workspaces.FindBinary
+    ) -> list[OldRoot]:
+        """Return the root modules that can switch, and list the others."""
+        settle(old, self._owners)
+        users = self._users_of_files(old)
+        inside = [root for root in old if self._layout.is_inside(root.directory)]
+        for root in (root for root in inside if not root.problem):
+            root.is_shared = len(users[root.backend_file]) > 1
+            try:
+                root.examine()
+                # In the default workspace, the value stays, and users cannot edit these modules.
+                if root.checkout.remote and root.has_workspaces:
+                    workspaces.require_no_use_in_downloads(root.checkout, find_binary)
+            except LeftError as exc:
+                root.problem = exc
+        chosen = [root for root in inside if root.claims and not root.problem]
+        while blocked := [root for root in chosen if self._note_shared_file(root, chosen, users)]:
+            chosen = [root for root in chosen if root not in blocked]
+        for root in old:
+            self._imports.copies |= {c.match.origin: c.match.source for c in root.claims}
+            shared = sorted(self._owners.keys() & root.origins)
+            if shared and not root.backend.backend_config:
+                reason = f"it still writes {shared[0]}, though another directory has switched"
+                self._leave(root.directory, LeftError(reason), is_stale=True)
+            elif root.problem:
+                self._leave(root.directory, root.problem)
+        return chosen
+
+    def _users_of_files(self, old: Sequence[OldRoot]) -> Mapping[Path, set[Path]]:
+        """Return the root modules that read each file, also through links and module calls."""
+        users = defaultdict(set)
+        with_states = {root.directory for root in old if root.claims}
+        for directory, checkout in self._layout.checkouts.items():
+            if directory in with_states or checkout.backend():
+                for module in map(checkout.module, checkout.modules):
+                    for name, text in module.sources.items():
+                        # Terraform ignores the backend block of a child module.
+                        if module.path == directory or b"workspace" in text:
+                            path = module.path / name
+                            users[path.resolve() if path.is_symlink() else path].add(directory)
+        return users
+
+    def _note_shared_file(
+        self, root: OldRoot, chosen: Collection[OldRoot], users: Mapping[Path, set[Path]]
+    ) -> bool:
+        """Return whether a root's edits would affect a directory that stays, and note that."""
+        directories = {each.directory for each in chosen}
+        for path in (root.backend_file, *(file.path for file in root.workspace_files)):
+            name = os.path.relpath(path)
+            if not self._layout.is_inside(path):
+                root.problem = LeftError(f"it has a link to {name}", Cause.ELSEWHERE)
+            elif others := sorted(users[path] - directories):
+                other = os.path.relpath(others[0])
+                root.problem = LeftError(f"it shares {name} with {other}, which does not switch")
+        return root.problem is not None
+
+    def _rewrite_roots(self) -> None:
+        replace_workspace_uses(self.roots)
+        for root in self.roots:
+            root.rewrite(find_project_file(root.directory) or self._layout.top / PROJECT_FILE)
+        for file in self.changed:
+            if file.path.name == PROJECT_FILE:
+                require_valid(file)
 
     def _switch_readers(self) -> None:
         for reader in self._find_readers():
-            if not reader.general and not reader.is_unknown:
-                continue  # it reads another backend
+            if not reader.fixed and not reader.problem:
+                continue  # it reads Kilolock
             try:
-                if not self._is_inside(reader.file.path):
-                    raise LeftError("it is outside the directory being switched")  # noqa: TRY301
-                reader.rewrite(self._imports, self._switched)
+                if not self._layout.is_inside(reader.file.path):
+                    reason = "it is outside the directory being switched"
+                    raise LeftError(reason, Cause.ELSEWHERE)  # noqa: TRY301
+                reader.rewrite(self._switched, self._staying)
                 self.readers += 1
             except LeftError as exc:
-                read = {target.location for target in reader.targets(self._imports)}
-                is_stale = self._is_stale(read if reader.general else None)
-                reason, known = str(exc), {s.location for s in reader.actual if not s.unknown}
-                if is_stale and not known & self._switched:
-                    reason += "; kl cannot tell whether it reads a switched state"
-                self._leave(reader.file.path, reason, _BLOCK + reader.name, is_stale=is_stale)
+                is_sure = bool(reader.origins & self._switched)
+                is_stale = is_sure or self._may_be_stale(reader)
+                error = exc if is_sure or not is_stale else LeftError(f"{exc}{_UNSURE}", exc.cause)
+                self._leave(reader.file.path, error, _BLOCK + reader.name, is_stale=is_stale)
 
-    def _is_stale(self, read: set[str] | None = None) -> bool:
-        """Return whether a reader of some old locations may read a switched state. None: of any."""
-        if read is None:
+    def _may_be_stale(self, reader: RemoteStateBlock) -> bool:
+        if reader.possible_origins & self._switched:
+            return True
+        if "expression" in reader.problem or any(e.backend == "local" for e in reader.unplaced):
             return self._has_hidden_state or bool(self._switched)
-        is_known = read and read <= self._imports.names.keys()
-        return bool(self._switched & read) or (self._has_hidden_state and not is_known)
+        origins = reader.possible_origins
+        if origins and origins <= self._imports.names.keys():
+            return False
+        return self._has_hidden_state or self._may_read_file([*reader.read, *reader.unplaced])
+
+    def _may_read_file(self, sources: Collection[SourceState]) -> bool:
+        """Return whether a switched state came from a file that may be a copy of a source.
+
+        The file of `terraform state pull` does not tell its backend. No sources: another backend.
+        """
+        if sources and all(map(self._imports.knows_bucket_of, sources)):
+            return False
+        files = (Path(origin) for origin in self._switched if origin.startswith("/"))
+        return any(not self._is_local_state(path) for path in files)
+
+    def _is_local_state(self, path: Path) -> bool:
+        owner = self._owners.get(str(path))
+        return path.name == STATE_FILE and owner is not None and path.is_relative_to(owner)
 
     def _find_readers(self) -> list[RemoteStateBlock]:
-        checkouts = self._checkouts.values()
+        checkouts = self._layout.checkouts.values()
         called = {each.module(name).path for each in checkouts for name in each.modules[1:]}
-        owners = {owner.directory for owner in self._owners.values()}
+        only_called = called - set(self._owners.values())
+        records: dict[tuple[Path | None, Node], list[Mapping[str, Any]]] = defaultdict(list)
+        for row in self._imports.reads:
+            records[self._owner_of(row), node_of(row["address"])].append(row)
         found: dict[tuple[Path, str], RemoteStateBlock] = {}
         for checkout in checkouts:
-            if checkout.directory in called - owners and not checkout.backend():
+            if checkout.directory in only_called and not checkout.backend():
                 continue
             nodes = [n for n in checkout.nodes("data") if n.type == "terraform_remote_state"]
             variants = self._variants(checkout) if nodes else []
@@ -224,69 +258,76 @@ class Switch:
                 module = checkout.module(node.module)
                 first, *overrides = module.files_of(node.key)
                 file = self._files.configuration(module.path / first.name)
-                reader = found.setdefault((file.path, node.name), RemoteStateBlock(file, node.name))
+                new = RemoteStateBlock(file, node.name, self._imports)
+                reader = found.setdefault((file.path, node.name), new)
                 reader.is_overridden |= bool(overrides)
-                reader.add_use(variants, node)
-        self._list_unevaluated(sorted(called | self._checkouts.keys()), found)
+                reader.add_use(variants, node, records[checkout.directory, node])
+        self._list_unevaluated(sorted(called | self._layout.checkouts.keys()), found)
         return list(found.values())
 
+    def _variants(self, checkout: Checkout) -> list[Checkout]:
+        roots = [root for root in self.roots if root.checkout is checkout and root.needs_tables]
+        settings = [root.settings(claim) for root in roots for claim in root.claims]
+        return self._layout.variants(checkout, settings)
+
     def _list_unevaluated(
-        self, directories: Sequence[Path], found: Collection[tuple[Path, str]]
+        self, directories: Iterable[Path], found: Collection[tuple[Path, str]]
     ) -> None:
         """List the directories, files and blocks that may hide a reader missing from `found`."""
-        is_stale = self._is_stale()
-        for path in sorted(self._unlisted):
-            reason = "it cannot be listed, and may contain terraform_remote_state blocks"
-            self._leave(path, reason, is_stale=is_stale)
+        is_stale = self._has_hidden_state or bool(self._switched)
+        for path in sorted(self._layout.unlisted):
+            error = LeftError("it cannot be listed, and may contain terraform_remote_state blocks")
+            self._leave(path, error, is_stale=is_stale)
         for path in (path for each in directories for path in configuration_files(each)):
             if b"terraform_remote_state" not in path.read_bytes().replace(b"\0", b""):
                 continue
             try:
                 file = self._files.configuration(path)
             except UnreadableError:
-                reason = "it uses terraform_remote_state, but cannot be parsed"
-                self._leave(path, reason, is_stale=is_stale)
+                error = LeftError("it uses terraform_remote_state, but cannot be parsed")
+                self._leave(path, error, is_stale=is_stale)
                 continue
             for name in file.old_readers:
                 if (file.path, name) not in found:
-                    reason = (
+                    error = LeftError(
                         "it is in a check block, or in a file that only Terraform or only OpenTofu"
                         " reads"
                     )
-                    self._leave(path, reason, _BLOCK + name, is_stale=is_stale)
+                    self._leave(path, error, _BLOCK + name, is_stale=is_stale)
 
-    def _variants(self, checkout: Checkout) -> list[Checkout]:
-        """Return a root module with the variables of each of its states."""
-        directory = checkout.directory
-        settings: list[tuple[Sequence[str], Mapping[str, str]]] = [
-            (table.var_files, table.variables) for table in self._declared[directory]
-        ] or [
-            root.settings(workspace)
-            for root in self.roots
-            if root.directory == directory and root.has_workspaces
-            for workspace in root.locations
-        ]
-        flags = (
-            [*(f"-var-file={f}" for f in files), *(f"-var={k}={v}" for k, v in variables.items())]
-            for files, variables in settings
-        )
-        return [Checkout(directory, each, self._shared) for each in flags] or [checkout]
+    def _list_recorded_readers(self) -> None:
+        """List the stale readers that no file here has."""
+        for row in self._imports.reads:
+            owner, module = self._owner_of(row), node_of(row["address"]).module
+            if owner and not _is_missing(self._layout.checkouts[owner], module):
+                continue
+            source = SourceState.recorded(row, owner or Path(os.devnull))
+            origin = self._imports.locate(source) if source else ""
+            where = "a remote module" if owner else "another repository, or an unmatched directory"
+            if origin in self._switched:
+                reason = f"its last apply read {origin}; it is in {where}"
+            elif origin in self._imports.names or row["state"] not in self._imports.statuses:
+                continue
+            elif self._may_read_file([source] if source else []):
+                reason = f"its last apply read the backend {row['backend']}; it is in {where}"
+                reason += _UNSURE
+            else:
+                continue
+            place = f"state {row['state']}: {row['address']}"
+            self.left.append(Left(place, reason, True, Cause.ELSEWHERE, is_reader=True))
 
-    def _is_inside(self, path: Path) -> bool:
-        return path.is_relative_to(self._directory)
+    def _owner_of(self, row: Mapping[str, Any]) -> Path | None:
+        return self._owners.get(self._imports.origin_of(row["state"]))
 
-    def _leave(self, path: Path, reason: str, part: str = "", *, is_stale: bool = False) -> None:
-        if is_stale or self._is_inside(path):
-            self.left.append(Left(os.path.relpath(path) + part, reason, is_stale))
+    def _leave(
+        self, path: Path, error: LeftError, part: str = "", *, is_stale: bool = False
+    ) -> None:
+        if is_stale or self._layout.is_inside(path):
+            place, is_reader = os.path.relpath(path) + part, path not in self._layout.checkouts
+            self.left.append(Left(place, str(error), is_stale, error.cause, is_reader))
 
 
-def _was_read(row: Mapping[str, Any], location: str) -> bool:
-    """Return whether a recorded read names a location. The row has no workspace_key_prefix."""
-    if row["backend"] != "s3":
-        return (row["backend"], row["location"]) == ("local", location)
-    if row["workspace"] in (None, "default"):
-        return location == f"s3://{row['location']}"
-    bucket, _, key = (row["location"] or "").partition("/")
-    return location.startswith(f"s3://{bucket}/") and location.endswith(
-        f"/{row['workspace']}/{key}"
-    )
+def _is_missing(checkout: Checkout, module: str) -> bool:
+    """Return whether a module is, or is below, one whose files the repository does not have."""
+    missing = (each for each in checkout.modules[1:] if not checkout.module(each).sources)
+    return any(f"{module}.".startswith(f"{each}.") for each in missing)

@@ -88,7 +88,8 @@ returns table (
     is_latest      boolean,
     refusal        text,
     only_refreshed boolean,
-    origin         text
+    origin         text,
+    is_empty       boolean
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -123,7 +124,8 @@ begin
             where v.state_id = s.id and v.version_no > (e.detail ->> 'version_no')::bigint
                 and v.source <> 'refresh'
         ),
-        e.detail ->> 'origin'
+        e.detail ->> 'origin',
+        not c.encrypted and c.object_count + c.output_count = 0
     from kl_internal.states as s
     join kl_internal.state_versions as c on c.state_id = s.id and c.version_no = s.version_no
     left join lateral (
@@ -146,6 +148,7 @@ comment on function kl.migration_status(text, text) is
 No row: the state does not exist. refusal: how the state differs from that revision.
 kl.migrate_version then refuses another one, unless only_refreshed is true: only refreshes have
 written since. origin: the location that the state was imported from, regardless of p_origin.
+is_empty: the state has no resources and no outputs.
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.external_state_reads()
@@ -155,7 +158,8 @@ returns table (
     backend   text,
     location  text,
     workspace text,
-    linked    boolean
+    linked    boolean,
+    arguments jsonb
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -165,7 +169,11 @@ begin
     return query
     select
         s.name, r.address, r.attributes ->> 'backend',
-        coalesce((c.config ->> 'bucket') || '/' || (c.config ->> 'key'), c.config ->> 'path'),
+        coalesce(
+            coalesce(c.config ->> 'bucket', c.config ->> 'container_name') || '/'
+                || coalesce(c.config ->> 'key', c.config ->> 'prefix'),
+            c.config ->> 'path'
+        ),
         r.attributes ->> 'workspace',
         exists (
             select
@@ -175,6 +183,14 @@ begin
                 on u.origin = kl_internal.read_location(kl_internal.projected(o.body), t.origin)
             where o.state_id = r.state_id and o.path = kl_internal.address_path(r.address)
                 and o.closed_no is null and not (kl_internal.current_version(u.id)).encrypted
+        ),
+        (
+            select coalesce(jsonb_object_agg(a.name, c.config -> a.name), '{}')
+            from unnest(array[
+                'bucket', 'storage_account_name', 'container_name', 'key', 'prefix', 'path',
+                'workspace_key_prefix', 'workspace_dir'
+            ]) as a (name)
+            where c.config ? a.name
         )
     from kl.resources as r
     join kl.list_states() as s on s.state_id = r.state_id
@@ -207,6 +223,7 @@ comment on function kl.external_state_reads() is
 
 After a migration they return stale values. location: BUCKET/KEY, or a path. linked: an
 unencrypted state was imported from there, so its sensitive outputs are masked in this reader.
+arguments: the part of its config that selects the state, without credentials.
 Raises: KL101, KL102.';
 
 -- The location that a terraform_remote_state of the s3 or local backend reads, as an import records

@@ -1,0 +1,49 @@
+"""Why a root module or a reader stays on its old backend."""
+
+from enum import StrEnum
+from typing import Final
+
+from msgspec import Struct
+
+
+class Cause(StrEnum):
+    """The kinds of reasons. Each has one next step."""
+
+    NOT_IMPORTED = "not imported"
+    NO_KEY = "key unknown"
+    AMBIGUOUS = "state ambiguous"
+    WORKSPACE = "terraform.workspace"
+    UPSTREAM = "upstream not switched"
+    ELSEWHERE = "in another place"
+    UNKNOWN_VALUE = "value unknown"
+    UNSUPPORTED = "not supported"
+
+
+NEXT_STEPS: Final = {
+    Cause.NOT_IMPORTED: "run kl migrate from for each bucket, then switch again",
+    Cause.NO_KEY: "pass the pipeline's key, as in -backend-config 'key={dir}/{env}.tfstate'",
+    Cause.AMBIGUOUS: "switch each directory alone, with -backend-config or -prefix",
+    Cause.WORKSPACE: "resolve the use or the download that is named above, then switch again",
+    Cause.UPSTREAM: "switch the root modules that they read, then switch again",
+    Cause.ELSEWHERE: "run kl migrate switch there, and apply",
+    Cause.UNKNOWN_VALUE: "set their variables as TF_VAR_NAME or in .kl.toml, then switch again",
+    Cause.UNSUPPORTED: "switch by hand; see docs/migration-rules.md",
+}
+
+
+class LeftError(Exception):
+    """A block cannot be rewritten safely. The message says why."""
+
+    def __init__(self, reason: str, cause: Cause = Cause.UNSUPPORTED) -> None:
+        super().__init__(reason)
+        self.cause = cause
+
+
+class Left(Struct):
+    """A block left on the old backend. is_stale: it uses the old copy of a switched state."""
+
+    place: str
+    reason: str
+    is_stale: bool
+    cause: Cause
+    is_reader: bool

@@ -1,0 +1,103 @@
+"""Where each of the old backends keeps a state."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from cli.migration.store import STATE_FILE, workspace_key
+
+# The arguments that select a state, with their defaults.
+ARGUMENTS: Final[Mapping[str, Mapping[str, str | None]]] = {
+    "s3": {"bucket": None, "key": None, "workspace_key_prefix": "env:"},
+    "gcs": {"bucket": None, "prefix": ""},
+    "azurerm": {"storage_account_name": None, "container_name": None, "key": None},
+    "local": {"path": STATE_FILE, "workspace_dir": f"{STATE_FILE}.d"},
+}
+# Those that name the bucket, outermost first, and the one that names the state in it.
+BUCKETS: Final = {
+    "s3": ("bucket",),
+    "gcs": ("bucket",),
+    "azurerm": ("storage_account_name", "container_name"),
+    "local": (),
+}
+KEYS: Final = {"s3": "key", "gcs": "prefix", "azurerm": "key", "local": "path"}
+_MASK: Final = "(sensitive value)"
+
+
+@dataclass(frozen=True)
+class SourceState:
+    """A state of an old backend. A value of None is unknown.
+
+    directory: the root module, in which relative paths begin.
+    """
+
+    backend: str
+    directory: Path
+    values: Mapping[str, str | None]
+
+    @classmethod
+    def of(cls, backend: str, directory: Path, given: Mapping[str, Any]) -> "SourceState":
+        """Convert a backend's arguments and `workspace`. A missing or null one has its default."""
+        values = {
+            name: default if given.get(name) is None else given[name]
+            for name, default in ARGUMENTS[backend].items()
+        }
+        values["workspace"] = given.get("workspace") or "default"
+        known = {name: value if isinstance(value, str) else None for name, value in values.items()}
+        return cls(backend, directory, known)
+
+    @classmethod
+    def recorded(cls, row: Mapping[str, Any], directory: Path) -> "SourceState | None":
+        """Convert a row of kl.external_state_reads, unless it is masked or of another backend."""
+        given = (row.get("arguments") or {}) | {"workspace": row["workspace"]}
+        if row["backend"] not in ARGUMENTS or _MASK in str(given):
+            return None
+        source = cls.of(row["backend"], directory, given)
+        return None if source.unknown else source
+
+    @property
+    def unknown(self) -> list[str]:
+        """Return the names of the unknown arguments."""
+        return [name for name, value in self.values.items() if value is None]
+
+    @property
+    def is_copied(self) -> bool:
+        """Return whether the backend's states are imported from a copy of the bucket."""
+        return self.backend in ("gcs", "azurerm")
+
+    @property
+    def buckets(self) -> list[str]:
+        """Return the known values that name the bucket."""
+        return [value for name in BUCKETS[self.backend] if (value := self.values[name])]
+
+    @property
+    def name(self) -> str:
+        """Return the name of the object in its bucket, or the path of a local file."""
+        values = {name: value or "" for name, value in self.values.items()}
+        key, workspace = values[KEYS[self.backend]], values["workspace"]
+        match self.backend, workspace:
+            case "gcs", _:
+                return f"{key.strip('/')}/{workspace}.tfstate".lstrip("/")
+            case "local", "default":
+                return str((self.directory / key).resolve())
+            case "local", _:
+                workspaces = (self.directory / values["workspace_dir"]).resolve()
+                return str(workspaces / workspace / STATE_FILE)
+            case _, "default":
+                return key
+            case "azurerm", _:
+                return f"{key}env:{workspace}"
+        return workspace_key(values["workspace_key_prefix"], workspace, key)
+
+    @property
+    def location(self) -> str:
+        """Return the URL or path. For s3 and local, an import records the same one."""
+        if self.backend == "local":
+            return self.name
+        buckets = "/".join(self.values[name] or "*" for name in BUCKETS[self.backend])
+        return f"{self.backend}://{buckets}/{self.name}"
+
+    def having(self, **values: str | None) -> "SourceState":
+        """Return a copy with other values."""
+        return SourceState(self.backend, self.directory, {**self.values, **values})

@@ -1,0 +1,143 @@
+"""The files that a pipeline passes to Terraform with -backend-config and -var-file."""
+
+import os
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from pathlib import Path
+from typing import Final
+
+from cli.migration.switch.files import decoded
+from cli.migration.switch.imports import Imports
+from pyengine import hcl
+from pyengine.errors import KilolockError
+
+_VARIABLES: Final = (".tfvars", ".tfvars.json")
+_ENDINGS: Final = (*_VARIABLES, ".tfbackend", ".hcl", ".conf", ".config", ".backend")
+_GENERIC: Final = re.compile(
+    r"(?:^|[._-])(?:(?:tf)?(?:backend|state|var)s?|conf(?:ig)?s?|terraform|hcl|json|s3|gcs|azurerm)"
+    r"(?![^._-])"
+)
+
+
+class ValueFiles:
+    """All such files of a repository. modules: the directories with configuration files."""
+
+    def __init__(self, paths: Iterable[Path], modules: Collection[Path], imports: Imports) -> None:
+        self._modules, self._imports = modules, imports
+        self._paths = sorted(
+            path for path in paths if path.name.endswith(_ENDINGS) and path.name[0] != "."
+        )
+        self._bodies: dict[Path, hcl.Body] = {}
+        self._setting: dict[str, dict[Path, str]] = {}
+
+    def values(self, path: Path) -> dict[str, str]:
+        """Return the strings that a file sets."""
+        return {name: value for name, value in self._read(path).entries if isinstance(value, str)}
+
+    def setting(self, argument: str) -> dict[Path, str]:
+        """Return the files that set an argument, each with its value."""
+        if argument not in self._setting:
+            found = ((path, self.values(path).get(argument)) for path in self._paths)
+            self._setting[argument] = {path: value for path, value in found if value}
+        return self._setting[argument]
+
+    def module_of(self, path: Path) -> Path | None:
+        """Return the nearest directory above a file that has configuration files."""
+        return next((each for each in path.parents if each in self._modules), None)
+
+    def nearest_buckets(self, directory: Path, backend: str, argument: str) -> dict[Path, str]:
+        """Return the backend files that are nearest to a root module, each with its bucket.
+
+        In a variable file, `bucket` may be any bucket. Such a file counts if its name says so, or
+        if it or its counterpart for another environment names an imported bucket.
+        """
+        files = self.setting(argument)
+        sure = [path for path, name in files.items() if self._imports.has_bucket(backend, name)]
+        found = [
+            path
+            for path in files
+            if is_backend_file(path) or any(_are_counterparts(path, other) for other in sure)
+        ]
+        most = max((nearness(path, directory) for path in found), default=0)
+        return {path: files[path] for path in found if nearness(path, directory) == most}
+
+    def environment_in(self, bucket: str, directory: Path) -> str:
+        """Return `prod` for the bucket acme-prod, if prod.tfvars has a counterpart, or else ""."""
+        files = {path: environment_of(path) for path in self._usable(directory)}
+        names = [
+            name
+            for path, name in files.items()
+            if names_in(bucket, [name])
+            and any(files[other] != name and _are_counterparts(path, other) for other in files)
+        ]
+        longest = max(names, key=len, default="")
+        return longest if all(name in longest for name in names) else ""
+
+    def variable_files(
+        self, directory: Path, name: str, declared: Collection[str], backend_file: Path | None
+    ) -> list[Path]:
+        """Return the variable files of an environment or workspace, outermost first.
+
+        declared: the root module's variables. Two files that are equally near count as none.
+        """
+        levels = defaultdict(list)
+        for path in self._usable(directory):
+            is_named = name in (environment_of(path), path.name.partition(".tfvars")[0])
+            is_used = self._sets_any(path, declared) or path.is_relative_to(directory)
+            if is_named and is_used and path != backend_file:
+                levels[nearness(path, directory)].append(path)
+        found = [paths[0] for _, paths in sorted(levels.items()) if len(paths) == 1]
+        if backend_file and self._sets_any(backend_file, declared):
+            found.insert(0, backend_file)
+        return found
+
+    def _usable(self, directory: Path) -> Iterable[Path]:
+        """Yield the variable files, except those of other modules and the automatic ones."""
+        for path in self._paths:
+            is_automatic = path.parent == directory and re.search(
+                r"^terraform\.tfvars|\.auto\.tfvars", path.name
+            )
+            if path.name.endswith(_VARIABLES) and not is_automatic:
+                module = self.module_of(path)
+                if module is None or directory.is_relative_to(module):
+                    yield path
+
+    def _sets_any(self, path: Path, variables: Collection[str]) -> bool:
+        return any(name in variables for name, _ in self._read(path).entries)
+
+    def _read(self, path: Path) -> hcl.Body:
+        if path not in self._bodies:
+            try:
+                self._bodies[path] = hcl.parse(decoded(path.read_bytes()), path.name, recover=True)
+            except (OSError, KilolockError):
+                self._bodies[path] = hcl.Body([])
+        return self._bodies[path]
+
+
+def is_backend_file(path: Path) -> bool:
+    """Return whether a file's name shows that it holds no ordinary variables."""
+    return not path.name.endswith(_VARIABLES) or "backend" in f"{path.parent.name}/{path.name}"
+
+
+def environment_of(path: Path) -> str:
+    """Return `prod` for prod.tfvars, backend-prod.hcl and prod/config/backend.tfvars."""
+    names = (_GENERIC.sub("", part).strip("._-") for part in reversed(path.parts))
+    return next(filter(None, names))
+
+
+def nearness(path: Path, directory: Path) -> int:
+    """Return the depth of the deepest directory that contains both a file and a directory."""
+    return len(Path(os.path.commonpath([path, directory])).parts)
+
+
+def names_in(text: str, names: Iterable[str]) -> list[str]:
+    """Return the names that are words of a text, such as `prod` in acme-prod-states."""
+    return [name for name in names if re.search(rf"(?<![^\W_]){re.escape(name)}(?![^\W_])", text)]
+
+
+def _are_counterparts(one: Path, other: Path) -> bool:
+    """Return whether two paths differ in at most one part."""
+    if len(one.parts) != len(other.parts):
+        return False
+    return sum(a != b for a, b in zip(one.parts, other.parts, strict=True)) <= 1

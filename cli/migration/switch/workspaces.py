@@ -1,0 +1,112 @@
+"""Replace terraform.workspace, which is always "default" with the http backend, by a variable."""
+
+import os
+import re
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+from cli.configuration.checkout import Checkout
+from cli.configuration.graph import Configuration
+from cli.configuration.items import UnreadableError
+from cli.configuration.syntax import NativeFile
+from cli.migration.switch.files import ConfigurationFile, Files
+from cli.migration.switch.left import Cause, LeftError
+from cli.terraform.binary import TerraformBinary
+from pyengine.errors import KilolockError
+from pyengine.module_directory import configuration_files, data_directory
+
+FindBinary = Callable[[Path], TerraformBinary]
+_USE: Final = re.compile(rb"(?<![\w.-])(?:terraform|tofu)\s*\.\s*(?:workspace|env)(?![\w-])")
+_OPEN_INTERPOLATION: Final = re.compile(rb'(?<![$%])[$%]\{[^}"]*\Z')
+_ON_DESTROY: Final = re.compile(rb'\bwhen"?\s*[=:]\s*"?destroy\b')
+_SCRIPTS: Final = ("", ".sh", ".bash", ".mk", ".ps1", ".py", ".rb", ".groovy", ".yml", ".yaml")
+_SELECTS: Final = re.compile(
+    rb"\bworkspace[\"', ]+(?:select|new)\b|\bTF_WORKSPACE\b|-backend-config\b"
+)
+_LARGEST_SCRIPT: Final = 1_000_000  # bytes
+
+
+def files_with_uses(directory: Path, files: Files) -> list[ConfigurationFile]:
+    """Return the files of one module that use terraform.workspace. Raises LeftError."""
+    found = []
+    for path in configuration_files(directory):
+        if _USE.search(path.read_bytes()):
+            try:
+                found.append(files.configuration(path))
+            except UnreadableError:
+                raise LeftError(f"{os.path.relpath(path)} has a syntax error") from None
+    return [file for file in found if _uses(file)]
+
+
+def require_replaceable(file: ConfigurationFile, directory: Path) -> None:
+    """Raise LeftError if a file of a root module has a use where a variable does not work."""
+    for start, _ in _uses(file):
+        if isinstance(file.parsed, NativeFile):
+            block = next(each for each in file.parsed.elements() if each.start <= start < each.end)
+            member = next(each for each in block.members() if each.start <= start < each.end)
+            scope = block if member.name == "connection" else member
+            is_refused = member.is_block and bool(_ON_DESTROY.search(scope.strings()))
+        else:
+            is_plain = _OPEN_INTERPOLATION.search(file.source[:start])
+            is_refused = not is_plain or bool(_ON_DESTROY.search(file.source))
+        if is_refused:
+            reason = "where a variable may not work, as in a destroy-time provisioner"
+            raise LeftError(f"{_describe(file, start, directory)} {reason}", Cause.WORKSPACE)
+
+
+def replace_uses(file: ConfigurationFile, variable: str) -> None:
+    """Add the edits."""
+    file.edits += [(start, end, f"var.{variable}".encode()) for start, end in _uses(file)]
+
+
+def require_no_use_in_modules(configuration: Configuration, files: Files) -> None:
+    """Raise LeftError if a child module uses terraform.workspace."""
+    paths = dict.fromkeys(configuration.module(each).path for each in configuration.modules[1:])
+    paths.pop(configuration.directory, None)  # stands for the modules that are not downloaded
+    for file in (file for path in paths for file in files_with_uses(path, files)):
+        use = _describe(file, _uses(file)[0][0], configuration.directory)
+        raise LeftError(f"{use} in a child module; pass a variable instead", Cause.WORKSPACE)
+
+
+def require_no_use_in_downloads(checkout: Checkout, find_binary: FindBinary) -> None:
+    """Search the remote modules. Missing ones are downloaded to a temporary directory."""
+    directory = checkout.directory
+    with suppress(KilolockError, OSError):  # a nested module is not installed
+        installed = Configuration(directory, data_directory(directory), tofu=True)
+        if checkout.remote <= installed.installed.keys():
+            require_no_use_in_modules(installed, Files())
+            return
+    with TemporaryDirectory() as data:
+        try:
+            find_binary(directory).output(["get"], variables={"TF_DATA_DIR": data})
+            require_no_use_in_modules(Configuration(directory, Path(data), tofu=True), Files())
+        except KilolockError as exc:
+            reason = f"its remote modules may use terraform.workspace, and {exc.message}"
+            raise LeftError(reason, Cause.WORKSPACE) from exc
+
+
+def selecting_scripts(top: Path) -> Iterator[Path]:
+    """Yield the scripts and workflows that select a workspace or a backend's settings."""
+    for directory, below, names in os.walk(top):
+        below[:] = sorted(set(below) - {".git", ".terraform", ".venv", "node_modules"})
+        for path in (Path(directory, name) for name in sorted(names)):
+            with suppress(OSError):
+                is_script = path.suffix in _SCRIPTS and path.is_file()
+                is_small = is_script and path.stat().st_size < _LARGEST_SCRIPT
+                if is_small and _SELECTS.search(path.read_bytes()):
+                    yield path
+
+
+def _uses(file: ConfigurationFile) -> list[tuple[int, int]]:
+    spans = [match.span() for match in _USE.finditer(file.source)]
+    if isinstance(file.parsed, NativeFile):
+        return [span for span in spans if span[0] in file.parsed.starts]
+    return spans
+
+
+def _describe(file: ConfigurationFile, offset: int, directory: Path) -> str:
+    line = file.source.count(b"\n", 0, offset) + 1
+    return f"{os.path.relpath(file.path, directory)}:{line} uses terraform.workspace"
