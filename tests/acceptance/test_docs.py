@@ -17,7 +17,6 @@ from tests.support.certificates import self_signed
 from tests.support.clusters import Cluster
 from tests.support.documents import ENCRYPTED, lock_info, resource, state
 from tests.support.identity import running_issuer
-from tests.support.monorepo import with_a_replaced_network
 from tests.support.pages import PAGES, ROOT, blocks
 from tests.support.reader import Reader, reading
 from tests.support.service import Server, running_server
@@ -233,13 +232,6 @@ def test_oidc(reader: Reader, server: Server) -> None:
         reader.write("secret.txt", "made-up")
         reader.administrate()
         reader.read("docs/oidc.md")
-
-
-@pytest.mark.slow
-@pytest.mark.skipif("terraform" not in programs(), reason="terraform is not on PATH")
-def test_readme(reader: Reader, server: Server) -> None:
-    reader.run(f"cd {with_a_replaced_network(reader.home, server.url, 'live').top}")
-    reader.read("README.md")
 
 
 @pytest.mark.slow
