@@ -8,6 +8,7 @@ from cli.applying.apply import apply_plan, require_saved
 from cli.output import print_notice
 from cli.planning import git
 from cli.planning.entry import Planned, Prompt, plan_request
+from cli.planning.links import settle_moves
 from cli.planning.planner import Planner
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
@@ -51,8 +52,9 @@ def apply_request(
     if planned.objection and not (is_attended and request.changed):
         end_unapplied("failed", planned.objection)
         raise KilolockError("invalid_request", planned.objection)
+    followed = set(planned.moves) - set(planned.links)
     if not last.needs_apply:
-        _settle_moves(root, planned)
+        settle_moves(root.state, followed, planned.version_no)
         return end_unapplied("committed", None), planned
     if root.binary.interrupts:  # Terraform has finished the plan regardless
         end_unapplied("aborted", "the plan was interrupted")
@@ -62,17 +64,5 @@ def apply_request(
     if not approve(planned):
         print_notice("nothing was applied")
         return end_unapplied("aborted", "the plan was not approved"), planned
-    _settle_moves(root, planned)
+    settle_moves(root.state, followed, planned.version_no)
     return apply_plan(root, last.run, last.run.plan, manifest, request.flags), planned
-
-
-def _settle_moves(root: RootModule, planned: Planned) -> None:
-    """Only an apply proves that blocks have moved. A plan may be for an unmerged branch."""
-    if addresses := [move.address for move in set(planned.moves) - set(planned.links)]:
-        with suppress(KilolockError):  # they stay pending, which is safe
-            root.state.call(
-                "settle_moves",
-                addresses=addresses,
-                version_no=planned.version_no,
-                slice=root.state.slice_name,
-            )

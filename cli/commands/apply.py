@@ -1,12 +1,13 @@
 """kl apply, kl abort and kl recover."""
 
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 from uuid import UUID
 
 import click
 
-from cli.applying import recovery, saved_plan
+from cli.applying import guard, recovery, saved_plan
 from cli.applying.apply import apply_saved
 from cli.applying.scope import apply_request
 from cli.client import call
@@ -30,16 +31,13 @@ from cli.configuration.expressions import CONFIGURATION
 from cli.options import TEXT, Command, format_of, shared_options
 from cli.output import kl_command, print_json, print_notice
 from cli.planning.entry import Planned
-from cli.planning.links import OVERRIDE, find_links, has_links, read_moves, warnings
+from cli.planning.links import OVERRIDE
 from cli.planning.planner import Planner
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import NATIVE
-from cli.planning.state_reads import read_plan_file
 from cli.terraform import flags
 from pyengine.errors import KilolockError
-
-_STOPPED: Final = f"an apply without a prompt stops at this warning; to continue, add {OVERRIDE}"
 
 
 @click.command(cls=TerraformCommand)
@@ -103,23 +101,23 @@ def apply(
                 "a saved plan cannot be combined with a scope or another plan", ctx
             )
         return _apply_saved(ctx, plans[0], is_forced=ignore_other_states)
-    request = request_of(ctx, names, scope, will_apply=True) or _guarded_request(ctx)
+    request = request_of(ctx, names, scope, will_apply=True)
     if request is None:
-        return run_plain(ctx, "apply", *["-auto-approve"] * auto_approve)
+        return _apply_whole(ctx, auto_approve=auto_approve, is_forced=ignore_other_states)
     auto_approve = auto_approve or flags.is_on(request.flags, "-auto-approve")
     if flags.is_on(request.flags, "-json") and not auto_approve:
         raise click.UsageError("-json needs -auto-approve or a saved plan", ctx)
     return _apply_scope(ctx, request, auto_approve=auto_approve, is_forced=ignore_other_states)
 
 
-def _guarded_request(ctx: click.Context) -> Request | None:
-    """If a whole apply could affect other states, kl must see its plan first."""
+def _apply_whole(ctx: click.Context, *, auto_approve: bool, is_forced: bool) -> int:
+    run = partial(run_plain, ctx, "apply", *["-auto-approve"] * auto_approve)
     root = _kilolock_module(ctx)
+    if root is None:
+        return run()
     given = [*flags.from_environment("apply"), *flags_of(ctx)]
-    if root is None or flags.is_on(given, "-refresh-only") or not has_links(root.state):
-        return None
-    print_notice("other states use or share objects of this state, so kl checks the plan first")
-    return Request("apply", given, changed=True, allow_removed=True, will_apply=True, full=True)
+    is_unattended = auto_approve or flags.is_on(given, "-auto-approve")
+    return guard.run_whole(root, given, run, may_stop=is_unattended and not is_forced)
 
 
 def _kilolock_module(ctx: click.Context) -> RootModule | None:
@@ -134,7 +132,7 @@ def _apply_scope(
 ) -> int:
     def approve(planned: Planned) -> bool:
         if auto_approve and not is_forced and any(link.stops_apply for link in planned.links):
-            print_notice(_STOPPED)
+            print_notice(guard.STOPPED)
             return False
         return auto_approve or not planned.last.has_changes or _is_approved()
 
@@ -163,27 +161,18 @@ def _apply_saved(ctx: click.Context, name: str, *, is_forced: bool) -> int:
         command = kl_command("apply", "-recursive", name)
         raise click.UsageError(f"to apply a review file, add -recursive: {command}", ctx)
     manifest = saved_plan.read_manifest(Path(name))
-    if manifest is None:
-        if root := _kilolock_module(ctx):
-            _check_saved(ctx, root, name, is_forced=is_forced)
-        return run_plain(ctx, "apply", name)
-    root = root_module_of(ctx)
-    if (reason := Planner(root).fallback) and manifest.lane == NATIVE:
-        raise KilolockError("invalid_request", f"{name} is a scoped plan, but {reason}; plan again")
-    if manifest.state in (None, root.state.name):  # any other plan is refused below
-        _check_saved(ctx, root, name, is_forced=is_forced)
-    return apply_saved(root, name, manifest, flags.collect("apply", flags_of(ctx)))
-
-
-def _check_saved(ctx: click.Context, root: RootModule, name: str, *, is_forced: bool) -> None:
-    """Another state may have imported an object since the plan was saved."""
+    root = root_module_of(ctx) if manifest else _kilolock_module(ctx)
+    run = partial(run_plain, ctx, "apply", name)
+    if root and manifest:
+        if (reason := Planner(root).fallback) and manifest.lane == NATIVE:
+            raise KilolockError(
+                "invalid_request", f"{name} is a scoped plan, but {reason}; plan again"
+            )
+        run = partial(apply_saved, root, name, manifest, flags.collect("apply", flags_of(ctx)))
+    if root is None or (manifest and manifest.state not in (None, root.state.name)):
+        return run()  # which refuses a plan for another state
     given = [*flags.from_environment("apply"), *flags_of(ctx)]
-    plan = read_plan_file(root, root.directory / name, given)
-    links = find_links(root.state, plan, read_moves(root.state))
-    for warning in warnings(links):
-        print_notice(warning)
-    if not is_forced and any(link.stops_apply for link in links):
-        raise KilolockError("changed_meanwhile", _STOPPED)
+    return guard.run_saved(root, root.directory / name, given, run, may_stop=not is_forced)
 
 
 @click.command(cls=Command)

@@ -39,11 +39,10 @@ from cli.planning.planner import Planner
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import CHANGES, PlanFailedError, Round
-from cli.planning.state_reads import run_observed
+from cli.planning.state_reads import read_plan_file, run_observed
 from cli.planning.summary import Section, as_markdown, code, records_of, totals
 from cli.roots import environment
 from cli.terraform import flags
-from cli.terraform.plan_file import read_plan
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.module_directory import configuration_files
 from pyengine.state_url import StateUrl
@@ -291,9 +290,7 @@ def _plan_whole(root: RootModule, args: Sequence[str]) -> int:
         code = run_whole(root, args if saved else [*args, f"-out={path}"])
         if code or not path.is_file():
             return code
-        shown = ["show", *flags.of_show(given, tofu=binary.is_tofu), str(path)]
-        run = partial(binary.output, shown, variables={"TF_CLI_ARGS": None})
-        plan = read_plan(path, run, tofu=binary.is_tofu)
+        plan = read_plan_file(root, path, given)
     if plan.is_errored:
         return EXIT_FAILED
     is_refreshed = plan.has_drift and flags.is_on(given, "-refresh-only")

@@ -207,7 +207,7 @@ def mv(
     )
     _print(ctx, done)
     if done.get("to_version_id") and format_of(ctx) != "json":
-        print_notice("move the blocks, too; until then, kl applies neither state without a prompt")
+        print_notice("move the blocks, too; kl apply will not undo this move without a prompt")
 
 
 state.add_command(pull)

@@ -26,7 +26,7 @@ Prompt = Callable[[str, str, bool], str | None]
 class Planned:
     """A plan that was shown. objection: why it must not be saved or applied as it is.
 
-    moves: the state's pending moves. version_no: the plan knows all moves up to this version.
+    moves: the state's pending moves. version_no: a complete plan knows those up to this version.
     """
 
     strategy: Strategy
@@ -45,9 +45,7 @@ def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
     if terraform_flags.allows_input(request.flags) and not variables.unreadable:
         _prompt_for_missing(root, variables, prompt)
     strategy = (ChangedScope if request.changed else NamedScope.select)(root, variables, request)
-    version_no = 0
-    if isinstance(strategy, ChangedScope) and request.is_complete:
-        version_no = strategy.outline.version_no
+    version_no = strategy.outline.version_no if isinstance(strategy, ChangedScope) else 0
     try:
         last = planner.plan(strategy)
     except PlanFailedError as exc:
@@ -58,7 +56,7 @@ def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
         raise
     last = state_reads.conclude(root, request, last)
     moves = read_moves(root.state)
-    links = find_links(root.state, last.plan, moves)
+    links = find_links(root, last.plan, moves)
     objection, notices = strategy.objection(last), strategy.notices(last)
     planned = Planned(strategy, last, objection, notices, links, moves, version_no)
     planned.notices.extend(state_reads.reader_notices(root, last.plan))

@@ -2,17 +2,21 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
-from typing import Any, Final
+from typing import Final
 
-from cli.output import print_notice, shorten
+from cli.configuration.addresses import node_of
+from cli.output import shorten
 from cli.planning.remote_state import RemoteState
+from cli.planning.root_module import RootModule
 from cli.terraform.plan_file import Plan
 from pyengine.errors import KilolockError
 
 OVERRIDE: Final = "-ignore-other-states"
 _MOST_WARNINGS: Final = 20
+_UNSUPPORTED: Final = ("unsupported_capability", "server_too_old")
 _KEEP: Final = "to keep them, add a removed block with destroy = false"
 
 
@@ -22,11 +26,12 @@ class Relation(Enum):
     MANAGES = "destroys objects that {other} also manages: {objects}; " + _KEEP
     IMPORTS = "destroys objects that {other} imports: {objects}; " + _KEEP
     MAY_IMPORT = "destroys objects that {other} may import, but cannot plan: {objects}"
+    REPLACES = "imports and then replaces objects, which other states may manage: {objects}"
     ARRIVED = "destroys objects that were moved here from {other}: {objects}; move their blocks"
     LEFT = "creates objects again that were moved to {other}: {objects}; move their blocks"
     UNKNOWN = "destroys objects, and the search for other states that manage them failed: {objects}"
     USES = "destroys objects that {other} uses: {objects}"
-    UNSEARCHED = "destroys objects, and some states were not searched for users: {objects}"
+    UNSEARCHED = "destroys objects, and the search for their users is incomplete: {objects}"
 
 
 @dataclass(frozen=True)
@@ -50,6 +55,12 @@ class Link:
 
 def read_moves(state: RemoteState) -> list[Link]:
     """Return the objects that `kl state mv -to-state` has moved, until an apply settles them."""
+    try:
+        rows = state.call("pending_moves", slice=state.slice_name)
+    except KilolockError as exc:
+        if exc.code not in (*_UNSUPPORTED, "state_not_found"):
+            raise
+        return []
     return [
         Link(
             Relation.ARRIVED if row["has_arrived"] else Relation.LEFT,
@@ -57,39 +68,62 @@ def read_moves(state: RemoteState) -> list[Link]:
             row["other_state"],
             row["other_address"],
         )
-        for row in _call(state, "pending_moves", slice=state.slice_name)
+        for row in rows
     ]
 
 
-def has_links(state: RemoteState) -> bool:
-    """Return whether a plan of a state could affect another state, as far as kl can search."""
+def settle_moves(state: RemoteState, moves: Iterable[Link], version_no: int) -> None:
+    """Only an apply proves that blocks have moved. A plan may be for an unmerged branch."""
+    if addresses := [move.address for move in moves]:
+        with suppress(KilolockError):  # they stay pending, which is safe
+            state.call(
+                "settle_moves", addresses=addresses, version_no=version_no, slice=state.slice_name
+            )
+
+
+def find_possible(root: RootModule) -> list[Link]:
+    """Return the links that any plan of a root module could have."""
     try:
-        return bool(read_moves(state) or _call(state, "object_users"))
+        found = read_moves(root.state) + _search(root, None)
+        found += [Link(Relation.REPLACES, node.key) for node in root.configuration.root("import")]
     except KilolockError as exc:
-        if exc.code not in ("forbidden", "unauthenticated", "server_unavailable"):
-            return True
-        print_notice(f"cannot check whether other states use or manage its objects: {exc.message}")
-        return False
-
-
-def find_links(state: RemoteState, plan: Plan, moves: Iterable[Link]) -> list[Link]:
-    """Return the moves that a plan would undo, and the other states of what it destroys."""
-    destroyed = [change for change in plan.managed if change.destroys]
-    undone = {(Relation.LEFT, c.address) for c in plan.managed if c.actions == ("create",)}
-    undone |= {(Relation.ARRIVED, c.stored_address) for c in destroyed if c.actions == ("delete",)}
-    found = [move for move in moves if (move.relation, move.address) in undone]
-    if destroyed:
-        found += _search(state, [change.stored_address for change in destroyed])
+        return [_failed_search(exc)]
     return found
 
 
-def _search(state: RemoteState, addresses: list[str]) -> list[Link]:
+def find_links(root: RootModule, plan: Plan, moves: Iterable[Link]) -> list[Link]:
+    """Return the moves that a plan would undo, and the other states of what it destroys."""
+    deleted = {c.stored_address for c in plan.managed if c.actions == ("delete",) and not c.deposed}
+    added = {c.node for c in plan.managed if c.actions == ("create",) or c.is_import}
+    found, stored = [], []
+    for move in moves:
+        if move.relation is Relation.ARRIVED:
+            is_undone = move.address in deleted
+        else:  # the block may have been renamed, or have other keys by now
+            is_undone = not added.isdisjoint(root.statements.later([node_of(move.address)]))
+        if is_undone:
+            found.append(move)
+    for change in (change for change in plan.managed if "delete" in change.actions):
+        if change.is_import:
+            found.append(Link(Relation.REPLACES, change.address))
+        elif change.deposed:
+            found.append(Link(Relation.UNSEARCHED, f"{change.address} is deposed"))
+        else:
+            stored.append(change.stored_address)
+    return found + (_search(root, stored) if stored else [])
+
+
+def _search(root: RootModule, addresses: list[str] | None) -> list[Link]:
+    """addresses: None for all objects."""
+    state = root.state
     try:
-        users = state.call("object_users", addresses=addresses)
+        # The other slices of a state belong to other root modules.
+        users = state.call("object_users", addresses=addresses, same_state=bool(state.slice_name))
         unsearched = state.call("unsearched_states")
     except KilolockError as exc:
-        is_lasting = _is_unsupported(exc) or exc.code == "forbidden"
-        return [Link(Relation.UNSEARCHED if is_lasting else Relation.UNKNOWN, exc.message)]
+        if exc.code == "state_not_found":
+            return []
+        return [_failed_search(exc)]
     found = [
         Link(
             Relation[row["relation"].upper()],
@@ -99,6 +133,7 @@ def _search(state: RemoteState, addresses: list[str]) -> list[Link]:
             row["attribute"],
         )
         for row in users
+        if row["state_name"] != state.name or node_of(row["address"]) not in root.configuration
     ]
     for row in unsearched:
         cause = f"{row['state_name']} ({row['reason']})" if row["state_name"] else row["reason"]
@@ -106,18 +141,10 @@ def _search(state: RemoteState, addresses: list[str]) -> list[Link]:
     return found
 
 
-def _call(state: RemoteState, function: str, **arguments: str) -> Any:  # noqa: ANN401 - any JSON
-    try:
-        return state.call(function, **arguments)
-    except KilolockError as exc:
-        if exc.code != "state_not_found" and not _is_unsupported(exc):
-            raise
-    return []
-
-
-def _is_unsupported(exc: KilolockError) -> bool:
-    """Return whether the state is encrypted, or the server is older than the function."""
-    return exc.code in ("unsupported_capability", "server_too_old")
+def _failed_search(exc: KilolockError) -> Link:
+    """If no search can succeed with this server and token, stopping the apply would not help."""
+    is_lasting = exc.code in (*_UNSUPPORTED, "forbidden", "unauthenticated")
+    return Link(Relation.UNSEARCHED if is_lasting else Relation.UNKNOWN, exc.message)
 
 
 def describe(links: Iterable[Link], roots: Mapping[str, str] | None = None) -> list[str]:

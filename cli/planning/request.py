@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from typing import Final
 
 from cli.configuration.addresses import Target
-from cli.terraform.flags import values
 
 PARTIAL: Final = ("-target", "-target-file", "-exclude", "-exclude-file", "-refresh-only")
 FULL_BY_CHOICE: Final = "-changed is not given"  # the reason for a plan with `Request.full`
@@ -32,8 +31,3 @@ class Request:
     will_apply: bool = False
     full: bool = False
     is_recursive: bool = False
-
-    @property
-    def is_complete(self) -> bool:
-        """Return whether the plan has every change that the configuration asks for."""
-        return self.changed and not values(self.flags, *PARTIAL, "-destroy")

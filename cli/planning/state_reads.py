@@ -71,7 +71,7 @@ def conclude(root: RootModule, request: Request, last: Round) -> FinalRound:
         with _never_failing():
             reads = _reads_of(root, request, last)
         scope = last.cut.writes if last.cut else last.plan.evaluated
-        installed = inventory.take(root, None if request.is_complete else scope)
+        installed = inventory.take(root, None if request.changed else scope)
     if not last.has_changes:
         record(root, reads)
         inventory.record(root, installed)
@@ -82,16 +82,16 @@ def _reads_of(root: RootModule, request: Request, last: Round) -> Reads | None:
     nodes = remote_states(root.configuration)
     if last.cut:
         evaluated = last.cut.keep
-    elif request.is_complete or not nodes:
+    elif request.changed or not nodes:
         evaluated = set(nodes)
     else:  # the plan also has stored data sources that -target has left alone
         targets = [n for n in last.plan.evaluated if n in root.configuration and n.is_object]
         evaluated = root.configuration.closure(targets, guesses=False)
     known = evaluated - {change.node for change in last.plan.changes}  # not read during apply
-    blocks = [node for node in nodes if request.is_complete or node in evaluated]
-    if not (blocks or request.is_complete or (nodes and last.cut)):
+    blocks = [node for node in nodes if request.changed or node in evaluated]
+    if not (blocks or request.changed or (nodes and last.cut)):
         return None  # only a cut proves that the scope reads none of them
-    return _describe(root, blocks, last.plan.state, known, complete=request.is_complete)
+    return _describe(root, blocks, last.plan.state, known, complete=request.changed)
 
 
 @contextmanager
@@ -188,7 +188,7 @@ def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[
                     record(root, _describe(root, nodes, plan.state, known, complete=complete))
                 if takes_inventory and not plan.has_changes:
                     inventory.record(root, inventory.take(root))
-                links = find_links(root.state, plan, read_moves(root.state))
+                links = find_links(root, plan, read_moves(root.state))
                 for notice in reader_notices(root, plan) + warnings(links):
                     print_notice(notice)
     return code

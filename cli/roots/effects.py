@@ -1,9 +1,10 @@
 """What one root's plan does to objects, as far as other roots are concerned."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, Self
 
-from cli.configuration.graph import ALL
+from cli.configuration.addresses import node_of
 from cli.planning.links import Link
 from cli.terraform.plan_file import Plan, PlannedChange
 
@@ -12,18 +13,26 @@ _IDENTIFYING: Final = ("id", "arn", "self_link", "name")
 
 @dataclass(frozen=True)
 class Identity:
-    """An object in a plan. values: its identifying attributes, which may be secret."""
+    """An object. values: its identifying attributes, which may be secret."""
 
     address: str
     type: str
     values: dict[str, object] = field(repr=False)
 
     @classmethod
-    def of(cls, change: PlannedChange) -> Self:
-        """Return the object as it is before a change."""
-        before = change.before or {}
-        values = {name: before[name] for name in _IDENTIFYING if before.get(name)}
-        return cls(change.stored_address, change.node.type, values)
+    def of(cls, address: str, attributes: Mapping[str, object] | None) -> Self:
+        """Return the identity in an object's attributes, which the server may have masked."""
+        values = {
+            name: value
+            for name, value in (attributes or {}).items()
+            if name in _IDENTIFYING and value and value != "(sensitive value)"
+        }
+        return cls(address, node_of(address).type, values)
+
+    def is_in(self, value: object) -> bool:
+        """Return whether a planned value contains an identifier. A name is none."""
+        text = repr(value).lower()
+        return any(str(v).lower() in text for name, v in self.values.items() if name != "name")
 
     def is_same(self, other: "Identity") -> bool:
         """Return whether two roots mean one object. Their provider versions may differ."""
@@ -34,27 +43,26 @@ class Identity:
 
 @dataclass(frozen=True)
 class Effects:
-    """links: to other states. rewritten: by address, the attributes that lose their value."""
+    """links: to other states. rewritten: by address, each changed attribute's new value."""
 
     links: list[Link]
     destroyed: list[Identity]
     imported: list[Identity]
-    rewritten: dict[str, set[str]]
+    rewritten: dict[str, dict[str, object]] = field(repr=False)
 
     @classmethod
     def of(cls, plan: Plan, links: list[Link]) -> Self:
         """Return the effects of a plan."""
-        current = [change for change in plan.managed if not change.deposed]
+        changes = plan.managed
         return cls(
             links,
-            [Identity.of(change) for change in current if change.destroys],
-            [Identity.of(change) for change in current if change.is_import],
-            {change.stored_address: _rewritten(change) for change in current},
+            [Identity.of(c.stored_address, c.before) for c in changes if "delete" in c.actions],
+            [Identity.of(c.address, c.before) for c in changes if c.is_import],
+            {c.stored_address: _rewritten(c) for c in changes if not c.deposed},
         )
 
 
-def _rewritten(change: PlannedChange) -> set[str]:
-    if change.actions == ("delete",):
-        return {ALL}
-    before, after = change.before or {}, change.after or change.before or {}
-    return {name for name in before if before[name] != after.get(name)}
+def _rewritten(change: PlannedChange) -> dict[str, object]:
+    before = change.before or {}
+    after = {} if change.actions == ("delete",) else change.after or before
+    return {name: after.get(name) for name in before if before[name] != after.get(name)}

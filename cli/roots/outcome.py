@@ -96,9 +96,10 @@ class RootOutcome:
             self.status = Status.INCOMPLETE
 
 
-def name_unfinished(
-    roots: Iterable[DiscoveredRoot], outcomes: Mapping[DiscoveredRoot, RootOutcome]
-) -> str:
+Outcomes = Mapping[DiscoveredRoot, RootOutcome]
+
+
+def name_unfinished(roots: Iterable[DiscoveredRoot], outcomes: Outcomes) -> str:
     """Return a phrase such as "network failed, dns was not run", or "" for no roots."""
     phrases = {
         Status.FAILED: "failed",

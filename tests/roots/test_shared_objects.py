@@ -98,6 +98,39 @@ def test_a_plan_names_the_users_that_the_run_leaves_behind(repository):
     assert line in done.err.splitlines()
 
 
+def test_a_user_counts_until_the_identifier_is_gone_from_its_attribute(repository):
+    identifier = start(repository)
+    repository.root("b", KEEP + user(f'{{ db = "{identifier}", size = 1 }}'))
+    repository.apply()
+    repository.root("a", KEEP)
+    repository.edit("b/main.tf", "size = 1", "size = 2")
+    assert "of terraform_data.user)" in repository.plan().err
+    repository.edit("b/main.tf", identifier, "other")
+    assert "of terraform_data.user)" not in repository.plan().err
+
+
+def test_an_earlier_import_with_a_short_id_still_counts(repository):
+    repository.root("a", KEEP + importing(42))
+    repository.root("b", KEEP + importing(42))
+    repository.settle()
+    repository.root("a", KEEP)
+    assert "imports: terraform_data.db" in repository.apply(MERGE, 1).table["a"][1]
+
+
+def test_the_other_slices_of_a_state_are_searched(repository, backend):
+    identifier = start(repository)
+    state = f"{repository.prefix}/a"
+    backend.server.call("create_slice", state=state, slice="db", writes=["terraform_data.db"])
+    own = user("terraform_data.keep.id", "own")
+    repository.root("a", KEEP + own + user(f'"{identifier}"'), repository.address("a?slice=rest"))
+    repository.root("c", DB, repository.address("a?slice=db"))
+    repository.apply()
+    repository.root("c", "", repository.address("a?slice=db"))
+    repository.edit("a/main.tf", '"keep" {}', '"keep" { triggers_replace = 1 }')
+    assert "of terraform_data.user)" in repository.plan("-only c").err
+    assert "of terraform_data.own)" not in inside(repository, "a", "plan").err
+
+
 @pytest.mark.parametrize("importer", ["first", "second", "unrelated"])
 def test_an_object_that_another_root_imports_is_not_destroyed(repository, importer):
     a, b = {"first": ("READ(b)\n", ""), "second": ("", "READ(a)\n"), "unrelated": ("", "")}[
@@ -115,7 +148,7 @@ def test_an_object_that_another_root_imports_is_not_destroyed(repository, import
     assert ids(repository, "a")["db"] == identifier
 
     repository.root("a", KEEP + a + FORGET)
-    assert "warning" not in repository.apply(MERGE).err
+    assert "destroys" not in repository.apply(MERGE).err
     assert "db" not in ids(repository, "a")
     assert ids(repository, "b")["db"] == identifier
 
@@ -130,14 +163,18 @@ def test_roots_that_import_other_objects_than_they_destroy_are_applied(repositor
     assert ids(repository, "a").keys() == ids(repository, "b").keys() == {"keep", "new"}
 
 
-def test_an_import_that_cannot_be_planned_ahead_stops_the_destruction(repository):
+def test_an_import_is_previewed_and_stops_the_destruction_if_that_fails(repository):
     identifier = start(repository, b="READ(a)\n")
     repository.root("a", KEEP + f'output "id" {{ value = "{identifier}" }}')
     repository.root("b", KEEP + "READ(a)\n" + importing("${O.a.id}"))
+    assert "imports: terraform_data.db" in repository.apply(MERGE, 1).table["a"][1]
+    assert "imports of b are not planned" in repository.plan("-only a").err
+
+    repository.write("b/broken.tf", user("var.undeclared"))
     done = repository.apply(MERGE, 1)
     assert done.results == {"a": "stopped", "b": "not run"}
     assert "may import" in done.table["a"][1]
-    assert repository.apply(f"{MERGE} -ignore-other-states").results["a"] == "applied"
+    assert repository.apply(f"{MERGE} -ignore-other-states", 1).results["a"] == "applied"
 
 
 def test_no_apply_without_a_prompt_destroys_what_another_state_manages(repository):
@@ -217,3 +254,63 @@ def test_only_a_plan_that_destroys_searches_and_a_failed_search_stops_the_apply(
         done = repository.apply(f"-only a -lock=false {MERGE}", 1)
         assert done.results == {"a": "stopped"}
         assert "the search for other states that manage them failed" in done.table["a"][1]
+
+
+def test_a_moved_object_is_not_added_again_in_another_form(repository):
+    identifier = start(repository)
+    move(repository, "a", "b")
+    renamed = "moved {\nfrom = terraform_data.db\nto = terraform_data.new\n}\n" + user(1, "new")
+    for text in (user(1, "db", "count"), renamed, importing(identifier)):
+        repository.root("a", KEEP + text)
+        assert "were moved to" in repository.apply("-only a", 1).table["a"][1]
+
+
+def test_an_imported_object_is_not_replaced_without_a_prompt(repository):
+    identifier = start(repository)
+    repository.root("b", KEEP + importing(identifier).replace("{}", "{ triggers_replace = 1 }"))
+    assert "imports and then replaces" in repository.apply("", 1).table["b"][1]
+    assert "imports and then replaces" in inside(repository, "b", "apply -auto-approve", 1).err
+    assert "db" not in ids(repository, "b")
+
+
+def test_a_deposed_object_that_another_root_imports_is_not_destroyed(repository):
+    identifier = start(repository, b="READ(a)\n")
+    failing = 'provisioner "local-exec" { command = "exit 1" }\ntriggers_replace = 1'
+    first = "lifecycle { create_before_destroy = true }"
+    repository.root("a", KEEP + DB.replace("{}", f"{{\n{failing}\n{first}\n}}"))
+    repository.apply("", 1)
+    repository.root("a", KEEP + DB)
+    repository.root("b", KEEP + "READ(a)\n" + importing(identifier))
+    assert "imports: terraform_data.db" in repository.apply("", 1).table["a"][1]
+
+
+def test_a_checked_plain_apply_is_still_terraform_s_own(repository, backend):
+    condition = 'condition = fileexists("ok") && terraform_data.db.id != ""'
+    check = f'check "c" {{\nassert {{\n{condition}\nerror_message = "m"\n}}\n}}\n'
+    repository.write("a/ok", "")
+    repository.root("b", KEEP + user(f'"{start(repository, check)}"'))
+    repository.apply()
+    (repository.top / "a/ok").unlink()
+    done = inside(repository, "a", "apply -auto-approve")
+    assert "plans it first" in done.err
+    assert "Apply complete!" in done.out
+    query = "select failing from kl.check_results where state_name = %(name)s || '/a'"
+    assert backend.rows(query) == [(True,)]
+
+    # A pipe can be read only once, so the apply gets it.
+    repository.root("a", KEEP + DB + 'variable "v" { default = 0 }\noutput "v" { value = var.v }')
+    client = repository.client()
+    piped = 'echo v=7 | "$@" -var-file=/dev/stdin'
+    program = ("sh", "-c", piped, "sh", client.program[0], f"-chdir={repository.top}/a")
+    assert "v = 7" in replace(client, program=program)("apply", "-auto-approve")
+
+
+@pytest.mark.parametrize("commands", [["apply -auto-approve"], ["plan -out p", "apply p"]])
+def test_a_plain_apply_settles_a_move(repository, commands):
+    start(repository)
+    move(repository, "a", "b")
+    for text in (KEEP + DB + user(1), KEEP):
+        repository.root("b", text)
+        for command in commands:
+            inside(repository, "b", command)
+    assert "db" not in ids(repository, "b")

@@ -2,61 +2,85 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from functools import cache
 
-from cli.configuration.addresses import node_of
-from cli.configuration.graph import ALL
+from cli.client import call_server
+from cli.configuration.addresses import Node, node_of
 from cli.configuration.statements import Statements
 from cli.output import shorten
 from cli.planning.links import Link, Relation, warnings
-from cli.roots.effects import Effects
+from cli.roots.effects import Effects, Identity
 from cli.roots.finding.repository import Repository
-from cli.roots.outcome import RootOutcome, Status
+from cli.roots.outcome import Outcomes, RootOutcome, Status
 from cli.roots.root import DiscoveredRoot
-
-_Outcomes = Mapping[DiscoveredRoot, RootOutcome]
+from pyengine.errors import KilolockError
 
 
 def find_importers(
-    root: DiscoveredRoot, effects: Effects, repository: Repository
+    root: DiscoveredRoot, effects: Effects, roots: Iterable[DiscoveredRoot]
 ) -> list[DiscoveredRoot]:
     """Return the other roots that have an `import` block for a type that a root destroys."""
     types = {each.type for each in effects.destroyed}
-    others = [other for other in repository.heads if other is not root] if types else []
-    return [other for other in others if types & _imported_types(other)]
+    return [
+        other
+        for other in (roots if types else ())
+        if other is not root and any(target.type in types for target in _import_targets(other))
+    ]
 
 
 @cache
-def _imported_types(root: DiscoveredRoot) -> set[str]:
+def _import_targets(root: DiscoveredRoot) -> set[Node]:
     statements = Statements(root.checkout).ends if root.checkout else {}
     targets = (ends.get("to") for block, ends in statements.items() if block.kind == "import")
-    return {target.type for target in targets if target and target.is_object}
+    return {target for target in targets if target and target.is_object}
 
 
 def with_imports(
-    root: DiscoveredRoot, effects: Effects, repository: Repository, outcomes: _Outcomes
+    root: DiscoveredRoot, effects: Effects, repository: Repository, outcomes: Outcomes
 ) -> list[Link]:
     """Return a root's links, and one for each destroyed object that another root imports."""
     found = list(effects.links)
     managed = {(link.address, link.state) for link in found if link.relation is Relation.MANAGES}
-    for other in find_importers(root, effects, repository):
-        state, outcome = repository.heads[other].name, outcomes[other]
+    for other in find_importers(root, effects, repository.discovered):
+        if other not in repository.heads:
+            found.append(Link(Relation.UNSEARCHED, f"the imports of {other.name} are not planned"))
+            continue
+        state, types = repository.heads[other].name, {n.type for n in _import_targets(other)}
+        imported = _find_imported(other, outcomes[other], repository)
         for own in (each for each in effects.destroyed if (each.address, state) not in managed):
-            if outcome.effects:
-                same = filter(own.is_same, outcome.effects.imported)
+            if imported is not None:
+                same = filter(own.is_same, imported)
                 found += [Link(Relation.IMPORTS, own.address, state, each.address) for each in same]
-            elif outcome.status is not Status.SKIPPED and own.type in _imported_types(other):
+            elif own.type in types:
                 found.append(Link(Relation.MAY_IMPORT, own.address, state))
     return found
 
 
+def _find_imported(
+    root: DiscoveredRoot, outcome: RootOutcome, repository: Repository
+) -> list[Identity] | None:
+    """Return the objects of a root's `import` blocks, planned or stored, or None if unknown."""
+    if outcome.effects is None and outcome.status is not Status.SKIPPED:
+        return None
+    found = list(outcome.effects.imported) if outcome.effects else []
+    # After an earlier run has imported an object, only its ID may show that. SQL ignores short IDs.
+    try:
+        settings = repository.servers.settings(root)
+        rows = call_server(settings, "resources_at", state=repository.heads[root].name)
+    except KilolockError as exc:
+        return found if exc.code in ("state_not_found", "unsupported_capability") else None
+    stored = (row for row in rows if node_of(row["address"]) in _import_targets(root))
+    return found + [Identity.of(row["address"], row["attributes"]) for row in stored]
+
+
 def root_names(repository: Repository) -> dict[str, str]:
-    """Return the name of the root of each state."""
-    return {head.name: root.name for root, head in repository.heads.items()}
+    """Return the root of each state that is not split into slices."""
+    heads = repository.heads.items()
+    return {head.name: root.name for root, head in heads if root.address and not root.address.slice}
 
 
-def add_warnings(repository: Repository, outcomes: _Outcomes) -> list[str]:
+def add_warnings(repository: Repository, outcomes: Outcomes) -> list[str]:
     """Add to each root's notices when all plans are known. Return the lines for the log."""
     names, by_state = root_names(repository), defaultdict(list)
     for root, head in repository.heads.items():
@@ -68,7 +92,7 @@ def add_warnings(repository: Repository, outcomes: _Outcomes) -> list[str]:
         links = [
             link
             for link in with_imports(root, outcome.effects, repository, outcomes)
-            if not any(_ends_use(link, *other) for other in by_state[link.state])
+            if not any(_ends_use(link, outcome.effects, *other) for other in by_state[link.state])
         ]
         found = warnings(links, names)
         if root in suggestions:
@@ -79,8 +103,8 @@ def add_warnings(repository: Repository, outcomes: _Outcomes) -> list[str]:
     return lines
 
 
-def _ends_use(link: Link, root: DiscoveredRoot, outcome: RootOutcome) -> bool:
-    """Return whether a root's plan destroys a user, or changes the attribute that refers."""
+def _ends_use(link: Link, effects: Effects, root: DiscoveredRoot, outcome: RootOutcome) -> bool:
+    """Return whether a root's plan destroys a user, or takes the identifier out of it."""
     if link.relation is not Relation.USES or not (outcome.effects and outcome.plan):
         return False
     user, checkout = node_of(link.other_address), root.checkout
@@ -88,10 +112,12 @@ def _ends_use(link: Link, root: DiscoveredRoot, outcome: RootOutcome) -> bool:
         is_read_again = any(change.address == link.other_address for change in outcome.changes)
         return is_read_again or bool(checkout and not user.module and user not in checkout)
     name = re.split(r"[.\[]", link.attribute or "")[0]
-    return not outcome.effects.rewritten.get(link.other_address, set()).isdisjoint([name, ALL])
+    rewritten = outcome.effects.rewritten.get(link.other_address, {})
+    used = (each for each in effects.destroyed if each.address == link.address)
+    return name in rewritten and not any(each.is_in(rewritten[name]) for each in used)
 
 
-def _suggest_moves(outcomes: _Outcomes) -> Iterator[tuple[DiscoveredRoot, str]]:
+def _suggest_moves(outcomes: Outcomes) -> Iterator[tuple[DiscoveredRoot, str]]:
     """Yield a suggestion where one root destroys a block that another root creates."""
 
     def blocks(outcome: RootOutcome, action: str) -> set[str]:

@@ -1,5 +1,7 @@
 """Plan one root module and apply that plan, unless a guard stops it."""
 
+from dataclasses import replace
+
 from cli.applying.scope import apply_request
 from cli.configuration.checkout import Checkout
 from cli.output import print_notice, shorten
@@ -13,7 +15,7 @@ from cli.roots.outcome import RootOutcome, Status
 from cli.roots.reviewing import guards
 from cli.roots.reviewing.shared_objects import find_importers, root_names, with_imports
 from cli.roots.running.jobs import Confirm
-from cli.roots.running.work import RootTask
+from cli.roots.running.work import RootTask, outcome_of
 
 
 def apply_root(task: RootTask, confirm: Confirm, module: RootModule) -> RootOutcome:
@@ -24,7 +26,7 @@ def apply_root(task: RootTask, confirm: Confirm, module: RootModule) -> RootOutc
     def approve(planned: Planned) -> bool:
         nonlocal refusal
         task.check_reads(module, planned.last)
-        refusal = _find_refusal(task, planned)
+        refusal = _find_refusal(task, module, planned)
         if refusal:
             print_notice(refusal.detail)
         elif planned.last.has_changes and is_attended and not confirm():
@@ -49,7 +51,7 @@ def apply_root(task: RootTask, confirm: Confirm, module: RootModule) -> RootOutc
     return outcome
 
 
-def _find_refusal(task: RootTask, planned: Planned) -> RootOutcome | None:
+def _find_refusal(task: RootTask, module: RootModule, planned: Planned) -> RootOutcome | None:
     """Run the guards. For an attended apply they only warn, because the user can overrule them."""
     options, repository, last = task.options, task.repository, planned.last
     lost = None if options.accept_deletions else guards.find_wrong_account(last.plan)
@@ -58,10 +60,11 @@ def _find_refusal(task: RootTask, planned: Planned) -> RootOutcome | None:
     if options.confirm is None and options.ignore_other_states:
         return None
     effects = Effects.of(last.plan, planned.links)
-    importers = find_importers(task.root, effects, repository)
+    importers = find_importers(task.root, effects, repository.heads)
     if awaits := [other.name for other in importers if other not in task.first_outcomes]:
         detail = f"{shorten(awaits)} may import what this plan destroys, so it runs again later"
-        return RootOutcome(Status.NOT_RUN, detail, awaits=awaits)
+        outcome = outcome_of(module, last, "full", planned.links)  # they are previewed on it
+        return replace(outcome, detail=detail, awaits=awaits)
     links = with_imports(task.root, effects, repository, task.first_outcomes)
     if options.confirm is None:
         reason = find_refusal(links, root_names(repository))

@@ -10,7 +10,7 @@ from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
-from cli.roots.outcome import RootOutcome, Status, name_unfinished
+from cli.roots.outcome import Outcomes, RootOutcome, Status, name_unfinished
 from cli.roots.reviewing.failures import Pending
 from cli.roots.reviewing.guards import find_difference
 from cli.roots.reviewing.lookups import find_changing, mark_lookups
@@ -93,10 +93,12 @@ class Decisions:
     def _plan_ahead(self, root: DiscoveredRoot) -> RootOutcome | Work:
         """Plan a root before its turn, only to learn what it imports."""
         self._planned_ahead.add(root)
-        task = self._task(root, {})
+        outcomes = self._first_outcomes | self.outcomes
+        task = self._task(root, self._preview_sources(root, outcomes))
         if task.reason is None:
             return RootOutcome(Status.SKIPPED)
-        task = replace(task, request=replace(task.request, command="plan", will_apply=False))
+        request = replace(task.request, command="plan", will_apply=False)
+        task = replace(task, request=request, outcomes=outcomes)
 
         def plan(module: RootModule) -> RootOutcome:
             print_notice("planning ahead to find its imports; this plan is not applied")
@@ -105,7 +107,7 @@ class Decisions:
         return lambda _: task.run(plan)
 
     def _decide_plan(self, root: DiscoveredRoot) -> RootOutcome | Work:
-        task = self._task(root, self._preview_sources(root))
+        task = self._task(root, self._preview_sources(root, self.outcomes))
         uncertain = {
             writer
             for read, writer in self.order.sources(root)
@@ -152,29 +154,34 @@ class Decisions:
                 return f"its data sources may see the changes of {shorten(names)}"
         return self.survey.reasons[root]
 
-    def _preview_sources(self, root: DiscoveredRoot) -> dict[str, PreviewSource]:
+    def _preview_sources(
+        self, root: DiscoveredRoot, outcomes: Outcomes
+    ) -> dict[str, PreviewSource]:
         """Return by URL the states whose planned outputs a root reads, or may read."""
         possible = list(self.order.recorded.get(root, ()))
         if self.order.is_unknown(root):
-            possible += [StateRead(Node(""), other.url) for other in self.outcomes if other.address]
+            possible += [StateRead(Node(""), other.url) for other in outcomes if other.address]
         found = {}
         for reads, is_certain in ((possible, False), (self.order.reads[root], True)):
             for read in reads:
                 writers = [
                     writer
                     for writer in self.repository.writers(read.address)
-                    if writer in self.outcomes and self._comes_first(writer, root)
+                    if writer in outcomes and self._comes_first(writer, root)
                 ]
-                if read.address and any(self._will_change(w, read.outputs) for w in writers):
+                if read.address and any(
+                    self._will_change(w, outcomes[w], read.outputs) for w in writers
+                ):
                     found[read.url] = PreviewSource(read.address, writers, is_certain)
         return found
 
     def _comes_first(self, writer: DiscoveredRoot, root: DiscoveredRoot) -> bool:
         return writer not in self.order.cycles[root] or writer in self.order.follows[root]
 
-    def _will_change(self, writer: DiscoveredRoot, used: set[str] | None) -> bool:
+    def _will_change(
+        self, writer: DiscoveredRoot, outcome: RootOutcome, used: set[str] | None
+    ) -> bool:
         """Return whether a root's plan creates its state, or changes one of the used outputs."""
-        outcome = self.outcomes[writer]
         if outcome.changes and not self.repository.heads[writer].version_no:
             return True
         return any(used is None or name in used for name in outcome.outputs)
@@ -189,7 +196,7 @@ class Decisions:
                 is_seen = ended.index(writer) < ended.index(root)
             if not is_seen and (
                 outcome.is_uncertain(read.outputs)
-                or self._will_change(writer, read.outputs)
+                or self._will_change(writer, outcome, read.outputs)
                 or (outcome.changes_objects and self.outcomes[root].has_lookups)
             ):
                 found.append(writer)

@@ -99,7 +99,7 @@ class RootPlan:
         print_notice(f"a preview on the planned outputs of {names}; the apply plans it again")
         secrets = list(self._secrets())
         print_output(without_secrets(last.output, secrets))
-        links = find_links(module.state, last.plan, read_moves(module.state))
+        links = find_links(module, last.plan, read_moves(module.state))
         outcome = outcome_of(module, last, "preview", links)
         outcome.detail += f" (preview after {names})"
         outcome.masked_addresses = mask_keys((each.address for each in outcome.changes), secrets)
