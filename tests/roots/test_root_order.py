@@ -58,7 +58,7 @@ def test_roots_that_read_each_other(repository):
     repository.apply()
     assert repository.kl("plan -recursive -detailed-exitcode").table == {}
     rows = repository.listed()
-    assert (rows["app"]["after"], rows["east"]["cycle"]) == (["east", "west"], ["west"])
+    assert (rows["app"]["after"], rows["east"]["cycle"]) == (["east"], ["west"])
 
     repository.edit("west/main.tf", "value = 1", "value = 2")
     assert repository.plan().results == {"west": "changes"}

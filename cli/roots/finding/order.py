@@ -22,9 +22,9 @@ class Order:
     """Sorts the repository's roots. A root whose `after` is invalid gets an error.
 
     reads: from each root's files, and from Terraform during this run. recorded: the server's
-    records of reads that the files do not show. follows: the roots that must end first. cycles: for
-    each root, all roots of its cycle of reads, or only itself. late: the roots whose order is
-    unknown, and those that follow them.
+    records of reads that the files do not show. edges: the roots that it reads or names in `after`.
+    follows: the roots that must end first. cycles: for each root, all roots of its cycle of reads,
+    or only itself. late: the roots whose order is unknown, and those that follow them.
     """
 
     def __init__(self, repository: Repository) -> None:
@@ -58,7 +58,7 @@ class Order:
     def _sort(self) -> None:
         roots = self._repository.roots
         edges = {root: [w for _, w in self.sources(root)] + self._after[root] for root in roots}
-        self.cycles = _find_cycles(edges)
+        self.edges, self.cycles = edges, _find_cycles(edges)
         self.follows: dict[DiscoveredRoot, list[DiscoveredRoot]] = {}
         for root in roots:
             # The outcome of a root in a cycle is final only when the whole cycle has ended.

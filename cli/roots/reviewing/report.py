@@ -165,7 +165,7 @@ def describe(repository: Repository, order: Order, survey: Survey) -> list[dict[
             "directory": root.directory.relative_to(repository.top).as_posix(),
             "state": address and address.state,
             "slice": (address and address.slice) or None,
-            "after": [other.name for other in follows],
+            "after": [other.name for other in follows if other in order.edges[root]],
             "level": level,
             "order_known": not root.has_unknown_reads,
             "cycle": [other.name for other in order.cycles[root] if other is not root],
