@@ -20,6 +20,17 @@ SUBNET = f"/subscriptions/{UUID}/resourceGroups/Net/providers/Microsoft.Network/
 VAULT_KEY = "https://acme.vault.azure.net/keys/disk/0123456789abcdef"
 NETWORK = "projects/acme-prod/global/networks/main"
 REDIS = "projects/acme-prod/locations/europe-west1/instances/main"
+JOB = "projects/acme-prod/locations/europe-west1/jobs/nightly"
+CLUSTER = "projects/acme-prod/locations/europe-west1/clusters/main"
+TASKS = "projects/acme-prod/locations/europe-west1/queues/main"
+DATASET = "projects/acme-prod/datasets/sales"
+BACKEND = "projects/acme-prod/global/backendServices/web"
+SITE = f"/subscriptions/{UUID}/resourceGroups/web/providers/Microsoft.Web/sites/shop"
+FUNCTION = "arn:aws:lambda:eu-west-1:111111111111:function:api"
+INVOKE = f"arn:aws:apigateway:eu-west-1:lambda:path/2015-03-31/functions/{FUNCTION}/invocations"
+BALANCER = "arn:aws:elasticloadbalancing:eu-west-1:111111111111:loadbalancer/app/web/50dc6c49"
+ACCOUNT = "eu-west-1:111111111111"
+INSTANCE, LIFECYCLE = "i-0a1b2c3d4e5f60718", "policy-0a1b2c3d4e5f60718"
 
 
 def make(kind, name="a", mode="managed", members=None, /, **attributes):
@@ -83,7 +94,17 @@ STRINGS = [
     ),
     (make("google_compute_network", id=NETWORK), f"//compute.googleapis.com/{NETWORK}", True),
     (make("google_compute_network", id=NETWORK), NETWORK.replace("prod", "test"), False),
-    (make("google_redis_instance", id=REDIS, name=REDIS), REDIS, True),
+    (make("google_cloud_tasks_queue", id=TASKS, name=TASKS), TASKS, True),
+    (make("google_redis_instance", id=REDIS, name=REDIS), REDIS, False),
+    (make("google_cloud_scheduler_job", id=JOB), JOB, False),
+    (make("azuread_group", id=f"/groups/{UUID}", object_id=UUID), UUID, True),
+    (make("azurerm_key_vault_access_policy", id=f"{SITE}/id/{UUID}", object_id=UUID), UUID, False),
+    (make("aws_secretsmanager_secret", id=SECRET, arn=SECRET), f"{SECRET}:password::", True),
+    (make("aws_secretsmanager_secret", id=SECRET, arn=SECRET), f"{SECRET}2:password::", False),
+    (make("aws_lambda_function", id="api", arn=FUNCTION), f"{FUNCTION}:3", True),
+    (make("aws_lambda_function", id="api", arn=FUNCTION), f"{FUNCTION}-2:3", False),
+    (make("aws_lambda_function", id="api", arn=FUNCTION), INVOKE, True),
+    (make("aws_lambda_function", id="api", arn=FUNCTION), INVOKE.replace("api/", "api2/"), False),
     (make("terraform_data", id=UUID), json.dumps({"uses": UUID}), True),
     (make("restapi_object", id=UUID, data=json.dumps({"id": UUID})), UUID, True),
     (make("grafana_folder", id=UUID, uid=UUID), UUID, False),
@@ -107,7 +128,42 @@ TWINS = [
     (make("terraform_data", id=UUID), True),
     (make("thing", id="00000000-0000-0000-0000-000000000000"), False),
     (make("random_password", id="none"), False),
+    (make("aws_default_vpc", id=VPC, force_destroy=True), True),
+    (make("azapi_resource", id=SITE), True),
+    (make("azuread_group", id=f"/groups/{UUID}", object_id=UUID), True),
+    (make("aws_eks_node_group", id="c:a", arn=f"arn:aws:eks:{ACCOUNT}:nodegroup/c/a/{UUID}"), True),
+    (make("aws_eks_addon", id="c:a", arn=f"arn:aws:eks:{ACCOUNT}:addon/c/a/{UUID}"), True),
+    (make("aws_dlm_lifecycle_policy", id=LIFECYCLE), True),
+    (make("aws_lambda_function", id="api", arn=FUNCTION, invoke_arn=INVOKE), True),
 ]
+# The object is not the owner of the identifier in its attribute id.
+NO_OWNERS = [
+    ("aws_default_vpc", {"id": VPC, "force_destroy": False}),
+    ("aws_default_subnet", {"id": "subnet-0a1b2c3d"}),
+    ("aws_default_security_group", {"id": GROUP}),
+    ("aws_lambda_invocation", {"id": f"{FUNCTION}_$LATEST_0a1b"}),
+    ("aws_service_discovery_instance", {"id": INSTANCE, "instance_id": INSTANCE}),
+    ("aws_servicequotas_service_quota", {"id": f"arn:aws:servicequotas:{ACCOUNT}:vpc/L-F678F1CE"}),
+    ("azapi_resource_action", {"id": f"{SITE}/restart"}),
+    ("azuread_directory_role", {"id": UUID, "object_id": UUID}),
+    ("azuread_service_principal", {"id": UUID, "use_existing": True}),
+    ("azurerm_function_app_active_slot", {"id": SITE}),
+    ("azurerm_web_app_active_slot", {"id": SITE}),
+    ("google_bigquery_dataset_access", {"id": DATASET}),
+    ("google_compute_backend_bucket_signed_url_key", {"id": BACKEND}),
+    ("google_compute_backend_service_signed_url_key", {"id": BACKEND}),
+    ("google_project_service_identity", {"id": "projects/acme-prod/services/run.googleapis.com"}),
+]
+BACKWARD = {
+    "aws_appautoscaling_policy": "alarm_arns",
+    "azurerm_cdn_frontdoor_firewall_policy": "frontend_endpoint_ids",
+    "azurerm_ip_group": "firewall_ids firewall_policy_ids",
+    "azurerm_lb_backend_address_pool": "load_balancing_rules outbound_rules",
+    "azurerm_lb_probe": "load_balancer_rules",
+    "azurerm_network_ddos_protection_plan": "virtual_network_ids",
+    "azurerm_web_application_firewall_policy": "http_listener_ids path_based_rule_ids",
+    "google_network_connectivity_internal_range": "users",
+}
 
 
 @pytest.fixture
@@ -173,10 +229,68 @@ def test_an_attachment_uses_its_owner(database, root):
     assert users(root, "more") == []
 
 
-def test_a_path_that_two_google_services_share_has_no_users(database, root):
-    owners = (make(f"google_{kind}_instance", id=REDIS) for kind in ("redis", "filestore"))
-    put(database, "s", state(1, *owners, make("thing", instance=REDIS)))
+def test_some_types_own_nothing(database, root):
+    objects = [make(kind, **attributes) for kind, attributes in NO_OWNERS]
+    user = make("thing", uses=[attributes["id"] for _, attributes in NO_OWNERS])
+    put(database, "owner", state(1, *objects))
+    put(database, "twin", state(1, *objects, user))
+    assert users(root) == []
+
+
+def test_a_part_with_the_id_of_its_parent_hides_no_link(database, root):
+    dataset = make("google_bigquery_dataset", id=DATASET)
+    put(database, "owner", state(1, dataset, make("google_bigquery_dataset_access", id=DATASET)))
+    put(database, "twin", state(1, dataset, make("thing", dataset=DATASET)))
+    address = "google_bigquery_dataset.a"
+    assert users(root) == [
+        (address, "manages", "twin", address, None),
+        (address, "uses", "twin", "thing.a", "dataset"),
+    ]
+
+
+def test_a_list_of_users_is_no_reference(database, root):
+    lists = [
+        make(kind, **dict.fromkeys(names.split(), (UUID,))) for kind, names in BACKWARD.items()
+    ]
+    put(database, "s", state(1, make("terraform_data", id=UUID), *lists))
     assert references(root) == []
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "attribute", "identifier"),
+    [
+        ("aws_lb", "aws_alb", "id", BALANCER),
+        ("aws_s3_object", "aws_s3_bucket_object", "arn", "arn:aws:s3:::logs/key"),
+        ("azurerm_app_service", "azurerm_linux_web_app", "id", SITE),
+        ("azapi_resource", "azurerm_windows_web_app", "id", SITE),
+    ],
+)
+def test_one_object_under_two_type_names(database, root, first, second, attribute, identifier):
+    for kind in (first, second):
+        put(database, kind, state(1, make(kind, key="key", **{attribute: identifier})))
+    put(database, "user", state(1, make("thing", uses=identifier)))
+    for kind, other in ((first, second), (second, first)):
+        assert users(root, kind) == [
+            (f"{kind}.a", "manages", other, f"{other}.a", None),
+            (f"{kind}.a", "uses", "user", "thing.a", "uses"),
+        ]
+
+
+@pytest.mark.parametrize(
+    ("kind", "other", "path"),
+    [
+        ("google_cloud_run_v2_job", "google_cloud_scheduler_job", JOB),
+        ("google_container_cluster", "google_alloydb_cluster", CLUSTER),
+    ],
+)
+def test_a_path_that_google_services_share_links_equal_types(database, root, kind, other, path):
+    put(database, "owner", state(1, make(kind, id=path), make(other, id=path)))
+    readers = make(kind, "a", "data", id=path), make("thing", uses=path)
+    put(database, "twin", state(1, make(kind, id=path), *readers))
+    assert users(root) == [
+        (f"{kind}.a", "manages", "twin", f"{kind}.a", None),
+        (f"{kind}.a", "uses", "twin", f"data.{kind}.a", "id"),
+    ]
 
 
 def test_references_within_a_state_have_paths_and_one_direction(database, root):

@@ -75,7 +75,7 @@ begin
             and m.value::text collate "C" ~ '/|arn:|-[0-9a-f]{4}|[A-Z0-9]{13}'
     )
     select distinct w.identifier, b.path, case
-        when p_mode = 'managed' and b.path in ('id', 'arn', 'self_link') and w.is_whole
+        when p_mode = 'managed' and b.path in ('id', 'arn', 'self_link', 'object_id') and w.is_whole
         then kl_internal.identifier_role(p_type, p_attributes, b.path, w.identifier)
         else 'mention'
     end
@@ -103,7 +103,10 @@ as $$
     cross join lateral (
         values
             (case when t.word ilike '/subscriptions/%' then lower(t.word) else t.word end, true),
-            (substring(t.word from '^(arn:[\w-]+:s3:::[^/]+)/'), false)  -- the bucket of a key
+            (substring(t.word from '^(arn:[\w-]+:s3:::[^/]+)/'), false),  -- the bucket of a key
+            (substring(t.word from '(?x) (?: ^ | /functions/ )  # without a version or a JSON key
+                (arn:[\w-]+:(?: lambda | secretsmanager ):[\w-]+:\d+:(?: function | secret ):[^:]+)
+                (?: : | /invocations$ )'), false)
     ) as n (identifier, is_all)
     where octet_length(n.identifier) <= 2500 and n.identifier ~ '(?x) ^(?:
         arn:[\w-]+:(?: [\w-]+:[\w-]*:(?!0{12})\d{12} | s3:: | route53:: ):.+
@@ -119,7 +122,7 @@ as $$
     )$';
 $$;
 
--- The role of the identifier in the attribute id, arn or self_link of a managed object.
+-- The role of the identifier in the attribute id, arn, self_link or object_id of a managed object.
 create or replace function kl_internal.identifier_role(
     p_type       text,
     p_attributes jsonb,
@@ -138,8 +141,23 @@ declare
         'id', 'arn', 'self_link', 'url', 'allocation_id', 'object_id', 'resource_manager_id',
         'versionless_id', 'result', nullif(substring(p_type from '[^_]*$'), 'resource') || '_id'
     ];
+    -- These types carry the ID of their parent, or of an object that outlives them.
+    v_owns_nothing constant text := '(?x) ^(?:
+        aws_(?: default_.* | lambda_invocation | service_discovery_instance
+            | servicequotas_service_quota )
+        | azapi_(?: resource_action | update_resource )
+        | azuread_directory_role | azurerm_.*_active_slot
+        | google_(?: bigquery_dataset_access | .*_signed_url_key | project_service_identity )
+    )$';
 begin
-    if p_type !~ (case  -- other types only borrow such a string, or use it as a name
+    if p_type ~ v_owns_nothing and not p_attributes @> '{"force_destroy": true}'
+        or p_type = 'azuread_service_principal' and p_attributes @> '{"use_existing": true}'
+    then
+        return 'mention';
+    elsif p_name = 'object_id' then  -- since azuread 3, an ID has the form /groups/OBJECT_ID
+        return case when v_value = substring(p_attributes ->> 'id' from '^/\w+/(.*)')
+            then 'own' else 'mention' end;
+    elsif p_type !~ (case  -- other types only borrow such a string, or use it as a name
         when p_identifier ~ '^arn:[^:]+:s3:::' then '^aws(?:cc)?_s3_'
         when p_identifier ~ '^arn:' then '^aws'
         when p_identifier ~ '^projects/' then '^google_'
@@ -147,12 +165,14 @@ begin
         else ''
     end) then
         return 'mention';
-    elsif p_type ~ '^(?:aws|azurerm|google)_.*_policy$' and not p_attributes ? 'name' then
+    elsif p_type ~ '^(?:aws(?!_dlm)|azurerm|google)_.*_policy$' and not p_attributes ? 'name' then
         return case when p_name = 'id' and p_identifier ~ '[:/]' then 'policy' else 'mention' end;
     elsif p_name = 'arn' and (p_type = 'aws_cloudwatch_event_target' or not exists (
         select
         from unnest('{id,name,identifier,key}'::text[]) as n (name)
-        where strpos(v_value, nullif(p_attributes ->> n.name, '')) > 0
+        where strpos(  -- EKS writes the ID cluster:name as cluster/name
+            replace(v_value, ':', '/'), replace(nullif(p_attributes ->> n.name, ''), ':', '/')
+        ) > 0
     )) then
         return 'mention';  -- the ARN of another object
     end if;
@@ -178,14 +198,24 @@ as $$
         when p_type in ('aws_vpc', 'aws_default_vpc') then '{default_network_acl_id,
             default_route_table_id, default_security_group_id, main_route_table_id}'
         when p_type in ('aws_lb_target_group', 'aws_alb_target_group') then '{load_balancer_arns}'
+        when p_type = 'aws_appautoscaling_policy' then '{alarm_arns}'
         when p_type = 'aws_eip' then '{association_id}'
         when p_type = 'aws_network_interface' then '{attachment}'
         when p_type = 'aws_ec2_transit_gateway' then '{association_default_route_table_id,
             propagation_default_route_table_id}'
+        when p_type = 'azurerm_cdn_frontdoor_firewall_policy' then '{frontend_endpoint_ids}'
+        when p_type = 'azurerm_ip_group' then '{firewall_ids, firewall_policy_ids}'
+        when p_type = 'azurerm_lb_backend_address_pool' then '{backend_ip_configurations,
+            inbound_nat_rules, load_balancing_rules, outbound_rules}'
+        when p_type = 'azurerm_lb_probe' then '{load_balancer_rules}'
+        when p_type = 'azurerm_network_ddos_protection_plan' then '{virtual_network_ids}'
         when p_type = 'azurerm_network_interface' then '{virtual_machine_id}'
         when p_type = 'azurerm_route_table' then '{subnets}'
         when p_type = 'azurerm_virtual_network' then '{subnet}'
+        when p_type = 'azurerm_web_application_firewall_policy' then '{http_listener_ids,
+            path_based_rule_ids}'
         when p_type ~ '^google_compute_(?:address|disk|region_disk)$' then '{users}'
+        when p_type = 'google_network_connectivity_internal_range' then '{users}'
         else '{}'
     end::text[];
 $$;

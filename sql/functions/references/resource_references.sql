@@ -29,7 +29,7 @@ where l.relation = 'manages';
 comment on view kl.duplicate_resources is
 'The objects that several states manage, with the same type and identifier.
 
-Each pair has two rows, one for each direction.';
+Each pair has two rows, one for each direction. Synonyms such as aws_alb and aws_lb are one type.';
 
 -- The links through some identifiers; null: through all. It reads only a view of kl, which includes
 -- the environments in other databases.
@@ -46,29 +46,40 @@ as $$
 begin
     return query
     with found as materialized (
-        select i.*
+        select i.*, case  -- one name for the types that manage the same objects
+            when i.type = 'azapi_resource' then null  -- any kind
+            when i.type = 'aws_s3_bucket_object' then 'aws_s3_object'
+            when starts_with(i.type, 'azurerm_')
+            then regexp_replace(replace(i.type, 'web_app', 'app_service'), 'linux_|windows_', '')
+            else replace(replace(i.type, 'aws_alb', 'aws_lb'), 'aws_default_', 'aws_')
+        end as kind
         from kl.resource_identifiers as i
         where p_identifiers is null or i.identifier = any (p_identifiers)
     ),
-    -- If several types claim an identifier, the longer ones are attachments. But Google services
-    -- share paths, such as .../instances/NAME, so those are ambiguous.
-    owner_types as (
-        select f.identifier, (array_agg(f.type order by length(f.type), f.type))[1] as type
+    -- If several kinds claim an identifier, the longer ones are attachments. But Google services
+    -- share paths, so there each kind is an owner, and a mention could mean any of them.
+    owner_kinds as (
+        select f.identifier, (array_agg(f.kind order by length(f.kind), f.kind))[1] as kind,
+            starts_with(f.identifier, 'projects/') and min(f.kind) <> max(f.kind)
+            or f.identifier ~ '^projects/[^/]+/(?:locations/[^/]+/)?(?:instances|jobs)/[^/]+$'
+            as is_ambiguous
         from found as f
         where f.role = 'own'
         group by f.identifier
-        having min(f.type) = max(f.type) or not starts_with(f.identifier, 'projects/')
     ),
     owners as (
-        select distinct f.identifier, f.state_id, f.address, f.type, f.role
+        select distinct f.identifier, f.state_id, f.address, f.type, f.role, k.is_ambiguous,
+            coalesce(f.kind, k.kind, f.type) as kind
         from found as f
-        left join owner_types as t on t.identifier = f.identifier
-        where f.role = 'policy' or f.role = 'own' and f.type = t.type
+        left join owner_kinds as k on k.identifier = f.identifier
+        where f.role = 'policy'
+            or f.role = 'own' and (f.kind is null or f.kind = k.kind or k.is_ambiguous)
     )
     select
         'uses', f.state_id, f.address, f.attribute, o.state_id, o.address, o.type, min(o.identifier)
     from found as f
     join owners as o on o.identifier = f.identifier and o.role = 'own'
+        and (not o.is_ambiguous or f.mode = 'data' and f.type = o.type)
     -- The ID of an attachment only repeats one of its arguments.
     where (f.attribute <> 'id' or f.mode = 'data') and not exists (
         select
@@ -80,7 +91,7 @@ begin
     union all
     select 'manages', f.state_id, f.address, null, o.state_id, o.address, o.type, min(o.identifier)
     from owners as f
-    join owners as o on o.identifier = f.identifier and o.type = f.type and o.state_id <> f.state_id
+    join owners as o on o.identifier = f.identifier and o.kind = f.kind and o.state_id <> f.state_id
     group by f.state_id, f.address, o.state_id, o.address, o.type;
 end;
 $$;
