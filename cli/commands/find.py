@@ -8,7 +8,8 @@ import click
 
 from cli.client import call
 from cli.options import TEXT, Command, format_of, shared_options
-from cli.output import print_json, print_table
+from cli.output import print_json, print_notice, print_table
+from pyengine.errors import KilolockError
 
 _DATA: Final = re.compile(r"""(?:module\.[^.[]+(?:\[(?:\d+|"(?:[^"\\]|\\.)*")])?\.)*data\.""")
 
@@ -27,7 +28,7 @@ def find(ctx: click.Context, text: str, *, partial: bool) -> None:
     Masked values are not searched. Exits with status 1 if nothing matches.
 
     Examples:
-      kl find i-0abc123def4567890    # the state that manages this instance, and its users
+      kl find i-0abc123def4567890    # this instance's state and users
       kl find aws_vpc                # addresses that contain aws_vpc
     """
     if not text.strip():
@@ -56,10 +57,16 @@ def find(ctx: click.Context, text: str, *, partial: bool) -> None:
 
 
 def _add_users(ctx: click.Context, found: list[dict[str, Any]]) -> None:
-    """Add the field `users` to rows that are sorted by state."""
+    """Add the field `users` to rows that are sorted by state, unless the search fails."""
     for state, rows in groupby(found, lambda row: row["state"]):
-        users = {row["address"]: row.setdefault("users", []) for row in rows}
-        for link in call(ctx, "object_users", state=state, addresses=list(users), same_state=True):
+        objects = {row["address"]: row for row in rows}
+        try:
+            links = call(ctx, "object_users", state=state, addresses=list(objects), same_state=True)
+        except (KilolockError, click.ClickException) as exc:
+            print_notice(f"warning: could not list the users of objects in {state}: {exc.message}")
+            continue
+        users = {address: row.setdefault("users", []) for address, row in objects.items()}
+        for link in links:
             if link["relation"] == "uses":
                 users[link["used_address"]].append(
                     {

@@ -6,6 +6,7 @@ import uuid
 import pytest
 
 from tests.support.documents import instance, remote_state, resource, state
+from tests.support.gateway import running_gateway
 
 
 @pytest.fixture
@@ -28,6 +29,20 @@ def test_find_lists_the_users(at, name, shared):
     ]
     (found,) = at("find", shared, "-json").json
     assert [user["state"] for user in found["users"]] == [name, f"{name}-user"]
+
+
+@pytest.mark.parametrize("place", ["http"], indirect=True)
+def test_find_works_if_the_search_for_users_fails(at, name, shared, service, monkeypatch):
+    with running_gateway(service.url) as gateway:
+        monkeypatch.setenv("KL_STATE_URL", gateway.url)
+        monkeypatch.setenv("TF_HTTP_RETRY_MAX", "0")
+        gateway.refused = "/v1/call/object_users"
+        done = at("find", shared, "-json")
+    assert done.exit_code == 0
+    assert f"kl: warning: could not list the users of objects in {name}: " in done.err
+    (found,) = json.loads(done.out)
+    assert found["state"] == name
+    assert "users" not in found
 
 
 @pytest.mark.usefixtures("shared")
