@@ -59,7 +59,7 @@ def test_the_table_in_the_readme_lists_every_page() -> None:
     assert unlisted == ["docs/README.md", "docs/upgrade-format-1.md"]
 
 
-@pytest.mark.parametrize("name", ["README.md", "docs/tutorial.md", "docs/ci.md"])
+@pytest.mark.parametrize("name", ["README.md", "docs/tutorial.md", "docs/migrate.md", "docs/ci.md"])
 def test_a_newcomer_needs_no_internal_terms(name: str) -> None:
     text = PAGES[name].read_text(encoding="utf-8").partition("\n## Documentation\n")[0]
     assert not re.findall(r"(?i)\b(?:lane|receipt|slice)s?\b", text)
