@@ -106,10 +106,20 @@ def owner_conn(shared_database: Database) -> Iterator[Connection]:
 
 
 @pytest.fixture(scope="session")
-def service(newest_cluster: Cluster) -> Iterator[Server]:
-    """A real server on a migrated database; each test has state names of its own."""
+def shared_service(newest_cluster: Cluster) -> Iterator[Server]:
+    """The process behind `service`."""
     with newest_cluster.clone() as database, running_server(database) as server:
         yield server
+
+
+@pytest.fixture(scope="module")
+def service(shared_service: Server) -> Iterator[Server]:
+    """A real server on a migrated database; each test has state names of its own."""
+    yield shared_service
+    # Plans search all states, and chance decides which files a process runs next.
+    shared_service.superuser.execute(
+        "update kl_internal.states set deleted_at = now() where deleted_at is null"
+    )
 
 
 @pytest.fixture(scope="session")

@@ -12,7 +12,7 @@ from tests.support.documents import Json
 from tests.support.service import Server
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def cli_database(service: Server) -> Database:
     """The database that all tests of `kl` share. Each has state names of its own."""
     return service.database
