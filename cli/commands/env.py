@@ -47,7 +47,9 @@ def root_option(function: F) -> F:
         elif _NAME in ctx.meta:
             environment.change(environment.leaving())
             environment.change(_open(ctx, flags_of(ctx)))
-        elif not os.environ.get(environment.ADDED):
+        elif os.environ.get(environment.ADDED):
+            environment.require_intact()
+        else:
             _print_choices()
         return function(*args, **kwargs)
 

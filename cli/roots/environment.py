@@ -11,7 +11,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from cli.configuration.variables import Variables
 from cli.terraform.backend import ADDRESSES
+from cli.terraform.flags import from_environment
+from pyengine.errors import KilolockError
 
 if TYPE_CHECKING:
     from cli.roots.root import DiscoveredRoot
@@ -28,9 +31,21 @@ _COMMANDS: Final = ("init", "plan", "apply", "destroy", "refresh", "import", "co
 
 def entering(root: "DiscoveredRoot", scratch: Path) -> Changes:
     """Return the changes that select a root, in an environment that selects none."""
-    flags = _lasting_flags(root, scratch)
+    _refuse_inherited_variables(root)
+    # The first file is empty. It exists only for this directory, so Terraform fails in any other
+    # one instead of applying that configuration to this state.
+    flags = [f"-var-file={_keep(root, b'{}', '.tfvars.json')}"]
+    for flag in root.flags:
+        file = Path(flag.removeprefix("-var-file="))
+        if file.is_relative_to(scratch):
+            flags.append(f"-var-file={_keep(root, file.read_bytes(), '.tfvars.json')}")
+        else:
+            flags.append(flag)
     added = {f"TF_CLI_ARGS_{command}": shlex.join(flags) for command in _COMMANDS}
-    added["TF_CLI_ARGS_init"] = shlex.join([*flags, *root.backend_flags])
+    # Before 1.15, `init` ignores variable files, so it needs a file of its own.
+    addresses = json.dumps({} if root.sharing else root.overrides).encode()
+    backend = f"-backend-config={_keep(root, addresses, '.tfbackend.json')}"
+    added["TF_CLI_ARGS_init"] = shlex.join([*flags, backend])
     changes: Changes = dict.fromkeys((*OF_ONE_ROOT, "TF_WORKSPACE"))
     changes |= {name: f"{added[name]} {os.environ.get(name, '')}".strip() for name in added}
     return changes | root.environment | {ADDED: json.dumps(added)}
@@ -61,23 +76,36 @@ def invalidate_shells(root: "DiscoveredRoot") -> None:
         file.unlink(missing_ok=True)
 
 
-def _lasting_flags(root: "DiscoveredRoot", scratch: Path) -> list[str]:
-    """Return a root's flags, with their temporary files copied into the data directory.
+def require_intact() -> None:
+    """Raise if the shell has a root's address, but not its variables or its directory."""
+    for name, added in json.loads(os.environ[ADDED]).items():
+        if added not in os.environ.get(name, ""):
+            problem = f"{name} has lost the variables that kl env set"
+        elif not Path(shlex.split(added)[0].removeprefix("-var-file=")).exists():
+            problem = "kl env was run for another directory or backend"
+        else:
+            continue
+        raise KilolockError("invalid_configuration", f"{problem}; run kl env again")
 
-    The first file is empty. It exists only for this directory, so Terraform fails in any other one
-    instead of applying that configuration to this state.
-    """
 
-    def keep(content: bytes) -> str:
-        facts = repr((root.directory, root.url, root.environment, content))
-        digest = hashlib.sha256(facts.encode()).hexdigest()[:16]
-        path = f"{root.data}/{_FILES}{digest}.tfvars.json"
-        if not (root.directory / path).exists():
-            (root.directory / path).write_bytes(content)
-        return f"-var-file={path}"
+def _refuse_inherited_variables(root: "DiscoveredRoot") -> None:
+    """They would override the root's own, and may be left from another environment."""
+    own, automatic = Variables(root.directory, root.flags), Variables(root.directory, [])
+    declared = {name for name, texts in own.texts.items() if texts != automatic.texts.get(name)}
+    for command in _COMMANDS:
+        inherited = Variables(root.directory, [*root.flags, *from_environment(command)])
+        if names := [name for name in declared if inherited.texts[name][-1] != own.texts[name][-1]]:
+            raise KilolockError(
+                "invalid_configuration",
+                f"TF_CLI_ARGS or TF_CLI_ARGS_{command} would override the variable {min(names)} of"
+                " this root module; remove it there",
+            )
 
-    flags = [keep(b"{}")]
-    for flag in root.flags:
-        file = Path(flag.removeprefix("-var-file="))
-        flags.append(keep(file.read_bytes()) if file.is_relative_to(scratch) else flag)
-    return flags
+
+def _keep(root: "DiscoveredRoot", content: bytes, suffix: str) -> str:
+    """Write a file into the data directory, and return its relative path."""
+    facts = repr((root.directory, root.url, root.environment, content))
+    path = f"{root.data}/{_FILES}{hashlib.sha256(facts.encode()).hexdigest()[:16]}{suffix}"
+    if not (root.directory / path).exists():
+        (root.directory / path).write_bytes(content)
+    return path

@@ -168,14 +168,23 @@ def test_env_sets_the_address_and_the_variables_together(repository, keys):
         tf plan -detailed-exitcode >&2; echo terraform_data.a.input | tf console
         eval "$(kl env prod)"; tf plan -detailed-exitcode >&2
         echo terraform_data.a.input | tf console
-        cd ../other; (unset TF_CLI_ARGS_init; tf init >&2)
-        tf apply -auto-approve >&2 || echo refused; cd ../app
+        cd ../other; ! tf init -reconfigure >&2 || exit 1
+        (unset TF_CLI_ARGS_init; tf init >&2 || true)
+        tf apply -auto-approve >&2 || echo refused
+        kl refresh >&2 || cd ../app
+        (export TF_CLI_ARGS_plan=-no-color; kl plan >&2 || echo lost)
+        (eval "$(kl env)"; export TF_CLI_ARGS_plan=-var=env=dev; kl plan -root prod || echo clash)
         eval "$(kl env typo)" || echo "failed $TF_CLI_ARGS_plan [$TF_DATA_DIR$TF_HTTP_ADDRESS]"
         """,
         TF_CLI_ARGS_plan="-no-color",
         TF_WORKSPACE="old",
     )
-    assert done.out.splitlines() == ['"dev1"', '"prod0"', "refused", "failed -no-color []"]
+    assert done.out.splitlines() == [
+        *('"dev1"', '"prod0"', "refused", "lost", "clash", "failed -no-color []")
+    ]
+    assert "was run for another directory" in done.err
+    assert "has lost the variables" in done.err
+    assert "would override the variable env" in done.err
     assert "the names are dev, prod" in done.err
     assert "repeat-kl-env-here" in done.err
 
