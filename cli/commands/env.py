@@ -67,7 +67,7 @@ def env(ctx: click.Context, name: str | None) -> None:
     """Print the shell environment in which Terraform works on the root module NAME.
 
     NAME is a [[root]] of .kl.toml, as for kl plan -root. The environment sets the address of its
-    state together with its variables, and replaces that of an earlier kl env. Without NAME, it only
+    state together with its variables, and replaces an earlier kl env. Without NAME, it only
     removes the earlier one. kl runs terraform init first if that is needed.
 
     Run the output in a POSIX shell: eval "$(kl env prod)".
