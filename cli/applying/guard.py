@@ -1,5 +1,6 @@
 """Protect other states from an apply of one root module."""
 
+import os
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -18,6 +19,7 @@ from cli.terraform.plan_file import Plan
 from pyengine.errors import KilolockError
 
 STOPPED: Final = f"an apply without a prompt stops here; to continue, add {links.OVERRIDE}"
+_STREAMS: Final = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
 
 
 def run_saved(
@@ -28,8 +30,9 @@ def run_saved(
     followed = _enforce(root, plan, may_stop=may_stop)
     code = apply()
     if code == 0:  # the plan may be partial, so it proves only that a block is there
-        arrived = (move for move in followed if node_of(move.address) in plan.evaluated)
-        links.settle_moves(root.state, arrived, version_no)
+        keyless = (m for m in followed if m.relation is Relation.ARRIVED and "[" not in m.address)
+        proven = (move for move in keyless if node_of(move.address) in plan.evaluated)
+        links.settle_moves(root.state, proven, version_no)
     return code
 
 
@@ -48,7 +51,10 @@ def run_whole(
     elif causes := [link.address for link in gaps]:
         print_notice(f"the search for users of its objects is incomplete: {shorten(causes)}")
     if plan is None and could_stop and may_stop:
-        raise KilolockError("invalid_request", f"the plan cannot be checked; {STOPPED}")
+        raise KilolockError(
+            "invalid_request",
+            f"nothing was applied; fix the problem above, or skip the check with {links.OVERRIDE}",
+        )
     followed = _enforce(root, plan, may_stop=may_stop) if plan else set()
     code = apply()
     if code == 0 and not flags.values(given, *PARTIAL, "-destroy"):
@@ -61,7 +67,8 @@ def _read_version(root: RootModule) -> int:
 
 
 def _plan_first(root: RootModule, given: Sequence[str]) -> Plan | None:
-    if not all((root.directory / name).is_file() for name in flags.values(given, "-var-file")):
+    names = set(flags.values(given, "-var-file")) - {os.devnull}
+    if any(name.startswith(_STREAMS) or not (root.directory / name).is_file() for name in names):
         print_notice("kl cannot plan first: a -var-file is missing, or can be read only once")
         return None
     plan = None

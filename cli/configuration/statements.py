@@ -16,6 +16,7 @@ class Statements:
     def __init__(self, configuration: Configuration) -> None:
         # The addresses in each statement, by "from" and "to".
         self.ends: dict[Node, dict[str, Node]] = {}
+        self.imports: dict[str, Node] = {}  # the blocks that are imported into, by `to` as written
         self._naming: dict[Node, list[tuple[Node, str]]] = {}
         for statement in configuration.nodes(*STATEMENTS):
             ends = self.ends[statement] = {}
@@ -25,6 +26,8 @@ class Statements:
                         text.removeprefix("${").removesuffix("}"), statement.module
                     )
                     self._naming.setdefault(ends[side], []).append((statement, side))
+                    if statement.kind == "import" and ends[side].is_object:
+                        self.imports[text] = ends[side]
 
     def earlier(self, nodes: Iterable[Node]) -> set[Node]:
         """Add the addresses at which the state may still have the objects of some nodes."""

@@ -85,10 +85,19 @@ def find_possible(root: RootModule) -> list[Link]:
     """Return the links that any plan of a root module could have."""
     try:
         found = read_moves(root.state) + _search(root, None)
-        found += [Link(Relation.REPLACES, node.key) for node in root.configuration.root("import")]
+        if imports := set(root.statements.imports):
+            imports -= _read_addresses(root.state)  # those are done
+        found += [Link(Relation.REPLACES, address) for address in imports]
     except KilolockError as exc:
         return [_failed_search(exc)]
     return found
+
+
+def _read_addresses(state: RemoteState) -> set[str]:
+    try:
+        return {row["address"] for row in state.call("list_resources", slice=state.slice_name)}
+    except KilolockError:
+        return set()
 
 
 def find_links(root: RootModule, plan: Plan, moves: Iterable[Link]) -> list[Link]:

@@ -43,11 +43,14 @@ class Identity:
 
 @dataclass(frozen=True)
 class Effects:
-    """links: to other states. rewritten: by address, each changed attribute's new value."""
+    """links: to other states. imported: None if the real plan may import other objects.
+
+    rewritten: by address, each changed attribute's new value.
+    """
 
     links: list[Link]
     destroyed: list[Identity]
-    imported: list[Identity]
+    imported: list[Identity] | None
     rewritten: dict[str, dict[str, object]] = field(repr=False)
 
     @classmethod

@@ -48,7 +48,7 @@ def inside(repository, name, line, code=0):
     return done
 
 
-def move(repository, source, target):
+def move(repository, source, target, address="terraform_data.db"):
     names = (
         "-state",
         f"{repository.prefix}/{source}",
@@ -56,7 +56,7 @@ def move(repository, source, target):
         f"{repository.prefix}/{target}",
     )
     client = repository.client(KL_STATE_URL=repository.url)
-    client("state", "mv", "terraform_data.db", "terraform_data.db", *names)
+    client("state", "mv", address, address, *names)
 
 
 def start(repository, a="", b=""):
@@ -314,3 +314,39 @@ def test_a_plain_apply_settles_a_move(repository, commands):
         for command in commands:
             inside(repository, "b", command)
     assert "db" not in ids(repository, "b")
+
+
+def test_an_import_is_previewed_through_other_roots_and_keeps_its_secret_key(repository):
+    passing = 'READ(a)\noutput "ids" { value = O.a.ids }'
+    each = 'resource "terraform_data" "db" { for_each = O.m.ids }\n'
+    each += "import {\nfor_each = O.m.ids\nto = terraform_data.db[each.key]\nid = each.value\n}"
+    ids_output = 'output "ids" {{\nvalue = {{ {} }}\nsensitive = true\n}}\n'
+    repository.root("m", passing)
+    identifier = start(repository, ids_output.format(""), "READ(m)\n" + each)
+    repository.root("a", KEEP + ids_output.format(f'Hunter2Hunter2 = "{identifier}"'))
+    for done in (repository.plan(), repository.apply(MERGE, 1)):
+        assert 'imports: terraform_data.db (as terraform_data.db["***"])' in done.out + done.err
+    assert done.results == {"a": "stopped", "m": "not run", "b": "not run"}
+
+
+def test_an_import_that_is_done_costs_no_plan_but_an_unreadable_one_stops_the_apply(repository):
+    start(repository, b="READ(a)\n" + importing(uuid.uuid4()))
+    assert "plans it first" not in inside(repository, "b", "apply -auto-approve").err
+    repository.root("a", KEEP)
+    repository.write("b/broken.tf", "import {")
+    assert "may import" in repository.apply(MERGE, 1).table["a"][1]
+    repository.write("b/broken.tf", user("var.undeclared"))
+    done = repository.apply(MERGE, 1)
+    assert done.results == {"a": "applied", "b": "failed"}
+    assert done.runs["a"].count("plan") == 1
+
+
+def test_a_saved_plan_of_one_instance_settles_no_move(repository):
+    repository.root("a", KEEP + user('toset(["p", "q"])', "db", "for_each"))
+    repository.root("b", KEEP)
+    repository.apply()
+    move(repository, "a", "b", 'terraform_data.db["p"]')
+    other = 'terraform_data.db["q"]'
+    inside(repository, "a", f"plan -target={other} -replace={other} -out=p")
+    inside(repository, "a", "apply p -ignore-other-states")
+    assert "were moved to" in inside(repository, "a", "apply -auto-approve", 1).err

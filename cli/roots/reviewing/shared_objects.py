@@ -2,7 +2,8 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
+from dataclasses import replace
 from functools import cache
 
 from cli.client import call_server
@@ -17,61 +18,76 @@ from cli.roots.root import DiscoveredRoot
 from pyengine.errors import KilolockError
 
 
-def find_importers(
-    root: DiscoveredRoot, effects: Effects, roots: Iterable[DiscoveredRoot]
-) -> list[DiscoveredRoot]:
-    """Return the other roots that have an `import` block for a type that a root destroys."""
-    types = {each.type for each in effects.destroyed}
-    return [
-        other
-        for other in (roots if types else ())
-        if other is not root and any(target.type in types for target in _import_targets(other))
-    ]
+def with_imports(
+    root: DiscoveredRoot, effects: Effects, repository: Repository, outcomes: Outcomes
+) -> tuple[list[Link], list[str]]:
+    """Return a root's links, with one for each destroyed object that another root imports.
+
+    Also return the roots that may import one, and have no outcome yet.
+    """
+    found, unplanned = list(effects.links), []
+    managed = {(link.address, link.state) for link in found if link.relation is Relation.MANAGES}
+    for other in repository.discovered if effects.destroyed else ():
+        exposed = [own for own in effects.destroyed if _may_import(other, own.type)]
+        if other is root or not exposed:
+            continue
+        if other not in repository.roots:
+            found.append(Link(Relation.UNSEARCHED, f"the imports of {other.name} are not planned"))
+            continue
+        imported = _find_imported(other, outcomes.get(other), repository)
+        if imported is None and other not in outcomes:
+            unplanned.append(other.name)
+        state = repository.heads[other].name if other in repository.heads else other.name
+        for own in (each for each in exposed if (each.address, state) not in managed):
+            if imported is None:
+                found.append(Link(Relation.MAY_IMPORT, own.address, state))
+            else:
+                same = filter(own.is_same, imported)
+                found += [Link(Relation.IMPORTS, own.address, state, each.address) for each in same]
+    return found, unplanned
 
 
 @cache
-def _import_targets(root: DiscoveredRoot) -> set[Node]:
-    statements = Statements(root.checkout).ends if root.checkout else {}
-    targets = (ends.get("to") for block, ends in statements.items() if block.kind == "import")
-    return {target for target in targets if target and target.is_object}
+def _imports_of(root: DiscoveredRoot) -> dict[str, Node] | None:
+    """Return the targets of a root's `import` blocks, or None if kl cannot parse its files."""
+    if root.checkout and root.checkout.unreadable:
+        return None
+    return Statements(root.checkout).imports if root.checkout else {}
 
 
-def with_imports(
-    root: DiscoveredRoot, effects: Effects, repository: Repository, outcomes: Outcomes
-) -> list[Link]:
-    """Return a root's links, and one for each destroyed object that another root imports."""
-    found = list(effects.links)
-    managed = {(link.address, link.state) for link in found if link.relation is Relation.MANAGES}
-    for other in find_importers(root, effects, repository.discovered):
-        if other not in repository.heads:
-            found.append(Link(Relation.UNSEARCHED, f"the imports of {other.name} are not planned"))
-            continue
-        state, types = repository.heads[other].name, {n.type for n in _import_targets(other)}
-        imported = _find_imported(other, outcomes[other], repository)
-        for own in (each for each in effects.destroyed if (each.address, state) not in managed):
-            if imported is not None:
-                same = filter(own.is_same, imported)
-                found += [Link(Relation.IMPORTS, own.address, state, each.address) for each in same]
-            elif own.type in types:
-                found.append(Link(Relation.MAY_IMPORT, own.address, state))
-    return found
+def _may_import(root: DiscoveredRoot, resource_type: str) -> bool:
+    imports = _imports_of(root)
+    return imports is None or any(target.type == resource_type for target in imports.values())
 
 
 def _find_imported(
-    root: DiscoveredRoot, outcome: RootOutcome, repository: Repository
+    root: DiscoveredRoot, outcome: RootOutcome | None, repository: Repository
 ) -> list[Identity] | None:
-    """Return the objects of a root's `import` blocks, planned or stored, or None if unknown."""
-    if outcome.effects is None and outcome.status is not Status.SKIPPED:
+    """Return the objects of a root's `import` blocks, stored or planned, or None if unknown."""
+    if root not in repository.heads:
         return None
-    found = list(outcome.effects.imported) if outcome.effects else []
     # After an earlier run has imported an object, only its ID may show that. SQL ignores short IDs.
     try:
         settings = repository.servers.settings(root)
         rows = call_server(settings, "resources_at", state=repository.heads[root].name)
     except KilolockError as exc:
-        return found if exc.code in ("state_not_found", "unsupported_capability") else None
-    stored = (row for row in rows if node_of(row["address"]) in _import_targets(root))
-    return found + [Identity.of(row["address"], row["attributes"]) for row in stored]
+        if exc.code not in ("state_not_found", "unsupported_capability"):
+            return None
+        rows = []
+    imports = _imports_of(root)
+    targets = set(imports.values()) if imports else set()
+    rows = [row for row in rows if node_of(row["address"]) in targets]
+    stored = [Identity.of(row["address"], row["attributes"]) for row in rows]
+    is_done = imports is not None and imports.keys() <= {each.address for each in stored}
+    if is_done or (outcome and outcome.status is Status.SKIPPED):
+        return stored
+    if outcome is None or outcome.effects is None or outcome.effects.imported is None:
+        return None
+    masked = outcome.masked_addresses
+    planned = outcome.effects.imported
+    return stored + [
+        replace(each, address=masked.get(each.address, each.address)) for each in planned
+    ]
 
 
 def root_names(repository: Repository) -> dict[str, str]:
@@ -90,8 +106,8 @@ def add_warnings(repository: Repository, outcomes: Outcomes) -> list[str]:
         if outcome.effects is None or outcome.status in (Status.STOPPED, Status.NOT_RUN):
             continue
         links = [
-            link
-            for link in with_imports(root, outcome.effects, repository, outcomes)
+            replace(link, address=outcome.masked_addresses.get(link.address, link.address))
+            for link in with_imports(root, outcome.effects, repository, outcomes)[0]
             if not any(_ends_use(link, outcome.effects, *other) for other in by_state[link.state])
         ]
         found = warnings(links, names)

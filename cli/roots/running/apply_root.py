@@ -13,7 +13,7 @@ from cli.planning.summary import records_of
 from cli.roots.effects import Effects
 from cli.roots.outcome import RootOutcome, Status
 from cli.roots.reviewing import guards
-from cli.roots.reviewing.shared_objects import find_importers, root_names, with_imports
+from cli.roots.reviewing.shared_objects import root_names, with_imports
 from cli.roots.running.jobs import Confirm
 from cli.roots.running.work import RootTask, outcome_of
 
@@ -60,12 +60,11 @@ def _find_refusal(task: RootTask, module: RootModule, planned: Planned) -> RootO
     if options.confirm is None and options.ignore_other_states:
         return None
     effects = Effects.of(last.plan, planned.links)
-    importers = find_importers(task.root, effects, repository.heads)
-    if awaits := [other.name for other in importers if other not in task.first_outcomes]:
-        detail = f"{shorten(awaits)} may import what this plan destroys, so it runs again later"
+    links, awaits = with_imports(task.root, effects, repository, task.first_outcomes)
+    if awaits:
+        detail = f"{shorten(awaits)} may import what this plan destroys; kl previews that first"
         outcome = outcome_of(module, last, "full", planned.links)  # they are previewed on it
         return replace(outcome, detail=detail, awaits=awaits)
-    links = with_imports(task.root, effects, repository, task.first_outcomes)
     if options.confirm is None:
         reason = find_refusal(links, root_names(repository))
         return RootOutcome(Status.STOPPED, reason) if reason else None

@@ -5,9 +5,8 @@ from functools import partial
 
 from cli.configuration.addresses import Node
 from cli.configuration.state_reads import StateRead
-from cli.output import print_notice, shorten
+from cli.output import shorten
 from cli.planning.request import Request
-from cli.planning.root_module import RootModule
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import Outcomes, RootOutcome, Status, name_unfinished
@@ -41,7 +40,9 @@ class Decisions:
         if not self._is_ready(root):
             is_awaited = any(root.name in names for names in self._awaited.values())
             return self._plan_ahead(root) if is_awaited else None
-        return self._decide_apply(root) if self._is_apply else self._decide_plan(root)
+        if self._is_apply:
+            return self._decide_apply(root)
+        return self._decide_plan(root, self._request, self.outcomes)
 
     def reconsider(self, root: DiscoveredRoot) -> None:
         """Run a root again if it started too early, and judge a cycle that has ended with it."""
@@ -85,40 +86,38 @@ class Decisions:
             return RootOutcome(Status.NOT_RUN, name_unfinished(unfinished, outcomes))
         if review and (difference := find_difference(root, root.checkout, review)):
             return RootOutcome(Status.STOPPED, difference)
-        task = self._task(root, {})
+        task = self._task(root, self._request, {}, outcomes)
         if task.reason is None:
             return self._skipped(root)
         return lambda confirm: task.run(partial(apply_root, task, confirm))
 
-    def _plan_ahead(self, root: DiscoveredRoot) -> RootOutcome | Work:
-        """Plan a root before its turn, only to learn what it imports."""
-        self._planned_ahead.add(root)
+    def _plan_ahead(self, root: DiscoveredRoot) -> RootOutcome | Work | None:
+        """Preview a root before its turn, only to learn what it or one of its readers imports."""
         outcomes = self._first_outcomes | self.outcomes
-        task = self._task(root, self._preview_sources(root, outcomes))
-        if task.reason is None:
-            return RootOutcome(Status.SKIPPED)
-        request = replace(task.request, command="plan", will_apply=False)
-        task = replace(task, request=request, outcomes=outcomes)
+        self._awaited[root] = {
+            each.name for each in self.order.follows[root] if each not in outcomes
+        }
+        if self._awaited[root]:
+            return None
+        self._planned_ahead.add(root)
+        request = replace(self._request, command="plan", will_apply=False)
+        return self._decide_plan(root, request, outcomes)
 
-        def plan(module: RootModule) -> RootOutcome:
-            print_notice("planning ahead to find its imports; this plan is not applied")
-            return RootPlan(task, module, []).run()
-
-        return lambda _: task.run(plan)
-
-    def _decide_plan(self, root: DiscoveredRoot) -> RootOutcome | Work:
-        task = self._task(root, self._preview_sources(root, self.outcomes))
+    def _decide_plan(
+        self, root: DiscoveredRoot, request: Request, outcomes: Outcomes
+    ) -> RootOutcome | Work:
+        task = self._task(root, request, self._preview_sources(root, outcomes), outcomes)
         uncertain = {
             writer
             for read, writer in self.order.sources(root)
-            if self._comes_first(writer, root) and self.outcomes[writer].is_uncertain(read.outputs)
+            if self._comes_first(writer, root) and outcomes[writer].is_uncertain(read.outputs)
         }
         unfinished = [each for each in self.order.follows[root] if each in uncertain]
         if task.reason or self._options.verify:
             return lambda _: task.run(lambda module: RootPlan(task, module, unfinished).run())
         outcome = self._skipped(root)  # its receipt is a plan on the stored outputs
         if unfinished:
-            outcome.mark_incomplete(name_unfinished(unfinished, self.outcomes))
+            outcome.mark_incomplete(name_unfinished(unfinished, outcomes))
         return outcome
 
     def _skipped(self, root: DiscoveredRoot) -> RootOutcome:
@@ -128,10 +127,16 @@ class Decisions:
             mark_lookups(outcome, root.checkout, changing)
         return outcome
 
-    def _task(self, root: DiscoveredRoot, sources: dict[str, PreviewSource]) -> RootTask:
-        request = replace(self._request, flags=[*root.flags, *self._request.flags])
+    def _task(
+        self,
+        root: DiscoveredRoot,
+        request: Request,
+        sources: dict[str, PreviewSource],
+        outcomes: Outcomes,
+    ) -> RootTask:
+        request = replace(request, flags=[*root.flags, *request.flags])
         reason = self._find_reason(root, sources)
-        context = (self.repository, self.order, self.survey, self.outcomes, self._first_outcomes)
+        context = (self.repository, self.order, self.survey, outcomes, self._first_outcomes)
         return RootTask(root, request, reason, sources, *context, self._options)
 
     def _find_reason(self, root: DiscoveredRoot, sources: dict[str, PreviewSource]) -> str | None:

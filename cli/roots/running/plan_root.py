@@ -1,7 +1,7 @@
 """Plan one root module: on planned outputs if it can be previewed, and else on stored outputs."""
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from cli.configuration.addresses import Node
@@ -50,6 +50,7 @@ class RootPlan:
             outcome = self._plan_stored()
         if gap:
             outcome.mark_incomplete(gap)
+            outcome.effects = outcome.effects and replace(outcome.effects, imported=None)
         return outcome
 
     def _plan_stored(self) -> RootOutcome:
