@@ -51,7 +51,7 @@ Before you merge, stop applies and repeat `kl migrate from` for each bucket. The
 _LISTS: Final = {
     "empty_states": "These states are empty, so their [[root]] tables are commented out:",
     "unclaimed_states": "No root module here matches these imported states:",
-    "scripts": "These scripts still select a workspace or pass -backend-config:",
+    "scripts": "These scripts and tests still use a workspace or -backend-config:",
 }
 _NOT_REWRITTEN: Final = {
     False: "Not rewritten:",
@@ -151,6 +151,8 @@ def _switch_totals(planned: "Switch", *, dry_run: bool) -> Iterator[str]:
         yield "NOTHING was switched."
     else:
         yield "Nothing was switched: no backend block or reader here names an old backend."
+        if planned.unclaimed_states:
+            yield "To add a state to a switched directory, restore its files and switch again."
     if planned.left:
         yield f"Left on the old backend: {_left(planned.left)}"
     for cause, step in NEXT_STEPS.items():

@@ -15,6 +15,7 @@ from cli.output import escaped
 from pyengine.errors import KilolockError
 
 _IN_FLIGHT: Final = 4
+_ENVIRONMENT: Final = re.compile(r"ws_[^/]+/env_[^/]+/")
 # Every other state would fail in the same way.
 _FATAL: Final = ("unauthenticated", "server_unavailable", "server_too_old", "unexpected_answer")
 
@@ -64,16 +65,17 @@ class Batch:
         )
 
     async def _keep_names(self, client: ServerClient, entries: list[Entry]) -> list[Entry]:
-        """Give each file that was imported under its former name that name again."""
+        """Give each file the name of the state below the prefix that was imported from it."""
         prefix = self.prefixes[-1]
-        names = {_full_name(prefix, entry.former_name) for entry in entries if entry.former_name}
-        statuses = await read_statuses(client, names)
-        origins = {status.origin for status in statuses.values()}
+        states = (row["name"] for row in decode(await client.call("list_states", {})))
+        below = (name for name in states if name.startswith(prefix))
+        names = defaultdict(list)
+        for name, status in (await read_statuses(client, below)).items():
+            if not _ENVIRONMENT.match(short := name.removeprefix(prefix)):
+                names[status.origin].append(short)
+        found = ((entry, names[self.store.location(entry.key)]) for entry in entries)
         return [
-            replace(entry, name=entry.former_name)
-            if entry.former_name and self.store.location(entry.key) in origins
-            else entry
-            for entry in entries
+            e if e.name in old else replace(e, name=min(old, default=e.name)) for e, old in found
         ]
 
     def _sources(self, found: list[Entry]) -> dict[str, list[Entry]]:

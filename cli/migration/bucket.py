@@ -76,13 +76,13 @@ class Bucket:
         root = self.location("")
         known = {place.removeprefix(root) for place in former if place.startswith(root)}
         sizes = dict.fromkeys(known) | sizes
-        for key, name, former_name in self._names(sizes):
+        for key, name in self._names(sizes):
             size = sizes[key]
             if key in known or (key.endswith(".tfstate") and CACHES.isdisjoint(key.split("/"))):
-                yield Entry(key, name, is_certain=True, former_name=former_name)
+                yield Entry(key, name, is_certain=True)
             elif size is not None:
                 rule = "backup" if is_backup(key, originals) else "" if size else "other"
-                yield Entry(key, name, rule=rule, former_name=former_name)
+                yield Entry(key, name, rule=rule)
 
     @_translated()
     def start(self, key: str) -> bytes:
@@ -213,8 +213,8 @@ class Bucket:
         )
         return [item for page in pages for field in fields for item in page.get(field, ())]
 
-    def _names(self, keys: Collection[str]) -> Iterator[tuple[str, str, str]]:
-        """Yield the keys of this source, each with its state name and its `former_name`.
+    def _names(self, keys: Collection[str]) -> Iterator[tuple[str, str]]:
+        """Yield the keys of this source, each with its state name.
 
         The workspace prefix is part of the name if the key alone does not identify a root module.
         """
@@ -224,11 +224,9 @@ class Bucket:
             if workspace:
                 prefixes[path].add(prefix)
         for key, (prefix, workspace, path) in parts.items():
-            name = state_name(path, workspace)
-            if prefix not in _UNNAMED and (path == STATE_FILE or len(prefixes[path]) > 1):
-                yield key, state_name(prefix + path, workspace), name
-            else:
-                yield key, name, ""
+            is_shared = path == STATE_FILE or len(prefixes[path]) > 1
+            is_named = is_shared and prefix not in _UNNAMED
+            yield key, state_name(prefix + path if is_named else path, workspace)
 
     def _split(self, key: str, keys: Container[str]) -> tuple[str, str, str] | None:
         """Return a key's workspace prefix, workspace and path, or None if it is outside."""

@@ -15,6 +15,7 @@ from cli.migration.store import (
     STATE_FILE,
     Entry,
     Revision,
+    has_state_content,
     is_backup,
     split_name,
     state_name,
@@ -96,6 +97,10 @@ class Directory:
     def repair(self, key: str, revision: Revision, *, dry_run: bool) -> bool:  # noqa: ARG002
         return False
 
+    def _is_data_directory(self, key: str) -> bool:
+        start = self.start(f"{key}/{STATE_FILE}")
+        return b'"backend"' in start and not has_state_content(start)
+
     def _has_namesake(self, directory: Path) -> bool:
         """Return whether another file gets the name of a directory."""
         return (directory / STATE_FILE).exists() or Path(f"{directory}.tfstate").exists()
@@ -108,7 +113,7 @@ class Directory:
             path = directory / file
             key = path.relative_to(self._root).as_posix()
             name = state_name(key)
-            if file in CACHES:
+            if file in CACHES or (file.startswith(".terraform") and self._is_data_directory(key)):
                 yield Entry(key, name, rule="cache")
             elif path.is_dir() and not path.is_symlink():
                 yield from self._walk(path, linked, obstacle)
@@ -127,6 +132,6 @@ class Directory:
                 yield Entry(key, name, obstacle=_ERRORED)
             elif file == _GCS_DEFAULT and not self._has_namesake(directory):
                 short = state_name(key.removesuffix(file) + STATE_FILE)
-                yield Entry(key, short, is_certain=True, obstacle=obstacle, former_name=name)
+                yield Entry(key, short, is_certain=True, obstacle=obstacle)
             else:
                 yield Entry(key, name, file.endswith(".tfstate"), obstacle=obstacle)

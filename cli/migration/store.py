@@ -25,8 +25,7 @@ class Entry:
     """A file or key below the location, and the name that its state would have.
 
     is_certain: it is a state whatever its content. rule: why it is ignored whatever its content.
-    obstacle: why it cannot be imported if it is a state. former_name: the name that release 0.4
-    gave, if that differs.
+    obstacle: why it cannot be imported if it is a state.
     """
 
     key: str
@@ -34,7 +33,6 @@ class Entry:
     is_certain: bool = False
     rule: str = ""
     obstacle: str = ""
-    former_name: str = ""
 
 
 @dataclass(frozen=True, slots=True)

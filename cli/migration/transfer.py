@@ -36,7 +36,7 @@ class MigrationStatus(Struct):
     refusal: str | None = None
     only_refreshed: bool = False
     origin: str | None = None
-    is_empty: bool = False
+    is_empty: bool | None = None  # None from a server before 0.5
 
 
 class _InvalidStateError(KilolockError):

@@ -34,6 +34,17 @@ def test_the_default_workspace_of_gcs(repository, monkeypatch):
     assert not Path("net/terraform.tfstate").exists()
 
 
+def test_a_file_is_never_imported_under_a_second_name(repository):
+    write({"live/app.tfstate": encoded(state())})
+    assert names(repository, "from", "live") == names(repository, "from", ".") == ["app"]
+
+
+def test_another_data_directory_is_a_cache(repository):
+    record = '{"version": 3, "serial": 1, "backend": {"type": "s3"}}'
+    write({"app.tfstate": encoded(state()), ".terraform-prod/terraform.tfstate": record})
+    assert names(repository, "from", ".") == ["app"]
+
+
 @pytest.mark.slow
 def test_workspace_prefixes(repository, monkeypatch):
     prefixes = [f"-workspace-key-prefix={name}" for name in ("net", "net/cluster", "old")]

@@ -98,13 +98,6 @@ def test_other_repositories(repository):
 @pytest.mark.parametrize(
     ("files", "reason"),
     [
-        (
-            {
-                "m.tf": 'module "m" { source = "../m" }',
-                "../m/m.tf": "locals { a = tofu.workspace }",
-            },
-            "../m/m.tf:1 uses",
-        ),
         ({"m.tf.json": '{"locals": {"a": "terraform.workspace"}}'}, "m.tf.json:1 uses"),
         ({"b_override.tf": backend("net.tfstate")}, "several backend blocks"),
         ({"b.tf": backend("other.tfstate")}, "imported from s3://sw/other.tfstate"),

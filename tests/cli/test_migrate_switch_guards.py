@@ -81,6 +81,8 @@ def test_readers_that_are_not_evaluated_are_listed(repository, files, left):
 def test_workspace_use_in_an_opentofu_module(repository):
     write({"net/b.tf": backend("net.tfstate") + CALL})
     write({"m/m.tofu": "locals { a = tofu.workspace }"})
+    assert repository.switch(".", "-dry-run") == {}  # in the default workspace, the value stays
+    repository.imported("net@prod", "env:/prod/net.tfstate")
     assert "m.tofu:1 uses terraform.workspace" in repository.switch()["net"]
 
 

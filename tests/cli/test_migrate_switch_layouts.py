@@ -158,13 +158,18 @@ def test_workspaces_below_prefixes(move, cloud):
     move.require_empty_plans(4, "net:prod", "app:dev")
 
 
-def test_a_module_that_is_not_installed_is_searched(move):
+@pytest.mark.parametrize("has_older_one", [False, True])
+def test_a_module_that_is_not_installed_is_searched(move, has_older_one):
     text = 'resource "terraform_data" "a" { input = terraform.workspace }'
     write({"app/m.tf": library(Path(".m"), text)})
     move.apply("app", workspace="prod")
     shutil.rmtree("app/.terraform")
+    if has_older_one:
+        older = '{"Modules": [{"Key": "m", "Source": "git::file:///older", "Dir": ".terraform/m"}]}'
+        write({"app/.terraform/modules/modules.json": older, "app/.terraform/m/main.tf": ""})
     move.migrate("from", ".")
-    assert "uses terraform.workspace in a child module" in "".join(move.migrate("switch", "."))
+    reason = "app: main.tf:1 uses terraform.workspace in a child module, module.m;"
+    assert reason in "".join(move.migrate("switch", "."))
 
 
 def test_a_copy_of_a_gcs_bucket(move):

@@ -5,15 +5,9 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import encoded, output, state
-from tests.support.switching import Repository, backend, read, tables, tree, write
+from tests.support.switching import Repository, backend, block, read, tables, tree, write
 
 EMPTY = 'terraform {\n  backend "http" {}\n}\n'
-
-
-def block(kind="s3", **arguments):
-    body = "".join(f'    {name} = "{value}"\n' for name, value in arguments.items())
-    return f'terraform {{\n  backend "{kind}" {{\n{body}  }}\n}}\n'
 
 
 @pytest.fixture
@@ -25,11 +19,6 @@ def in_buckets(repository, key, *names):
     for name in names:
         repository.bucket = f"acme-{name}"
         repository.imported(f"{name}/{key}", f"{key}.tfstate")
-
-
-def copied(repository, *paths):
-    write({f"../copy/{path}": encoded(state(outputs={"a": output(path)})) for path in paths})
-    assert repository.run("from", "../copy").exit_code == 0
 
 
 @pytest.fixture
@@ -76,7 +65,6 @@ def test_each_bucket_is_an_environment(repository, options):
 @pytest.mark.parametrize(
     ("files", "options"),
     [
-        ({"app/dev.tfvars": "", "app/prod.tfvars": ""}, []),
         ({}, ["-backend-config=bucket=acme-{env}"]),
         ({f"app/backend-{e}.hcl": f'bucket = "acme-{e}"' for e in ("dev", "prod")}, []),
         ({f"env/{e}/backend.tfvars": f'bucket = "acme-{e}"' for e in ("dev", "prod")}, []),
@@ -192,7 +180,7 @@ def test_a_linked_backend_file_gets_no_address(repository):
 
 
 def test_gcs_and_azurerm(below):
-    copied(below, "net/default.tfstate", "net/prod.tfstate", "site.tfstate", "site.tfstateenv:a")
+    below.copied("net/default.tfstate", "net/prod.tfstate", "site.tfstate", "site.tfstateenv:a")
     bucket = uuid4().hex
     write({"net/b.tf": block("gcs", bucket=bucket, prefix="net/")})
     write({"site/b.tf": block("azurerm", container_name="states", key="site.tfstate")})
@@ -210,7 +198,7 @@ def test_gcs_and_azurerm(below):
 
 
 def test_copies_that_are_named_after_their_buckets(below):
-    copied(below, "one/net/default.tfstate", "two/net/default.tfstate", "one/a/db/default.tfstate")
+    below.copied("one/net/default.tfstate", "two/net/default.tfstate", "one/a/db/default.tfstate")
     write({f"{name}/b.tf": block("gcs", bucket=name, prefix="net") for name in ("one", "two")})
     write({"db/b.tf": block("gcs", bucket="one", prefix="db")})
     assert list(below.switch()) == ["db"]
@@ -218,7 +206,7 @@ def test_copies_that_are_named_after_their_buckets(below):
 
 
 def test_an_ambiguous_copy_is_left(below):
-    copied(below, "a/net/default.tfstate", "b/net/default.tfstate")
+    below.copied("a/net/default.tfstate", "b/net/default.tfstate")
     write({"net/b.tf": block("gcs", bucket="states", prefix="net")})
     before = tree()
     assert list(below.switch()) == ["net"]
@@ -251,7 +239,7 @@ def test_the_last_lines_count_what_is_left(repository):
 def test_a_variable_file_for_each_environment_prevents_a_constant(repository):
     in_buckets(repository, "app", "dev")
     write({"app/b.tf": block(key="app.tfstate"), "app/dev.tfvars": "", "app/prod.tfvars": ""})
-    assert repository.switch() == {}
+    assert repository.switch(".", "-backend-config=bucket=acme-{env}") == {}
     assert list(tables()) == ["app:dev"]
 
 

@@ -83,3 +83,25 @@ def test_the_variable_joins_a_file_that_has_a_reader(repository):
     assert repository.switch() == {}
     assert f'"{repository.url}/net@prod"' in read("app/workspace.tf")
     assert 'variable "workspace"' in read("app/workspace.tf")
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"app/m.tf": 'variable "workspace" { default = "analytics" }'},
+        {"app/m.tf": 'variable "workspace" {}', "app/terraform.tfvars": 'workspace = "analytics"'},
+        {"app/m.tf": 'locals { a = "$$${terraform.workspace}" }'},
+    ],
+)
+def test_names_that_do_not_mean_the_workspace(repository, files):
+    write(files)
+    assert repository.switch() == {}
+    assert read("app/m.tf") == files["app/m.tf"]
+    assert "variables" not in tables()["app:prod"]
+
+
+def test_tests_and_atlantis_projects_are_listed(repository):
+    write({"app/m.tf": USE, "app/tests/a.tftest.hcl": "", "net/a.tftest.hcl": ""})
+    write({"atlantis.yaml": "projects:\n- dir: app\n  workspace: prod\n"})
+    done = repository.run("switch", ".", "-json")
+    assert done.json["scripts"] == ["atlantis.yaml", "app/tests/a.tftest.hcl"]

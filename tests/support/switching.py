@@ -5,13 +5,18 @@ import tomllib
 from pathlib import Path
 from uuid import uuid4
 
-from tests.support.documents import instance, output, resource, state
+from tests.support.documents import encoded, instance, output, resource, state
 
 
 def backend(key, more=""):
     return (
         f'terraform {{\n  backend "s3" {{\n    bucket = "sw"\n    key = "{key}"\n{more}  }}\n}}\n'
     )
+
+
+def block(kind="s3", **arguments):
+    body = "".join(f'    {name} = "{value}"\n' for name, value in arguments.items())
+    return f'terraform {{\n  backend "{kind}" {{\n{body}  }}\n}}\n'
 
 
 def reader(key, more="", bucket='"sw"'):
@@ -65,6 +70,11 @@ class Repository:
         options = {"source": "import", "migrated_from": json.dumps(origin)}
         made.post(document, **options).raise_for_status()
         return made
+
+    def copied(self, *paths):
+        """Import a copy of a bucket, which is beside the current directory."""
+        write({f"../copy/{path}": encoded(state(outputs={"a": output(path)})) for path in paths})
+        assert self.run("from", "../copy").exit_code == 0
 
     def run(self, *words):
         return self._kl(

@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 
 from cli.configuration.checkout import Checkout
+from cli.configuration.evaluation import arguments
 from cli.migration.directory import Directory
 from cli.migration.store import STATE_FILE
 from cli.migration.switch import workspaces
@@ -93,9 +94,11 @@ class OldRoot:
         for origin in self.origins:
             self.backend.imports.state_at(origin)
         self.backend.name_environments(self.claims)
-        if self.checkout.problem and self.has_workspaces:  # that module may use the workspace
-            raise LeftError(self.checkout.problem)
-        workspaces.require_no_use_in_modules(self.checkout, self.files)
+        self._require_workspaces_imported()
+        if self.has_workspaces:  # otherwise, terraform.workspace keeps its value
+            if self.checkout.problem:  # that module may use it
+                raise LeftError(self.checkout.problem)
+            workspaces.require_no_use_in_modules(self.checkout, self.files)
         self.workspace_files = workspaces.files_with_uses(self.directory, self.files)
         for file in self.workspace_files:
             workspaces.require_replaceable(file, self.directory)
@@ -119,7 +122,7 @@ class OldRoot:
         variables = {}
         if self._uses_workspace:
             variables[self.variable] = workspace
-        elif self.has_workspaces and "workspace" in declared:
+        elif self.has_workspaces and "workspace" in declared and not self._sets_workspace:
             variables["workspace"] = workspace
         return list(dict.fromkeys(files)), variables
 
@@ -147,6 +150,15 @@ class OldRoot:
     def _uses_workspace(self) -> bool:
         return bool(self.workspace_files)
 
+    @property
+    def _sets_workspace(self) -> bool:
+        """Return whether a default or a file gives the user's own var.workspace a value."""
+        files = self.backend.files
+        in_file = any(
+            files.module_of(e) in (None, self.directory) for e in files.setting("workspace")
+        )
+        return in_file or "default" in arguments(self.checkout.module(""), "var.workspace")
+
     def _require_readable(self) -> None:
         module = self.checkout.module("")
         if bad := next((file.name for file in module.files if file.bad_line), None):
@@ -170,9 +182,22 @@ class OldRoot:
             if store.revisions(path.name)[-1].id != imports.statuses[state].revision:
                 raise LeftError(f"{path} has changed since its import", Cause.NOT_IMPORTED)
 
+    def _require_workspaces_imported(self) -> None:
+        if self.backend.written.get("workspace_key_prefix") and not self.has_workspaces:
+            reason = "no workspace was imported; if it has none, remove its workspace_key_prefix"
+            raise LeftError(reason, Cause.NOT_IMPORTED)
+        record = self.directory / ".terraform" / "environment"
+        selected = decoded(record.read_bytes()).strip() if record.is_file() else ""
+        if selected not in ("", "default", *(claim.match.workspace for claim in self.claims)):
+            raise LeftError(
+                f"its selected workspace {selected} was not imported", Cause.NOT_IMPORTED
+            )
+
     def _require_editable(self) -> None:
         if (self.directory / "terragrunt.hcl").exists():
             raise LeftError("it is a Terragrunt unit; see docs/terragrunt.md")
+        for path in (self.backend_file, *(file.path for file in self.workspace_files)):
+            self.files.text(path).require_handwritten()
         new = [] if self.checkout.backend() else ["backend"]
         if self._uses_workspace:
             new.append("workspace")

@@ -12,7 +12,9 @@ from typing import Final
 
 from cli.configuration.items import Item
 from cli.configuration.json_syntax import JsonElement, JsonFile
-from cli.configuration.syntax import Edit, NativeElement, NativeFile, edited
+from cli.configuration.syntax import Edit, NativeElement, NativeFile, blank, edited
+from cli.migration.switch.left import LeftError
+from cli.migration.switch.sources import ARGUMENTS
 from pyengine import textfile
 from pyengine.errors import KilolockError
 from pyengine.quoting import quoted
@@ -23,6 +25,9 @@ _COMMENT: Final = re.compile(rb"(?:#|//)[^\r\n]*|/\*.*?\*/", re.DOTALL)
 _SECRET: Final = re.compile(
     r"""(?i)((?:(?:secret|access|customer)_key|secret|token|password)"?\s*[=:]\s*)"(?:[^"\\]|\\.)*\""""
 )
+# The arguments of an old backend whose values a diff shows. Any other may be a credential.
+_SHOWN: Final = {"region", "encrypt", "dynamodb_table", "use_lockfile"}.union(*ARGUMENTS.values())
+_GENERATED: Final = re.compile(rb"(?i)\s*(?:(?:#|//|/?\*).*\n\s*)*?(?:#|//|/?\*).*do not edit")
 _HTTP: Final = re.compile(rb'[=:]\s*"http"\s*\Z')
 _ENCODINGS: Final = ("UTF-8", "UTF-16LE", "UTF-16BE", "UTF-32LE", "UTF-32BE")
 
@@ -33,6 +38,7 @@ class TextFile:
     def __init__(self, path: Path) -> None:
         self.path, self.source = path, _content(path)
         self.edits: list[Edit] = []
+        self._concealed: list[Edit] = []
 
     @property
     def result(self) -> bytes:
@@ -53,9 +59,15 @@ class TextFile:
 
     def diff(self, name: str) -> str:
         """Return the edits as a unified diff, without the credentials that backends may have."""
-        old, new = (decoded(each).splitlines() for each in (self.source, self.result))
+        shown = edited(self.source, self._concealed)
+        old, new = (decoded(each).splitlines() for each in (shown, self.result))
         lines = unified_diff(old, new, f"a/{name}", f"b/{name}", n=1, lineterm="")
         return _SECRET.sub(r"\1(sensitive)", "\n".join(lines))
+
+    def require_handwritten(self) -> None:
+        """Raise LeftError if a generator would undo the edits."""
+        if _GENERATED.match(self.source):
+            raise LeftError(f"{self.path.name} is generated; change its source")
 
     def require_unchanged(self) -> None:
         """Raise `migration_failed` if the file was saved since it was read."""
@@ -115,7 +127,11 @@ class ConfigurationFile(TextFile):
         if isinstance(self.parsed, JsonFile):
             body = json.dumps({"http": dict.fromkeys(_ADDRESSES, url) if url else {}})
             self.edits.append((block.start, block.end, f'"backend": {body}'.encode()))
+            self._conceal(block.start, block.end, '"backend": ')
         else:
+            for member in (each for outer in self.parsed.elements() for each in outer.members()):
+                if block.start <= member.start < block.end:
+                    self._conceal_arguments(member)
             self._replace(block.start, block.end, 'backend "http" ', backend_lines(url))
 
     def replace_reader(self, members: dict[str, Element], address: Sequence[str]) -> None:
@@ -125,17 +141,31 @@ class ConfigurationFile(TextFile):
                 values = {"backend": '"http"', "config": f'{{"address": {address[0]}}}'}
                 if value := (values | {"workspace": "null"}).get(name):
                     self.edits.append((member.end - len(member.json), member.end, value.encode()))
+                if name == "config":
+                    self._conceal(member.end - len(member.json), member.end)
             elif name == "backend":
                 self.edits.append((self._value_start(member), member.end, b'"http"'))
             elif name == "config":
                 lines = [f"address = {address[0]}", *address[1:]]
                 self._replace(self._value_start(member), member.end, "", lines)
+                self._conceal_arguments(member)
             elif name == "workspace":
                 start = len(self.source[: member.start].rstrip(b" \t"))
                 if rest := re.compile(rb"[ \t]*\r?\n").match(self.source, member.end):
                     self.edits.append((start, rest.end(), b""))
                 else:  # a comment follows
                     self.edits.append((member.start, member.end, b""))
+
+    def _conceal_arguments(self, outer: NativeElement) -> None:
+        if not outer.is_block and not outer.members():  # a computed config
+            self._conceal(self._value_start(outer), outer.end)
+        for member in outer.members():
+            if member.name not in _SHOWN:
+                self._conceal(member.start, member.end, f"{member.name} = ")
+
+    def _conceal(self, start: int, end: int, head: str = "") -> None:
+        line_ends = blank(self.source, start, end)[2]
+        self._concealed.append((start, end, f"{head}(sensitive)".encode() + line_ends))
 
     def _value_start(self, member: NativeElement) -> int:
         return member.end - len(member.expression.encode())

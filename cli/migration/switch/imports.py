@@ -13,6 +13,7 @@ from cli.migration.store import state_url
 from cli.migration.switch.left import Cause, LeftError
 from cli.migration.switch.sources import BUCKETS, KEYS, SourceState
 from cli.migration.transfer import MigrationStatus, read_status, read_statuses
+from pyengine.errors import KilolockError
 
 _MARK: Final = "\ue000"  # around the name of an unknown argument
 
@@ -43,7 +44,7 @@ class Imports:
     """The readable states of one server.
 
     names: the states that came from each origin. reads: the rows of kl.external_state_reads.
-    copies: for a file in the copy of a bucket, the backend that a root module names it with.
+    buckets: those that the repository's backend blocks name, by backend.
     """
 
     def __init__(
@@ -53,7 +54,7 @@ class Imports:
         reads: Sequence[Mapping[str, Any]],
     ) -> None:
         self.server, self.statuses, self.reads = server, statuses, reads
-        self.copies: dict[str, SourceState] = {}
+        self.buckets: dict[str, set[tuple[str, ...]]] = defaultdict(set)
         names = defaultdict(list)
         for name, status in statuses.items():
             if status.origin:
@@ -66,10 +67,18 @@ class Imports:
         states = [row["name"] for row in decode(await client.call("list_states", {}))]
         selected = [name for name in states if name.startswith(tuple(prefixes))]
         statuses = await read_statuses(client, selected)
+        if any(status.origin and status.is_empty is None for status in statuses.values()):
+            raise KilolockError("server_too_old", "kl migrate switch needs kld 0.5; upgrade it")
         for name, status in statuses.items():
             if status.origin:
                 statuses[name] = await read_status(client, name, status.origin)
         return cls(server, statuses, decode(await client.call("external_state_reads", {})))
+
+    @cached_property
+    def written(self) -> set[str]:
+        """Return the origins of the states that some root module has already written here."""
+        statuses = self.statuses.values()
+        return {e.origin for e in statuses if e.origin and e.refusal and not e.only_refreshed}
 
     def state_at(self, origin: str) -> str:
         """Return the state that was imported from a location. Raises LeftError."""
@@ -108,17 +117,8 @@ class Imports:
         return is_local or any(self.has_bucket(source.backend, name) for name in source.buckets)
 
     def locate(self, source: SourceState) -> str:
-        """Return the origin that an import of a state has. All arguments must be known.
-
-        Another bucket may have an object of the same name. So a copy counts only if its path names
-        the bucket, or if a root module with that bucket uses it.
-        """
-        found = []
-        for match in self.matching(source) if source.is_copied else ():
-            used = self.copies.get(match.origin)
-            is_used = used and used.name == source.name and set(used.buckets) <= {*source.buckets}
-            if is_used or match.is_in(*source.buckets):
-                found.append(match.origin)
+        """Return the origin that an import of a state has. All arguments must be known."""
+        found = [match.origin for match in self.matching(source)] if source.is_copied else []
         return found[0] if len(found) == 1 else source.location
 
     def matching(
@@ -144,18 +144,21 @@ class Imports:
             place = values.pop("place", None)
             if values.get("workspace") == "default" or "/" in values.get("workspace", ""):
                 continue
-            if place is None or self._may_be_copy(Path(place), source):
+            if place is None or self._may_be_copy(Path(place), source, origin):
                 filled = source.having(**values)
                 yield Match(origin, filled, place or "".join(filled.buckets))
 
-    def _may_be_copy(self, directory: Path, source: SourceState) -> bool:
-        """If any directory has a bucket's name, only that one is the bucket's copy."""
-        *outer, inner = (source.values[name] for name in BUCKETS[source.backend])
+    def _may_be_copy(self, directory: Path, source: SourceState, origin: str) -> bool:
+        """A copy's path must name its bucket, unless no other bucket is in sight."""
+        inner = source.values[BUCKETS[source.backend][-1]]
         # Without a prefix, the name default.tfstate would fit every state of a gcs bucket.
-        needs_name = inner in self._directories or source.values.get("prefix") == ""
-        if needs_name and inner != directory.name:
-            return False
-        return all(name in directory.parts for name in outer if name in self._directories)
+        has_prefix = source.values.get("prefix") != ""
+        if inner == directory.name or (inner is None and has_prefix):
+            return set(source.buckets) <= set(directory.parts)
+        is_only_bucket = self.buckets[source.backend] == {tuple(source.buckets)}
+        # A directory below the imported one is in the state's name, and may be another bucket.
+        is_top = not any(directory.name in e.split("/")[:-1] for e in self.names[origin])
+        return has_prefix and is_only_bucket and is_top and inner not in self._directories
 
     @cached_property
     def _s3_buckets(self) -> set[str]:

@@ -38,6 +38,7 @@ class Layout:
                 for table in read_declared_roots(path):
                     if not table.pattern:
                         self.declared[table.directory].append(table)
+        self._link_targets = {path.resolve() for path in self.paths if path.is_symlink()}
         self._shared: Directories = {}
         self.checkouts = {
             place: Checkout(place, (), self._shared)
@@ -48,6 +49,10 @@ class Layout:
     def is_inside(self, path: Path) -> bool:
         """Return whether the switch may change a path."""
         return path.is_relative_to(self.directory)
+
+    def only_lends_files(self, directory: Path) -> bool:
+        """Return whether other directories link to all of a directory's configuration files."""
+        return self._link_targets.issuperset(configuration_files(directory))
 
     def variants(
         self, checkout: Checkout, settings: Iterable[tuple[Sequence[str], Mapping[str, str]]]

@@ -22,7 +22,7 @@ class Cause(StrEnum):
 NEXT_STEPS: Final = {
     Cause.NOT_IMPORTED: "run kl migrate from for each bucket, then switch again",
     Cause.NO_KEY: "pass the pipeline's key, as in -backend-config 'key={dir}/{env}.tfstate'",
-    Cause.AMBIGUOUS: "switch each directory alone, with -backend-config or -prefix",
+    Cause.AMBIGUOUS: "switch each directory with its pipeline's -backend-config, or by hand",
     Cause.WORKSPACE: "resolve the use or the download that is named above, then switch again",
     Cause.UPSTREAM: "switch the root modules that they read, then switch again",
     Cause.ELSEWHERE: "run kl migrate switch there, and apply",

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from cli.migration.switch.imports import Imports, Match
 from cli.migration.switch.left import Cause, LeftError
@@ -17,6 +17,8 @@ from cli.migration.switch.value_files import (
     nearness,
 )
 from pyengine.wording import listed
+
+_PREFIX: Final = "workspace_key_prefix"
 
 
 @dataclass
@@ -42,7 +44,7 @@ class OldBackend:
 
     kind: str
     directory: Path
-    written: Mapping[str, Any]
+    written: dict[str, Any]
     imports: Imports
     files: ValueFiles
     base: Path
@@ -51,19 +53,26 @@ class OldBackend:
     _option_file: Path | None = None
 
     def __post_init__(self) -> None:
+        # An empty string is a placeholder, except where it replaces a default.
+        defaults = ARGUMENTS[self.kind]
+        self.written = {n: e for n, e in self.written.items() if e != "" or defaults.get(n)}
         places = {"{dir}": self.directory.name}
         places["{path}"] = os.path.relpath(self.directory, self.base)
         for option in self.backend_config:
             name, is_pair, value = option.partition("=")
             if not is_pair:
                 path = Path(os.path.normpath(self.directory / option))
-                if values := self.files.values(path):
+                if path.exists():
+                    values = self.files.values(path, strict=True)
                     self._options |= values
                     self._option_file = path if self._key in values else self._option_file
-            elif "{" not in value or name not in self.written:  # a pattern only fills a gap
+            # A pattern only fills a gap, or stands for a variable.
+            elif "{" not in value or not isinstance(self.written.get(name), str):
                 for placeholder, text in places.items():
                     value = value.replace(placeholder, text)
                 self._options[name] = value
+                if "{env}" in value:
+                    self.written.pop(name, None)
 
     @property
     def source(self) -> SourceState:
@@ -73,37 +82,38 @@ class OldBackend:
     @property
     def lacks_key(self) -> bool:
         """Return whether only a pipeline knows the key."""
-        return self._key in self.source.unknown
+        is_blank = self.kind == "gcs" and not self.written and not self._options
+        return is_blank or self._key in self.source.unknown
 
     def claims(self) -> list[Claim]:
         """Return every import that the block may name, also in buckets that no option names."""
         if files := self._key_files():
             return [claim for file in files for claim in self._claims_of(file)]
-        return list(self._claims_of(None))
+        near = [*self._own_files(_PREFIX), *self._nearest_buckets()]
+        prefixes = sorted({self.files.values(path).get(_PREFIX, "env:") for path in near})
+        found = (claim for each in ["env:", *prefixes] for claim in self._claims_of(None, each))
+        return list({claim.match.origin: claim for claim in found}.values())
 
     def require_complete(self, claims: Sequence[Claim]) -> None:
         """Raise LeftError unless the claims are all states of the root module."""
-        for name in ARGUMENTS[self.kind]:
-            # Terraform would prefer the option, but one option applies to many root modules here.
-            if name in self._options and self.written.get(name) not in (None, self._options[name]):
-                raise LeftError(f"-backend-config and its backend block set {name} differently")
-            if not isinstance(self.written.get(name, ""), str | None):
-                raise LeftError(f"its backend block has no constant {name}")
+        for name in filter(self.written.__contains__, ARGUMENTS[self.kind]):
+            self._require_constant(name)
         for file in self._key_files():
             if not any(claim.file == file for claim in claims):
                 reason = f"the state that {os.path.relpath(file)} names was not imported"
                 raise LeftError(reason, Cause.NOT_IMPORTED)
+        for option in self.backend_config if self.source.unknown else ():
+            if "=" not in option and not (self.directory / option).exists():
+                raise LeftError(f"its directory has no file {option}", Cause.NO_KEY)
         if not claims and self.lacks_key:
-            files = [each for each in self.backend_config if "=" not in each]
-            absent = [each for each in files if not (self.directory / each).is_file()]
-            hint = f", and its directory has no file {absent[0]}" if absent else ""
-            raise LeftError(f"its backend block has no {self._key}{hint}", Cause.NO_KEY)
-        is_chosen = bool(self._options.keys() & self._open_buckets)
-        if not claims or (is_chosen and not any(map(self._is_chosen, claims))):
+            raise LeftError(f"its backend block has no {self._key}", Cause.NO_KEY)
+        chosen = [self._options[name] for name in self._open_buckets if name in self._options]
+        if not any(c.match.is_in(*(e for e in chosen if "{env}" not in e)) for c in claims):
             reason = f"no state that you can read was imported from {self.source.location}"
-            raise LeftError(reason, Cause.NOT_IMPORTED)
-        if not is_chosen and not any(claim.is_named for claim in claims):
-            self._require_nearest_buckets(claims)
+            hint = "; name the copy after the bucket" if self.source.is_copied else ""
+            raise LeftError(reason + hint, Cause.NOT_IMPORTED)
+        if self._open_buckets and not chosen and not any(claim.is_named for claim in claims):
+            self._require_evident_buckets(claims)
         self._require_no_sibling_keys()
 
     def name_environments(self, claims: Sequence[Claim]) -> None:
@@ -111,21 +121,27 @@ class OldBackend:
         nearest = self._nearest_buckets()
         has_several = len({(claim.match.place, claim.file) for claim in claims}) > 1
         has_several |= len(nearest) > 1 and self._unimported(nearest) is not None
+        if SourceState.of(self.kind, self.directory, self.written).unknown or self._key_files():
+            is_plain = all(claim.match.workspace == "default" for claim in claims)
+            has_several |= is_plain and len(self.files.own_variable_files(self.directory)) > 1
+        # dev.tfbackend suggests another environment, unless the root module is in dev/.
+        places = set(map(environment_of, [self.directory, *self.directory.parents]))
         for claim in claims:
             files = [path for path, bucket in nearest.items() if claim.match.is_in(bucket)]
             if claim.file is None and len(files) == 1:
                 claim.file = files[0]
-            if not claim.environment and has_several and claim.file:
+            if claim.environment or claim.file is None:
+                continue
+            if has_several or environment_of(claim.file) not in places:
                 claim.environment = environment_of(claim.file)
-            elif not claim.environment and self._open_buckets and not claim.file:
-                bucket = "/".join(claim.match.place.split("/")[-len(BUCKETS[self.kind]) :])
-                claim.environment = self.files.environment_in(bucket, self.directory)
         names = {(claim.environment.lower(), claim.match.workspace) for claim in claims}
         if len(names) < len(claims) or (has_several and any(not name for name, _ in names)):
             states = listed([self.imports.state_at(claim.match.origin) for claim in claims])
             reason = f"its backend matches {states}, and kl finds no environment's name for each"
-            if self._open_buckets:
-                reason += f"; pass a pattern, as in '{self._open_buckets[0]}=acme-{{env}}'"
+            name = self._key
+            if self._open_buckets and self._key in self.written:
+                name = self._open_buckets[0]
+            reason += f"; pass a pattern, as in '{name}=acme-{{env}}'"
             raise LeftError(reason, Cause.AMBIGUOUS)
 
     def nearness(self, claim: Claim) -> int:
@@ -142,9 +158,9 @@ class OldBackend:
         """Return the bucket arguments that the block leaves out."""
         return [name for name in BUCKETS[self.kind] if name not in self.written]
 
-    def _claims_of(self, file: Path | None) -> Iterator[Claim]:
+    def _claims_of(self, file: Path | None, prefix: str = "env:") -> Iterator[Claim]:
         own = self.files.values(file) if file else {}
-        options = self._options | own
+        options = {_PREFIX: prefix} | self._options | own
         templates = {n: options[n] for n in ARGUMENTS[self.kind] if "{env}" in options.get(n, "")}
         patterns = {name: _pattern(text) for name, text in templates.items()}
         source = SourceState.of(self.kind, self.directory, {**options, **self.written})
@@ -159,12 +175,22 @@ class OldBackend:
                 is_named = not patterns and not source.unknown and match.is_in(*source.buckets)
                 yield Claim(match, is_named, file, "".join(found))
 
-    def _is_chosen(self, claim: Claim) -> bool:
-        """Return whether a claim is in the bucket of the options, as far as its origin tells."""
-        values = [self._options[name] for name in self._open_buckets if name in self._options]
-        if self.source.is_copied and len({claim.match.place for claim in self.claims()}) == 1:
-            values = [value for value in values if self.imports.has_bucket(self.kind, value)]
-        return bool(claim.environment or claim.file) or claim.match.is_in(*values)
+    def _require_constant(self, name: str) -> None:
+        """Raise LeftError if an argument of the block has other values in some environment."""
+        if not isinstance(value := self.written[name], str | None):
+            reason = f"its backend block has no constant {name}; pass a pattern with {{env}}"
+            raise LeftError(reason, Cause.AMBIGUOUS)
+        # Terraform would prefer the option, but one option applies to many root modules here.
+        others = {"-backend-config": self._options.get(name, value)}
+        others |= {os.path.relpath(e): self.files.values(e)[name] for e in self._own_files(name)}
+        for place, other in others.items():
+            if value not in (None, other):
+                reason = f"{place} and its backend block set {name} differently"
+                raise LeftError(f"{reason}; if both are in use, move the block's to a backend file")
+
+    def _own_files(self, argument: str) -> list[Path]:
+        files = filter(is_backend_file, self.files.setting(argument))
+        return [path for path in files if self.files.module_of(path) == self.directory]
 
     def _key_files(self) -> list[Path]:
         """Return the root module's own backend files with a key, if one names an import."""
@@ -173,9 +199,7 @@ class OldBackend:
         names_file = any("=" not in each for each in self.backend_config)
         if (names_file or self.kind == "local") and not self._option_file:
             return []
-        files = filter(is_backend_file, self.files.setting(self._key))
-        found = {path for path in files if self.files.module_of(path) == self.directory}
-        found.update(filter(None, [self._option_file]))
+        found = {*self._own_files(self._key), *filter(None, [self._option_file])}
         return sorted(found) if any(any(self._claims_of(path)) for path in found) else []
 
     def _require_no_sibling_keys(self) -> None:
@@ -192,23 +216,25 @@ class OldBackend:
     def _nearest_buckets(self) -> dict[Path, str]:
         if not self._open_buckets or self._key_files():
             return {}
-        found = self.files.nearest_buckets(self.directory, self.kind, self._open_buckets[0])
-        is_unnamed_copy = self.source.is_copied and len(found) == 1 and self._unimported(found)
-        return {} if is_unnamed_copy else found
+        return self.files.nearest_buckets(self.directory, self.kind, self._open_buckets[0])
 
     def _unimported(self, files: Mapping[Path, str]) -> Path | None:
         missing = (p for p, name in files.items() if not self.imports.has_bucket(self.kind, name))
         return next(missing, None)
 
-    def _require_nearest_buckets(self, claims: Sequence[Claim]) -> None:
+    def _require_evident_buckets(self, claims: Sequence[Claim]) -> None:
         nearest = self._nearest_buckets()
         if file := self._unimported(nearest):
             reason = f"nothing was imported from {nearest[file]}, the bucket in "
             raise LeftError(reason + os.path.relpath(file), Cause.NOT_IMPORTED)
-        for claim in claims if nearest else ():
-            if not any(map(claim.match.is_in, nearest.values())):
-                reason = f"its key matches {claim.match.origin}, but no backend file near it does"
-                raise LeftError(reason, Cause.AMBIGUOUS)
+        for claim in claims:
+            if nearest and not any(map(claim.match.is_in, nearest.values())):
+                problem = "no backend file near it does"
+            elif not nearest and claim.match.origin in self.imports.written:
+                problem = "some root module already writes that; if it is this one, pass its bucket"
+            else:
+                continue
+            raise LeftError(f"its key matches {claim.match.origin}, but {problem}", Cause.AMBIGUOUS)
 
 
 def _pattern(text: str) -> str:

@@ -9,7 +9,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any
+from typing import Any, Final
 
 from cli.configuration.addresses import Node
 from cli.configuration.checkout import Checkout
@@ -22,6 +22,11 @@ from cli.migration.switch.imports import Imports
 from cli.migration.switch.left import Cause, LeftError
 from cli.migration.switch.sources import ARGUMENTS, BUCKETS, KEYS, SourceState
 from pyengine.quoting import quoted
+
+_OWN_ARGUMENT: Final = (
+    rb"\.terraform_remote_state\.%s(?:\[(?:[^][]|\[[^]]*\])*\]|\.[*\d]+)?"
+    rb"\s*\.(workspace|config|backend)(?![\w-])"
+)
 
 
 @dataclass
@@ -64,10 +69,13 @@ class RemoteStateBlock:
         if backend not in list(ARGUMENTS) or not re.fullmatch(r'"\w+"', given["backend"]):
             self._note_other_backend([values for _, values in instances], given, rows)
             return
+        use = re.compile(_OWN_ARGUMENT % re.escape(self.name).encode())
+        for found_use in filter(None, map(use.search, first.module(node.module).sources.values())):
+            self.problem = f"its module refers to its {found_use[1].decode()}, which would change"
         fixed = _source(backend, first, general, given)
         found = (SourceState.recorded(row, first.directory) for row in rows)
         # A record from before an edit of the block does not fit it.
-        recorded = [each for each in found if each and self._fits(each, fixed)]
+        recorded = [each for each in found if each and not each.unknown and self._fits(each, fixed)]
         self.fixed.append(fixed)
         self.read += recorded
         self.has_records |= bool(recorded)
@@ -107,8 +115,10 @@ class RemoteStateBlock:
             state = self.imports.state_at(origin)
             if origin not in switched:
                 raise LeftError(f"it can read {state}, which has not switched yet", Cause.UPSTREAM)
+        self.file.require_handwritten()
         members = self.file.reader(self.name)
-        if "config" not in members:
+        config = members.get("config")
+        if config is None or (isinstance(config, NativeElement) and config.is_block):
             raise LeftError("it has no config argument")
         targets = [(source, self.imports.url(origin)) for origin, source in sources]
         self.file.replace_reader(members, self._address(targets, switched))

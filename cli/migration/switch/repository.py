@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from cli.configuration.addresses import Node, node_of
 from cli.configuration.checkout import Checkout
+from cli.configuration.evaluation import UNKNOWN, Values
 from cli.configuration.items import UnreadableError
 from cli.migration.store import STATE_FILE, state_url
 from cli.migration.switch import workspaces
@@ -59,9 +60,7 @@ class Switch:
         now = {origin for root in self.roots for origin in root.origins}
         self._staying = {origin for root in old for origin in root.origins} - now
         # A root module in another repository has switched if its state was written here.
-        statuses = imports.statuses.values()
-        written = {e.origin for e in statuses if e.origin and e.refusal and not e.only_refreshed}
-        self._switched = earlier | now | (written - self._staying)
+        self._switched = earlier | now | (imports.written - self._staying)
         self._switch_readers()
         self._list_recorded_readers()
 
@@ -92,7 +91,8 @@ class Switch:
     def scripts(self) -> list[Path]:
         """Return the scripts that still select a state in the old way."""
         has_switched = any(origin in self._switched for origin in self._owners)
-        return list(workspaces.selecting_scripts(self._layout.top)) if has_switched else []
+        users = {root.directory for root in self.roots if root.workspace_files}
+        return list(workspaces.selecting_scripts(self._layout.top, users)) if has_switched else []
 
     def save(self) -> None:
         """Write the files."""
@@ -110,7 +110,7 @@ class Switch:
         layout, found = self._layout, []
         value_files = ValueFiles(layout.paths, layout.checkouts, self._imports)
         for directory, checkout in layout.checkouts.items():
-            kind, written = checkout.backend() or ("local", {})
+            kind, written = _backend_of(checkout)
             address = written.get("address")
             if kind in ARGUMENTS:
                 applies = layout.is_inside(directory) and checkout.backend()
@@ -119,13 +119,18 @@ class Switch:
                     kind, directory, written, self._imports, value_files, layout.directory, options
                 )
                 declared = layout.declared[directory]
-                found.append(OldRoot(checkout, backend, self._files, declared, backend.claims()))
+                found.append(OldRoot(checkout, backend, self._files, declared, []))
+                self._imports.buckets[kind].add(tuple(backend.source.buckets))
             elif kind == "http" and (not isinstance(address, str) or "/v1/states/" in address):
                 self._note_states(directory, address)
             else:
                 reason = f"its backend is {kind or 'invalid'}; kl rewrites {', '.join(ARGUMENTS)}"
                 self._leave(directory, LeftError(reason))
-        return found
+        for root in found:
+            root.claims = root.backend.claims()
+        return [
+            root for root in found if root.claims or not layout.only_lends_files(root.directory)
+        ]
 
     def _note_states(self, directory: Path, written: object) -> None:
         """Note the states that a root module has on this server."""
@@ -147,7 +152,6 @@ class Switch:
             root.is_shared = len(users[root.backend_file]) > 1
             try:
                 root.examine()
-                # In the default workspace, the value stays, and users cannot edit these modules.
                 if root.checkout.remote and root.has_workspaces:
                     workspaces.require_no_use_in_downloads(root.checkout, find_binary)
             except LeftError as exc:
@@ -156,7 +160,6 @@ class Switch:
         while blocked := [root for root in chosen if self._note_shared_file(root, chosen, users)]:
             chosen = [root for root in chosen if root not in blocked]
         for root in old:
-            self._imports.copies |= {c.match.origin: c.match.source for c in root.claims}
             shared = sorted(self._owners.keys() & root.origins)
             if shared and not root.backend.backend_config:
                 reason = f"it still writes {shared[0]}, though another directory has switched"
@@ -170,7 +173,8 @@ class Switch:
         users = defaultdict(set)
         with_states = {root.directory for root in old if root.claims}
         for directory, checkout in self._layout.checkouts.items():
-            if directory in with_states or checkout.backend():
+            is_root = checkout.backend() and not self._layout.only_lends_files(directory)
+            if directory in with_states or is_root:
                 for module in map(checkout.module, checkout.modules):
                     for name, text in module.sources.items():
                         # Terraform ignores the backend block of a child module.
@@ -302,19 +306,28 @@ class Switch:
             if owner and not _is_missing(self._layout.checkouts[owner], module):
                 continue
             source = SourceState.recorded(row, owner or Path(os.devnull))
-            origin = self._imports.locate(source) if source else ""
+            origin = self._imports.locate(source) if source and not source.unknown else ""
             where = "a remote module" if owner else "another repository, or an unmatched directory"
             if origin in self._switched:
                 reason = f"its last apply read {origin}; it is in {where}"
             elif origin in self._imports.names or row["state"] not in self._imports.statuses:
                 continue
-            elif self._may_read_file([source] if source else []):
+            elif self._may_have_read(source):
                 reason = f"its last apply read the backend {row['backend']}; it is in {where}"
                 reason += _UNSURE
             else:
                 continue
             place = f"state {row['state']}: {row['address']}"
             self.left.append(Left(place, reason, True, Cause.ELSEWHERE, is_reader=True))
+
+    def _may_have_read(self, source: SourceState | None) -> bool:
+        """Return whether a record that names no import may still stand for a switched state."""
+        if source is None or not source.unknown:
+            return self._may_read_file([source] if source else [])
+        if source.backend == "local":
+            return any(origin.startswith("/") for origin in self._switched)
+        origins = {match.origin for match in self._imports.matching(source)}
+        return bool(origins & self._switched) or self._may_read_file([source])
 
     def _owner_of(self, row: Mapping[str, Any]) -> Path | None:
         return self._owners.get(self._imports.origin_of(row["state"]))
@@ -325,6 +338,18 @@ class Switch:
         if is_stale or self._layout.is_inside(path):
             place, is_reader = os.path.relpath(path) + part, path not in self._layout.checkouts
             self.left.append(Left(place, str(error), is_stale, error.cause, is_reader))
+
+
+def _backend_of(checkout: Checkout) -> tuple[str, dict[str, Any]]:
+    """Return the type and arguments. OpenTofu allows variables, which a pipeline may set."""
+    kind, written = checkout.backend() or ("local", {})
+    module = checkout.module("")
+    if kind not in ARGUMENTS or len(blocks := module.items("terraform.backend")) != 1:
+        return kind, written
+    file = module.files_of("terraform.backend")[0]
+    values = Values(checkout, checkout.variables, known=dict.fromkeys(module.keys("var"), UNKNOWN))
+    text = module.sources[file.name][blocks[0].start : blocks[0].end]
+    return values.backend(text, is_json=file.is_json)
 
 
 def _is_missing(checkout: Checkout, module: str) -> bool:

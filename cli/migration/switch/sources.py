@@ -1,5 +1,6 @@
 """Where each of the old backends keeps a state."""
 
+import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -49,12 +50,13 @@ class SourceState:
 
     @classmethod
     def recorded(cls, row: Mapping[str, Any], directory: Path) -> "SourceState | None":
-        """Convert a row of kl.external_state_reads, unless it is masked or of another backend."""
-        given = (row.get("arguments") or {}) | {"workspace": row["workspace"]}
-        if row["backend"] not in ARGUMENTS or _MASK in str(given):
+        """Convert a row of kl.external_state_reads. None: it has another backend."""
+        if row["backend"] not in ARGUMENTS:
             return None
-        source = cls.of(row["backend"], directory, given)
-        return None if source.unknown else source
+        # A config that is masked as a whole has no arguments.
+        given = row["arguments"] or dict.fromkeys(ARGUMENTS[row["backend"]], _MASK)
+        source = cls.of(row["backend"], directory, given | {"workspace": row["workspace"]})
+        return source.having(**{name: None for name, e in source.values.items() if e == _MASK})
 
     @property
     def unknown(self) -> list[str]:
@@ -78,7 +80,7 @@ class SourceState:
         key, workspace = values[KEYS[self.backend]], values["workspace"]
         match self.backend, workspace:
             case "gcs", _:
-                return f"{key.strip('/')}/{workspace}.tfstate".lstrip("/")
+                return posixpath.normpath(f"{key}/{workspace}.tfstate".lstrip("/"))
             case "local", "default":
                 return str((self.directory / key).resolve())
             case "local", _:

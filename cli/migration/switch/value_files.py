@@ -31,15 +31,18 @@ class ValueFiles:
         self._bodies: dict[Path, hcl.Body] = {}
         self._setting: dict[str, dict[Path, str]] = {}
 
-    def values(self, path: Path) -> dict[str, str]:
-        """Return the strings that a file sets."""
-        return {name: value for name, value in self._read(path).entries if isinstance(value, str)}
+    def values(self, path: Path, *, strict: bool = False) -> dict[str, str]:
+        """Return the strings that a file sets. strict: fail if it cannot be read or parsed."""
+        body = hcl.parse(decoded(path.read_bytes()), str(path)) if strict else self._read(path)
+        return {name: value for name, value in body.entries if isinstance(value, str)}
 
     def setting(self, argument: str) -> dict[Path, str]:
-        """Return the files that set an argument, each with its value."""
+        """Return the files that set an argument, with their values, except for <A TEMPLATE>."""
         if argument not in self._setting:
             found = ((path, self.values(path).get(argument)) for path in self._paths)
-            self._setting[argument] = {path: value for path, value in found if value}
+            self._setting[argument] = {
+                path: value for path, value in found if value and "<" not in value
+            }
         return self._setting[argument]
 
     def module_of(self, path: Path) -> Path | None:
@@ -62,17 +65,10 @@ class ValueFiles:
         most = max((nearness(path, directory) for path in found), default=0)
         return {path: files[path] for path in found if nearness(path, directory) == most}
 
-    def environment_in(self, bucket: str, directory: Path) -> str:
-        """Return `prod` for the bucket acme-prod, if prod.tfvars has a counterpart, or else ""."""
-        files = {path: environment_of(path) for path in self._usable(directory)}
-        names = [
-            name
-            for path, name in files.items()
-            if names_in(bucket, [name])
-            and any(files[other] != name and _are_counterparts(path, other) for other in files)
-        ]
-        longest = max(names, key=len, default="")
-        return longest if all(name in longest for name in names) else ""
+    def own_variable_files(self, directory: Path) -> list[Path]:
+        """Return the variable files in a root module that only a -var-file option loads."""
+        paths = (path for path in self._usable(directory) if path.is_relative_to(directory))
+        return [path for path in paths if not is_backend_file(path)]
 
     def variable_files(
         self, directory: Path, name: str, declared: Collection[str], backend_file: Path | None
@@ -82,9 +78,14 @@ class ValueFiles:
         declared: the root module's variables. Two files that are equally near count as none.
         """
         levels = defaultdict(list)
+        # config/db/prod.tfvars belongs to the neighbor stacks/db.
+        neighbors = {each.name for each in self._modules if each.parent == directory.parent}
+        neighbors -= {name, *directory.parts}
         for path in self._usable(directory):
             is_named = name in (environment_of(path), path.name.partition(".tfvars")[0])
-            is_used = self._sets_any(path, declared) or path.is_relative_to(directory)
+            is_named |= path.parent.name == name and not directory.is_relative_to(path.parent)
+            is_shared = neighbors.isdisjoint(path.parts) and self._sets_any(path, declared)
+            is_used = is_shared or path.is_relative_to(directory)
             if is_named and is_used and path != backend_file:
                 levels[nearness(path, directory)].append(path)
         found = [paths[0] for _, paths in sorted(levels.items()) if len(paths) == 1]
@@ -109,7 +110,9 @@ class ValueFiles:
     def _read(self, path: Path) -> hcl.Body:
         if path not in self._bodies:
             try:
-                self._bodies[path] = hcl.parse(decoded(path.read_bytes()), path.name, recover=True)
+                # A .conf file with syntax errors belongs to another program.
+                text, recover = decoded(path.read_bytes()), path.name.endswith(_VARIABLES)
+                self._bodies[path] = hcl.parse(text, path.name, recover=recover)
             except (OSError, KilolockError):
                 self._bodies[path] = hcl.Body([])
         return self._bodies[path]

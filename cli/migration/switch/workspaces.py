@@ -2,12 +2,13 @@
 
 import os
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
+from cli.configuration.addresses import Node, show
 from cli.configuration.checkout import Checkout
 from cli.configuration.graph import Configuration
 from cli.configuration.items import UnreadableError
@@ -21,10 +22,14 @@ from pyengine.module_directory import configuration_files, data_directory
 FindBinary = Callable[[Path], TerraformBinary]
 _USE: Final = re.compile(rb"(?<![\w.-])(?:terraform|tofu)\s*\.\s*(?:workspace|env)(?![\w-])")
 _OPEN_INTERPOLATION: Final = re.compile(rb'(?<![$%])[$%]\{[^}"]*\Z')
+# The parser takes this escaped text for an interpolation.
+_ESCAPED: Final = re.compile(rb"(?:\$\$\$|%%%)\{[^{}]*")
+_REGISTRY: Final = re.compile(r"^registry\.(?:terraform\.io|opentofu\.org)/")
 _ON_DESTROY: Final = re.compile(rb'\bwhen"?\s*[=:]\s*"?destroy\b')
 _SCRIPTS: Final = ("", ".sh", ".bash", ".mk", ".ps1", ".py", ".rb", ".groovy", ".yml", ".yaml")
 _SELECTS: Final = re.compile(
     rb"\bworkspace[\"', ]+(?:select|new)\b|\bTF_WORKSPACE\b|-backend-config\b"
+    rb"|(?m:^[ -]*workspace: )"  # atlantis.yaml
 )
 _LARGEST_SCRIPT: Final = 1_000_000  # bytes
 
@@ -64,19 +69,24 @@ def replace_uses(file: ConfigurationFile, variable: str) -> None:
 
 def require_no_use_in_modules(configuration: Configuration, files: Files) -> None:
     """Raise LeftError if a child module uses terraform.workspace."""
-    paths = dict.fromkeys(configuration.module(each).path for each in configuration.modules[1:])
-    paths.pop(configuration.directory, None)  # stands for the modules that are not downloaded
-    for file in (file for path in paths for file in files_with_uses(path, files)):
-        use = _describe(file, _uses(file)[0][0], configuration.directory)
-        raise LeftError(f"{use} in a child module; pass a variable instead", Cause.WORKSPACE)
+    modules = {configuration.module(each).path: each for each in configuration.modules[1:]}
+    modules.pop(configuration.directory, None)  # stands for the modules that are not downloaded
+    for path, module in modules.items():
+        for file in files_with_uses(path, files):
+            is_download = path.is_relative_to(configuration.data.resolve())
+            use = _describe(
+                file, _uses(file)[0][0], path if is_download else configuration.directory
+            )
+            reason = f"{use} in a child module, {show(Node(module))}; pass a variable instead"
+            raise LeftError(reason, Cause.WORKSPACE)
 
 
 def require_no_use_in_downloads(checkout: Checkout, find_binary: FindBinary) -> None:
-    """Search the remote modules. Missing ones are downloaded to a temporary directory."""
+    """Search the remote modules. Missing or outdated ones go to a temporary directory."""
     directory = checkout.directory
     with suppress(KilolockError, OSError):  # a nested module is not installed
         installed = Configuration(directory, data_directory(directory), tofu=True)
-        if checkout.remote <= installed.installed.keys():
+        if all(_is_current(checkout, installed, module) for module in checkout.remote):
             require_no_use_in_modules(installed, Files())
             return
     with TemporaryDirectory() as data:
@@ -88,21 +98,37 @@ def require_no_use_in_downloads(checkout: Checkout, find_binary: FindBinary) -> 
             raise LeftError(reason, Cause.WORKSPACE) from exc
 
 
-def selecting_scripts(top: Path) -> Iterator[Path]:
-    """Yield the scripts and workflows that select a workspace or a backend's settings."""
+def selecting_scripts(top: Path, users: Collection[Path]) -> Iterator[Path]:
+    """Yield the scripts and workflows that select a workspace or a backend's settings.
+
+    users: the root modules with the new variable, which their tests and queries need, too.
+    """
     for directory, below, names in os.walk(top):
         below[:] = sorted(set(below) - {".git", ".terraform", ".venv", "node_modules"})
         for path in (Path(directory, name) for name in sorted(names)):
             with suppress(OSError):
                 is_script = path.suffix in _SCRIPTS and path.is_file()
                 is_small = is_script and path.stat().st_size < _LARGEST_SCRIPT
-                if is_small and _SELECTS.search(path.read_bytes()):
+                is_test = path.match("*.tftest.*") or path.match("*.tfquery.*")
+                is_affected = is_test and any(each in users for each in path.parents[:2])
+                if is_affected or (is_small and _SELECTS.search(path.read_bytes())):
                     yield path
+
+
+def _is_current(checkout: Checkout, installed: Configuration, module: str) -> bool:
+    """A range of versions is never current: a pipeline's `init` takes the newest."""
+    source, version = checkout.source_of(module)
+    found = installed.installed.get(module)
+    if found is None or str(version).lstrip("= ") != found.version:
+        return False
+    return source in (found.source, _REGISTRY.sub("", found.source))
 
 
 def _uses(file: ConfigurationFile) -> list[tuple[int, int]]:
     spans = [match.span() for match in _USE.finditer(file.source)]
     if isinstance(file.parsed, NativeFile):
+        escaped = [range(*match.span()) for match in _ESCAPED.finditer(file.parsed.text)]
+        spans = [span for span in spans if not any(span[0] in each for each in escaped)]
         return [span for span in spans if span[0] in file.parsed.starts]
     return spans
 
