@@ -11,6 +11,7 @@ import psycopg
 from pyengine.errors import BY_SQLSTATE, KilolockError
 
 LOCK_TIMEOUT = "55P03"
+CONFLICTS = ("40001", "40P01")  # serialization failure, deadlock
 _FORBIDDEN = "42501"
 _INVALID_TEXT = ("22021", "22P05")  # not UTF-8; a NUL in JSON
 _TOO_DEEP = "54001"
@@ -49,7 +50,7 @@ def translate(exc: psycopg.Error) -> KilolockError:
             " try again",
             sqlstate=sqlstate,
         )
-    if sqlstate == LOCK_TIMEOUT:
+    if sqlstate == LOCK_TIMEOUT or sqlstate in CONFLICTS:
         return KilolockError(
             "database_unavailable",
             "timed out waiting for a lock in the database; try again",

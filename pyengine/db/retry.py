@@ -1,25 +1,27 @@
 """Repeat a transaction that PostgreSQL rolled back because of a conflict with another one."""
 
 import asyncio
+import random
 import time
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
 import psycopg
 
+from pyengine.db.errors import CONFLICTS
 from pyengine.errors import KilolockError
 
 T = TypeVar("T")
 Failure = psycopg.Error | KilolockError
 
-_CONFLICTS: Final = ("40001", "40P01")  # serialization failure, deadlock
 _ATTEMPTS: Final = 5
-_PAUSE_SECONDS: Final = 0.5
+_SECONDS: Final = 30
+_PAUSE_SECONDS: Final = (0.1, 0.9)  # random, so that rivals do not meet again
 
 
 def is_conflict(failure: Failure) -> bool:
     """Return whether an error is a deadlock or a serialization failure. Nothing was committed."""
-    return failure.sqlstate in _CONFLICTS
+    return failure.sqlstate in CONFLICTS
 
 
 async def retried(
@@ -28,10 +30,10 @@ async def retried(
     when: Callable[[Failure], bool] = is_conflict,
     seconds: float | None = None,
 ) -> T:
-    """Run a whole transaction up to five times. Raises the error of the last attempt.
+    """Try a whole transaction for 30 seconds, and at least five times. Raises the last error.
 
     when: selects the errors to retry. It must accept only errors that imply a rollback.
-    seconds: retry for this long instead, with a pause that lets other sessions proceed.
+    seconds: retry for this long instead, however few attempts that allows.
     """
     started, attempts = time.monotonic(), 0
     while True:
@@ -40,8 +42,8 @@ async def retried(
             return await transaction()
         except (psycopg.Error, KilolockError) as exc:
             elapsed = time.monotonic() - started
-            is_last = attempts == _ATTEMPTS if seconds is None else elapsed >= seconds
+            is_exhausted = attempts >= _ATTEMPTS and elapsed >= _SECONDS
+            is_last = is_exhausted if seconds is None else elapsed >= seconds
             if is_last or not when(exc):
                 raise
-        if seconds is not None:
-            await asyncio.sleep(_PAUSE_SECONDS)
+        await asyncio.sleep(random.uniform(*_PAUSE_SECONDS))  # noqa: S311 - not a secret

@@ -1,6 +1,7 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from types import SimpleNamespace
 
 import pytest
 
@@ -105,8 +106,14 @@ def test_a_lost_race_is_run_once_more(database: Database, sqlstate: str) -> None
     assert len(attempts) == 2
 
 
-def test_the_fifth_lost_race_is_raised(database: Database) -> None:
+@pytest.mark.parametrize(("seconds_each", "expected"), [(1, 30), (100, 5)])
+def test_lost_races_end_after_30_seconds_and_five_attempts(
+    database: Database, monkeypatch: pytest.MonkeyPatch, seconds_each: int, expected: int
+) -> None:
     attempts: list[int] = []
+    clock = SimpleNamespace(monotonic=lambda: len(attempts) * seconds_each)
+    monkeypatch.setattr("pyengine.db.retry.time", clock)
+    monkeypatch.setattr("pyengine.db.retry._PAUSE_SECONDS", (0, 0))
 
     async def hopeless(conn: db.Connection) -> None:
         attempts.append(1)
@@ -115,10 +122,10 @@ def test_the_fifth_lost_race_is_raised(database: Database) -> None:
     async def work(pool: db.Database) -> None:
         with pytest.raises(KilolockError) as caught:
             await pool.run(hopeless)
-        assert caught.value.sqlstate == "40001"
+        assert (caught.value.sqlstate, caught.value.code) == ("40001", "database_unavailable")
 
     _run(database, work)
-    assert len(attempts) == 5
+    assert len(attempts) == expected
 
 
 def test_caller_is_known_inside_the_transaction_only(database: Database) -> None:
