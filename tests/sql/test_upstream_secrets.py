@@ -194,6 +194,67 @@ def test_a_secret_passes_through_a_state(database, passed_on, is_last):
     assert shown(database) == [MASKED]
 
 
+def type_of(value):
+    if isinstance(value, str):
+        return "string"
+    return ["object", {key: type_of(field) for key, field in value.items()}]
+
+
+@pytest.mark.parametrize("source", ["resource", "output", "upstream"])
+def test_a_field_with_an_escaped_secret(database, source):
+    password, script = "made-up&Passw0rd", r"""echo '{"a":"made-up\u0026Passw0rd"}'"""
+    outputs = {"boot": output({"script": script}, sensitive=source != "upstream")}
+    marked = resource("db", instance({"a": password}, sensitive_attributes=marks("a")))
+    documents = {
+        "resource": state(1, marked, outputs=outputs),
+        "output": state(1, outputs=outputs | upstream(1, password)["outputs"]),
+        "upstream": state(1, remote_state("first"), outputs=outputs),
+    }
+    put(database, "first", upstream(1, password))
+    put(database, "db", documents[source])
+    put(database, "app", reader(1, script))
+    assert shown(database) == [MASKED]
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        {"password": {"prod": SECRET}},
+        {"api_key": {"value": SECRET, "region": REGION, "arn": ARN}},
+        {"secret": {"password": SECRET, "location": REGION}},
+        {"secret": json.dumps({"password": SECRET, "location": REGION})},
+        {"token": json.dumps(SECRET)},
+        json.dumps(SECRET),
+    ],
+    ids=["map", "value", "login", "JSON login", "JSON field", "JSON string"],
+)
+def test_a_wrapped_secret_without_its_neighbours(database, value):
+    wrapped = {"value": value, "type": type_of(value), "sensitive": True}
+    put(database, "db", state(1, outputs={"login": wrapped}))
+    put(database, "app", reader())
+    assert shown(database) == [MASKED]
+
+
+@pytest.mark.parametrize("is_last", [False, True])
+def test_a_secret_passes_through_a_clashing_output(database, is_last):
+    owned = {"login": output("a"), "region": output("b")}
+    clashing = {"login": output(LOGIN), "region": output(REGION)}
+    put(database, "middle", state(1, resource("a"), resource("b"), outputs=owned))
+    rows(
+        database, "select kl.create_slice('middle', 'b', '{terraform_data.b}', p_permanent => true)"
+    )
+    put(database, "app", reader(name="middle"))
+    [(lineage,)] = rows(database, "select lineage from kl_internal.slices where name = 'b'")
+    document = state(9, remote_state("db"), resource("b"), outputs=clashing, lineage=lineage)
+    steps = [
+        lambda: put(database, "db", upstream()),
+        lambda: put(database, "middle", document, slice_name="b"),
+    ]
+    for step in reversed(steps) if is_last else steps:
+        step()
+    assert shown(database) == [MASKED]
+
+
 def test_states_that_read_each_other(database):
     put(database, "db", upstream(1, SECRET, remote_state("app")))
     put(database, "app", reader(outputs={"back": output(f"{SECRET}!")}))

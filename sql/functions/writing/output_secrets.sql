@@ -46,7 +46,8 @@ begin
 end;
 $$;
 
--- Those objects that are outputs with a mark, and the sensitive outputs that slices keep. Inlined.
+-- Those objects that are outputs with a mark, and the outputs that slices keep for themselves, if
+-- they are sensitive or have the secret of an upstream. Inlined.
 create or replace function kl_internal.marked_outputs(p_state_id uuid, p_ids bigint[])
 returns table (name text, value jsonb, opened_no bigint)
 language sql stable
@@ -61,10 +62,17 @@ as $$
         offset 0
     )
     union all
-    select o.name, kl_internal.projected(o.body) -> 'value', coalesce(c.serial_no, 0)
+    select o.name, d.document -> 'value', coalesce(c.serial_no, 0)
     from kl_internal.slices as c
     cross join unnest(c.clashing, c.clashing_bodies) as o (name, body)
-    where c.state_id = p_state_id and kl_internal.projected(o.body) @> '{"sensitive": true}';
+    cross join kl_internal.projected(o.body) as d (document)
+    where c.state_id = p_state_id and (d.document @> '{"sensitive": true}' or exists (
+        select
+        from kl_internal.upstream_secrets as s
+        cross join unnest(kl_internal.secret_forms(s.value)) as f (form)
+        join kl_internal.strings_like('{%}', d.document) as p on strpos(p.value, f.form) > 0
+        where s.reader_id = p_state_id
+    ));
 $$;
 
 -- The strings of a sensitive value that are long enough to search for, including those in nested
@@ -74,37 +82,46 @@ returns table (value text, is_secret boolean)
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    with recursive fields (name, value) as (
-        select p_name, p_value
+    with recursive fields (name, value, is_named) as (
+        select '', jsonb_build_object(p_name, p_value), false
         union all
-        select case
-            when jsonb_typeof(e.value) = 'string' and f.name ~* '(password|secret|token|key)s$'
-                then f.name  -- a map of secrets, such as one for each user
-            else coalesce(e.key, f.name)
-        end, e.value
+        select coalesce(e.key, f.name), e.value, case
+            when e.key is null then f.is_named
+            when f.is_named is not true or jsonb_typeof(e.value) <> 'string' then e.is_named
+            when f.name ~* '(password|secret|token|key)s$' then true  -- one for each user, say
+            else coalesce(e.is_named, e.has_named is not true)  -- unless another field is the one
+        end
         from fields as f
-        cross join lateral kl_internal.members(kl_internal.decoded(f.value)) as e
+        cross join lateral (
+            select m.key, m.value, n.is_named, bool_or(n.is_named) over () as has_named
+            from kl_internal.members(kl_internal.decoded(f.value)) as m
+            cross join lateral (select case  -- null: the name does not tell
+                when m.key ~* '(arn|id|name|version|type|url|uri|endpoint|path|file)s?$' then false
+                when m.key ~* '^(user|host|region)$' then false
+                when m.key ~* 'passw|passphrase|pass$|pwd?$|secret|token|credential$|^keys?$'
+                    '|(api|access|account|encryption|master|primary|private|secondary).?key'
+                    '|(shared|signing).?key|connection.?string' then true
+            end) as n (is_named)
+        ) as e
     )
-    select coalesce(substring(t.text, '\S.{6,}\S'), t.text), f.value = p_value or (
-        f.name ~* (
-            'passw|passphrase|pass$|pwd?$|secret|token|credential$|connection.?string|^keys?$'
-            '|(api|access|account|encryption|master|primary|private|secondary|shared|signing).?key'
-        )
-        and f.name !~* '(arn|id|name|version|type|url|uri|endpoint|path|file)s?$'
-    )
+    select coalesce(substring(t.text, '\S.{6,}\S'), t.text), f.value = p_value or f.is_named is true
     from fields as f
-    cross join lateral (select f.value #>> '{}') as t (text)
+    cross join lateral (
+        select f.value #>> '{}'
+        union all
+        select kl_internal.decoded(f.value) #>> '{}' where f.value #>> '{}' like '"%'
+    ) as t (text)
     where jsonb_typeof(f.value) = 'string' and length(t.text) >= 8 and t.text <> '(scrubbed)';
 $$;
 
--- The object or array that a string encodes as JSON. Any other value is returned as it is.
+-- The object, array or string that a string encodes as JSON. Any other value is returned as it is.
 create or replace function kl_internal.decoded(p_value jsonb)
 returns jsonb
 language plpgsql immutable
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    if jsonb_typeof(p_value) = 'string' and p_value #>> '{}' ~ '^\s*[[{]' then
+    if jsonb_typeof(p_value) = 'string' and p_value #>> '{}' ~ '^\s*[[{"]' then
         return kl_internal.projected((p_value #>> '{}')::json);
     end if;
     return p_value;
@@ -133,25 +150,28 @@ begin
     if v_candidates is null then
         return null;
     end if;
-    with masked (value) as materialized (
-        select m.value
-        from kl_internal.masked_strings(p_state_id, p_ids) as m (value)
-        where strpos(v_candidates, m.value) > 0
-        union
-        select k.value
-        from kl_internal.output_secrets as k
-        where k.state_id = p_state_id and k.is_secret and strpos(v_candidates, k.value) > 0
-        union
-        select s.value
-        from kl_internal.upstream_secrets as s
-        where s.reader_id = p_state_id and strpos(v_candidates, s.value) > 0
-            and kl_internal.may_contain((select kl_internal.used_strings(p_state_id)), s.value)
+    with masked as materialized (
+        select distinct f.form
+        from (
+            select m.value from kl_internal.masked_strings(p_state_id, p_ids) as m (value)
+            union all
+            select k.value
+            from kl_internal.output_secrets as k
+            where k.state_id = p_state_id and k.is_secret
+            union all
+            select s.value
+            from kl_internal.upstream_secrets as s
+            where s.reader_id = p_state_id and kl_internal.may_contain(v_candidates, s.value)
+                and kl_internal.may_contain((select kl_internal.used_strings(p_state_id)), s.value)
+        ) as s (value)
+        cross join unnest(kl_internal.secret_forms(s.value)) as f (form)
+        where strpos(v_candidates, f.form) > 0
     ),
     confirmed as (
         update kl_internal.output_secrets as k
         set is_secret = true
         where k.state_id = p_state_id and not k.is_secret
-            and exists (select from masked as m where strpos(k.value, m.value) > 0)
+            and exists (select from masked as m where strpos(k.value, m.form) > 0)
         returning k.value
     )
     select string_agg(c.value || E'\n', '') into v_confirmed from confirmed as c;
