@@ -78,7 +78,7 @@ def invalidate_shells(root: "DiscoveredRoot") -> None:
 
 def require_intact() -> None:
     """Raise if the shell has a root's address, but not its variables or its directory."""
-    for name, added in json.loads(os.environ[ADDED]).items():
+    for name, added in json.loads(os.environ[ADDED], parse_float=str).items():
         if added not in os.environ.get(name, ""):
             problem = f"{name} has lost the variables that kl env set"
         elif not Path(shlex.split(added)[0].removeprefix("-var-file=")).exists():
