@@ -128,6 +128,7 @@ def print_switch(planned: "Switch", report: dict[str, Any]) -> None:
     lines = [line.expandtabs() for diff in report["diffs"] for line in diff.split("\n")]
     lines += [f"{path} becomes a backup" for path in report["backups"]]
     lists = {title: report[name] for name, title in _LISTS.items()}
+    lists["Check that these directories are copies of these buckets:"] = planned.unnamed_copies
     for is_stale, title in _NOT_REWRITTEN.items():
         lists[title] = [f"{e.place}: {e.reason}" for e in planned.left if e.is_stale == is_stale]
     for title, items in lists.items():

@@ -38,7 +38,7 @@ class OldRoot:
 
     declared: its [[root]] tables. claims: its imported states. problem: why it cannot switch.
     workspace_files: its files that use terraform.workspace, which `variable` replaces.
-    is_shared: other root modules have the same file with the backend block.
+    is_shared: other root modules have the same file with the backend block, or it is a link.
     """
 
     checkout: Checkout
@@ -108,16 +108,21 @@ class OldRoot:
 
     def settings(self, claim: Claim) -> tuple[list[str], dict[str, str]]:
         """Return the variable files and the variables that evidently belong to a state."""
-        declared = {key.removeprefix("var.") for key in self.checkout.module("").keys("var")}
+        module, value_files = self.checkout.module(""), self.backend.files
+        declared = {key.removeprefix("var.") for key in module.keys("var")}
         workspace = claim.match.workspace
         names = [claim.environment, workspace if self.has_workspaces else ""]
-        paths = [
-            path
-            for name in filter(None, names)
-            for path in self.backend.files.variable_files(
-                self.directory, name, declared, claim.file
-            )
-        ]
+        known = {name for each in self.claims for name in (each.environment, each.match.workspace)}
+        others: list[str | Path] = [*known - {*names, workspace}]
+        paths = []
+        if claim.file and any(names):
+            others.append(claim.file)
+            # The `region` of a backend is not the root module's, unless nothing else sets that.
+            required = [e for e in declared if "default" not in arguments(module, f"var.{e}")]
+            if value_files.fills_gap(claim.file, self.directory, required):
+                paths.append(claim.file)
+        for name in filter(None, names):
+            paths += value_files.variable_files(self.directory, name, declared, others)
         files = [Path(os.path.relpath(path, self.directory)).as_posix() for path in paths]
         variables = {}
         if self._uses_workspace:
@@ -183,6 +188,8 @@ class OldRoot:
                 raise LeftError(f"{path} has changed since its import", Cause.NOT_IMPORTED)
 
     def _require_workspaces_imported(self) -> None:
+        if self.backend.kind == "local":
+            return  # `_require_current` has seen every workspace that has a state
         if self.backend.written.get("workspace_key_prefix") and not self.has_workspaces:
             reason = "no workspace was imported; if it has none, remove its workspace_key_prefix"
             raise LeftError(reason, Cause.NOT_IMPORTED)

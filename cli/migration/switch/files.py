@@ -23,7 +23,8 @@ Element = NativeElement | JsonElement
 _ADDRESSES: Final = ("address", "lock_address", "unlock_address")
 _COMMENT: Final = re.compile(rb"(?:#|//)[^\r\n]*|/\*.*?\*/", re.DOTALL)
 _SECRET: Final = re.compile(
-    r"""(?i)((?:(?:secret|access|customer)_key|secret|token|password)"?\s*[=:]\s*)"(?:[^"\\]|\\.)*\""""
+    r"(?i)((?:(?:secret|access|customer|encryption)_key|secret|token|password|credentials"
+    r"""|certificate|external_id)"?\s*[=:]\s*)"(?:[^"\\]|\\.)*\""""
 )
 # The arguments of an old backend whose values a diff shows. Any other may be a credential.
 _SHOWN: Final = {"region", "encrypt", "dynamodb_table", "use_lockfile"}.union(*ARGUMENTS.values())

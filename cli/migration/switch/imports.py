@@ -35,9 +35,15 @@ class Match:
         """Return the Terraform workspace."""
         return self.source.values["workspace"] or ""
 
-    def is_in(self, *buckets: str) -> bool:
-        """Return whether the origin shows that the state came from a bucket."""
-        return set(buckets) <= set(self.place.split("/"))
+    def places(self, argument: str) -> list[str]:
+        """Return the names that may be a bucket argument's value: those directly above the key."""
+        depth = 2 if argument == "storage_account_name" else 1
+        return self.place.split("/")[-depth:]
+
+    def is_in(self, arguments: Mapping[str, str | None]) -> bool:
+        """Return whether the origin shows that the state came from the arguments' bucket."""
+        names = filter(arguments.get, BUCKETS[self.source.backend])
+        return all(arguments[name] in self.places(name) for name in names)
 
 
 class Imports:
@@ -144,20 +150,22 @@ class Imports:
             place = values.pop("place", None)
             if values.get("workspace") == "default" or "/" in values.get("workspace", ""):
                 continue
-            if place is None or self._may_be_copy(Path(place), source, origin):
-                filled = source.having(**values)
-                yield Match(origin, filled, place or "".join(filled.buckets))
+            filled = source.having(**values)
+            match = Match(origin, filled, place or "".join(filled.buckets))
+            if place is None or self._may_be_copy(match):
+                yield match
 
-    def _may_be_copy(self, directory: Path, source: SourceState, origin: str) -> bool:
+    def _may_be_copy(self, match: Match) -> bool:
         """A copy's path must name its bucket, unless no other bucket is in sight."""
+        source, directory = match.source, Path(match.place)
         inner = source.values[BUCKETS[source.backend][-1]]
         # Without a prefix, the name default.tfstate would fit every state of a gcs bucket.
         has_prefix = source.values.get("prefix") != ""
         if inner == directory.name or (inner is None and has_prefix):
-            return set(source.buckets) <= set(directory.parts)
+            return match.is_in(source.values)
         is_only_bucket = self.buckets[source.backend] == {tuple(source.buckets)}
         # A directory below the imported one is in the state's name, and may be another bucket.
-        is_top = not any(directory.name in e.split("/")[:-1] for e in self.names[origin])
+        is_top = not any(directory.name in e.split("/")[:-1] for e in self.names[match.origin])
         return has_prefix and is_only_bucket and is_top and inner not in self._directories
 
     @cached_property

@@ -7,6 +7,7 @@ from pathlib import Path
 from cli.configuration.checkout import Checkout, Directories
 from cli.configuration.data_files import repository_of
 from cli.configuration.tree import configuration_directories
+from cli.migration.switch.value_files import is_value_file
 from pyengine.module_directory import configuration_files
 from pyengine.settings.project_file import (
     PROJECT_FILE,
@@ -51,8 +52,13 @@ class Layout:
         return path.is_relative_to(self.directory)
 
     def only_lends_files(self, directory: Path) -> bool:
-        """Return whether other directories link to all of a directory's configuration files."""
-        return self._link_targets.issuperset(configuration_files(directory))
+        """Return whether others link to all its configuration, backend and variable files."""
+        if not self._link_targets.issuperset(configuration_files(directory)):
+            return False
+        for path in filter(is_value_file, set(self.paths) - self._link_targets):
+            if next(filter(self.checkouts.__contains__, path.parents), None) == directory:
+                return False
+        return True
 
     def variants(
         self, checkout: Checkout, settings: Iterable[tuple[Sequence[str], Mapping[str, str]]]

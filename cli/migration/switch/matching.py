@@ -10,12 +10,7 @@ from typing import Any, Final
 from cli.migration.switch.imports import Imports, Match
 from cli.migration.switch.left import Cause, LeftError
 from cli.migration.switch.sources import ARGUMENTS, BUCKETS, KEYS, SourceState
-from cli.migration.switch.value_files import (
-    ValueFiles,
-    environment_of,
-    is_backend_file,
-    nearness,
-)
+from cli.migration.switch.value_files import ValueFiles, environment_of, nearness
 from pyengine.wording import listed
 
 _PREFIX: Final = "workspace_key_prefix"
@@ -107,8 +102,9 @@ class OldBackend:
                 raise LeftError(f"its directory has no file {option}", Cause.NO_KEY)
         if not claims and self.lacks_key:
             raise LeftError(f"its backend block has no {self._key}", Cause.NO_KEY)
-        chosen = [self._options[name] for name in self._open_buckets if name in self._options]
-        if not any(c.match.is_in(*(e for e in chosen if "{env}" not in e)) for c in claims):
+        chosen = {name: self._options[name] for name in self._open_buckets if name in self._options}
+        fixed = {name: value for name, value in chosen.items() if "{env}" not in value}
+        if not any(claim.match.is_in(fixed) for claim in claims):
             reason = f"no state that you can read was imported from {self.source.location}"
             hint = "; name the copy after the bucket" if self.source.is_copied else ""
             raise LeftError(reason + hint, Cause.NOT_IMPORTED)
@@ -127,13 +123,15 @@ class OldBackend:
         # dev.tfbackend suggests another environment, unless the root module is in dev/.
         places = set(map(environment_of, [self.directory, *self.directory.parents]))
         for claim in claims:
-            files = [path for path, bucket in nearest.items() if claim.match.is_in(bucket)]
+            files = self._files_naming(claim)
             if claim.file is None and len(files) == 1:
                 claim.file = files[0]
             if claim.environment or claim.file is None:
                 continue
-            if has_several or environment_of(claim.file) not in places:
-                claim.environment = environment_of(claim.file)
+            # The root module's own path names no environment: backend.hcl may be for any.
+            name = environment_of(Path(os.path.relpath(claim.file, self.directory)))
+            if has_several or name not in places:
+                claim.environment = name
         names = {(claim.environment.lower(), claim.match.workspace) for claim in claims}
         if len(names) < len(claims) or (has_several and any(not name for name, _ in names)):
             states = listed([self.imports.state_at(claim.match.origin) for claim in claims])
@@ -146,8 +144,7 @@ class OldBackend:
 
     def nearness(self, claim: Claim) -> int:
         """Return how near the root module is to a backend file with a claim's bucket."""
-        files = (path for path, name in self._nearest_buckets().items() if claim.match.is_in(name))
-        return max((nearness(path, self.directory) for path in files), default=0)
+        return max((nearness(e, self.directory) for e in self._files_naming(claim)), default=0)
 
     @property
     def _key(self) -> str:
@@ -172,7 +169,7 @@ class OldBackend:
         for match in self.imports.matching(general, patterns):
             found = {_environment(match, name, text) for name, text in templates.items()}
             if len(found) <= 1 and "" not in found:
-                is_named = not patterns and not source.unknown and match.is_in(*source.buckets)
+                is_named = not patterns and not source.unknown and match.is_in(source.values)
                 yield Claim(match, is_named, file, "".join(found))
 
     def _require_constant(self, name: str) -> None:
@@ -182,14 +179,22 @@ class OldBackend:
             raise LeftError(reason, Cause.AMBIGUOUS)
         # Terraform would prefer the option, but one option applies to many root modules here.
         others = {"-backend-config": self._options.get(name, value)}
-        others |= {os.path.relpath(e): self.files.values(e)[name] for e in self._own_files(name)}
+        for path in filter(self._is_for_backend, self._own_files(name)):
+            others[os.path.relpath(path)] = self.files.values(path)[name]
         for place, other in others.items():
             if value not in (None, other):
                 reason = f"{place} and its backend block set {name} differently"
                 raise LeftError(f"{reason}; if both are in use, move the block's to a backend file")
 
+    def _is_for_backend(self, path: Path) -> bool:
+        """Another program's .conf file may have a `bucket` or a `key`, too."""
+        given = {n: e for n, e in self.files.values(path).items() if n in ARGUMENTS[self.kind]}
+        if len(given) > 1 or "backend" in os.path.relpath(path, self.directory):
+            return True
+        return any(self.imports.matching(self.source.having(workspace=None, **given)))
+
     def _own_files(self, argument: str) -> list[Path]:
-        files = filter(is_backend_file, self.files.setting(argument))
+        files = filter(self.files.is_backend_file, self.files.setting(argument))
         return [path for path in files if self.files.module_of(path) == self.directory]
 
     def _key_files(self) -> list[Path]:
@@ -218,6 +223,11 @@ class OldBackend:
             return {}
         return self.files.nearest_buckets(self.directory, self.kind, self._open_buckets[0])
 
+    def _files_naming(self, claim: Claim) -> list[Path]:
+        """Return the nearest backend files that name a claim's bucket."""
+        files = self._nearest_buckets().items()
+        return [path for path, name in files if claim.match.is_in({self._open_buckets[0]: name})]
+
     def _unimported(self, files: Mapping[Path, str]) -> Path | None:
         missing = (p for p, name in files.items() if not self.imports.has_bucket(self.kind, name))
         return next(missing, None)
@@ -228,7 +238,7 @@ class OldBackend:
             reason = f"nothing was imported from {nearest[file]}, the bucket in "
             raise LeftError(reason + os.path.relpath(file), Cause.NOT_IMPORTED)
         for claim in claims:
-            if nearest and not any(map(claim.match.is_in, nearest.values())):
+            if nearest and not self._files_naming(claim):
                 problem = "no backend file near it does"
             elif not nearest and claim.match.origin in self.imports.written:
                 problem = "some root module already writes that; if it is this one, pass its bucket"
@@ -247,7 +257,7 @@ def _environment(match: Match, name: str, template: str) -> str:
     pattern = f"{first}(?P<env>[^/]+)" + "(?P=env)".join(rest)
     # The bucket of a copy shows only in its path.
     value = match.source.values[name]
-    for text in [value] if value else match.place.split("/")[-2:]:
+    for text in [value] if value else match.places(name):
         if found := re.fullmatch(pattern, text):
             return found["env"]
     return ""

@@ -88,6 +88,13 @@ class Switch:
         return sorted(name for origin in used for name in self._imports.names[origin])
 
     @property
+    def unnamed_copies(self) -> list[str]:
+        """Return the directories that were taken for a bucket whose name they do not have."""
+        matches = (claim.match for root in self.roots for claim in root.claims)
+        unnamed = (match for match in matches if not match.is_in(match.source.values))
+        return sorted({f"{e.place} for {'/'.join(e.source.buckets)}" for e in unnamed})
+
+    @property
     def scripts(self) -> list[Path]:
         """Return the scripts that still select a state in the old way."""
         has_switched = any(origin in self._switched for origin in self._owners)
@@ -149,7 +156,8 @@ class Switch:
         users = self._users_of_files(old)
         inside = [root for root in old if self._layout.is_inside(root.directory)]
         for root in (root for root in inside if not root.problem):
-            root.is_shared = len(users[root.backend_file]) > 1
+            file = root.backend_file
+            root.is_shared = len(users[file]) > 1 or file.parent != root.directory
             try:
                 root.examine()
                 if root.checkout.remote and root.has_workspaces:

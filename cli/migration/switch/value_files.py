@@ -14,6 +14,7 @@ from pyengine.errors import KilolockError
 
 _VARIABLES: Final = (".tfvars", ".tfvars.json")
 _ENDINGS: Final = (*_VARIABLES, ".tfbackend", ".hcl", ".conf", ".config", ".backend")
+_AUTOMATIC: Final = re.compile(r"^terraform\.tfvars|\.auto\.tfvars")
 _GENERIC: Final = re.compile(
     r"(?:^|[._-])(?:(?:tf)?(?:backend|state|var)s?|conf(?:ig)?s?|terraform|hcl|json|s3|gcs|azurerm)"
     r"(?![^._-])"
@@ -25,9 +26,7 @@ class ValueFiles:
 
     def __init__(self, paths: Iterable[Path], modules: Collection[Path], imports: Imports) -> None:
         self._modules, self._imports = modules, imports
-        self._paths = sorted(
-            path for path in paths if path.name.endswith(_ENDINGS) and path.name[0] != "."
-        )
+        self._paths = sorted(filter(is_value_file, paths))
         self._bodies: dict[Path, hcl.Body] = {}
         self._setting: dict[str, dict[Path, str]] = {}
 
@@ -49,6 +48,11 @@ class ValueFiles:
         """Return the nearest directory above a file that has configuration files."""
         return next((each for each in path.parents if each in self._modules), None)
 
+    def is_backend_file(self, path: Path) -> bool:
+        """Return whether a file's name shows that it holds no ordinary variables."""
+        name = path.name if path.parent in self._modules else f"{path.parent.name}/{path.name}"
+        return not path.name.endswith(_VARIABLES) or "backend" in name
+
     def nearest_buckets(self, directory: Path, backend: str, argument: str) -> dict[Path, str]:
         """Return the backend files that are nearest to a root module, each with its bucket.
 
@@ -60,7 +64,7 @@ class ValueFiles:
         found = [
             path
             for path in files
-            if is_backend_file(path) or any(_are_counterparts(path, other) for other in sure)
+            if self.is_backend_file(path) or any(_are_counterparts(path, other) for other in sure)
         ]
         most = max((nearness(path, directory) for path in found), default=0)
         return {path: files[path] for path in found if nearness(path, directory) == most}
@@ -68,38 +72,41 @@ class ValueFiles:
     def own_variable_files(self, directory: Path) -> list[Path]:
         """Return the variable files in a root module that only a -var-file option loads."""
         paths = (path for path in self._usable(directory) if path.is_relative_to(directory))
-        return [path for path in paths if not is_backend_file(path)]
+        return [path for path in paths if not self.is_backend_file(path)]
 
     def variable_files(
-        self, directory: Path, name: str, declared: Collection[str], backend_file: Path | None
+        self, directory: Path, name: str, declared: Collection[str], others: Collection[str | Path]
     ) -> list[Path]:
         """Return the variable files of an environment or workspace, outermost first.
 
-        declared: the root module's variables. Two files that are equally near count as none.
+        declared: the root module's variables. others: the names of its other environments, and
+        its backend file. Two files that are equally near count as none.
         """
         levels = defaultdict(list)
         # config/db/prod.tfvars belongs to the neighbor stacks/db.
         neighbors = {each.name for each in self._modules if each.parent == directory.parent}
         neighbors -= {name, *directory.parts}
         for path in self._usable(directory):
-            is_named = name in (environment_of(path), path.name.partition(".tfvars")[0])
-            is_named |= path.parent.name == name and not directory.is_relative_to(path.parent)
+            stem, is_own = path.name.partition(".tfvars")[0], path.is_relative_to(directory)
+            is_named = name in (environment_of(path), stem)
+            if path.parent.name == name and not directory.is_relative_to(path.parent):
+                is_named |= is_own or stem == directory.name
             is_shared = neighbors.isdisjoint(path.parts) and self._sets_any(path, declared)
-            is_used = is_shared or path.is_relative_to(directory)
-            if is_named and is_used and path != backend_file:
+            marks = {path, stem, *path.parts[nearness(path, directory) :]}
+            if is_named and (is_own or is_shared) and marks.isdisjoint(others):
                 levels[nearness(path, directory)].append(path)
-        found = [paths[0] for _, paths in sorted(levels.items()) if len(paths) == 1]
-        if backend_file and self._sets_any(backend_file, declared):
-            found.insert(0, backend_file)
-        return found
+        return [paths[0] for _, paths in sorted(levels.items()) if len(paths) == 1]
+
+    def fills_gap(self, path: Path, directory: Path, required: Collection[str]) -> bool:
+        """Return whether a variable file sets a variable that no automatic file sets."""
+        automatic = [each for each in self._paths if _is_automatic(each, directory)]
+        given = {name for each in automatic for name, _ in self._read(each).entries}
+        return path.name.endswith(_VARIABLES) and self._sets_any(path, {*required} - given)
 
     def _usable(self, directory: Path) -> Iterable[Path]:
         """Yield the variable files, except those of other modules and the automatic ones."""
         for path in self._paths:
-            is_automatic = path.parent == directory and re.search(
-                r"^terraform\.tfvars|\.auto\.tfvars", path.name
-            )
-            if path.name.endswith(_VARIABLES) and not is_automatic:
+            if path.name.endswith(_VARIABLES) and not _is_automatic(path, directory):
                 module = self.module_of(path)
                 if module is None or directory.is_relative_to(module):
                     yield path
@@ -118,15 +125,15 @@ class ValueFiles:
         return self._bodies[path]
 
 
-def is_backend_file(path: Path) -> bool:
-    """Return whether a file's name shows that it holds no ordinary variables."""
-    return not path.name.endswith(_VARIABLES) or "backend" in f"{path.parent.name}/{path.name}"
+def is_value_file(path: Path) -> bool:
+    """Return whether a file may hold variables or backend arguments."""
+    return path.name.endswith(_ENDINGS) and not path.name.startswith(".")
 
 
 def environment_of(path: Path) -> str:
     """Return `prod` for prod.tfvars, backend-prod.hcl and prod/config/backend.tfvars."""
     names = (_GENERIC.sub("", part).strip("._-") for part in reversed(path.parts))
-    return next(filter(None, names))
+    return next(filter(None, names), "")
 
 
 def nearness(path: Path, directory: Path) -> int:
@@ -137,6 +144,10 @@ def nearness(path: Path, directory: Path) -> int:
 def names_in(text: str, names: Iterable[str]) -> list[str]:
     """Return the names that are words of a text, such as `prod` in acme-prod-states."""
     return [name for name in names if re.search(rf"(?<![^\W_]){re.escape(name)}(?![^\W_])", text)]
+
+
+def _is_automatic(path: Path, directory: Path) -> bool:
+    return bool(_AUTOMATIC.search(path.name)) and path.parent == directory
 
 
 def _are_counterparts(one: Path, other: Path) -> bool:

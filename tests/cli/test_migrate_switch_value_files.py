@@ -1,0 +1,150 @@
+"""kl migrate switch takes a backend file, a variable file or a copy only for what it belongs to."""
+
+from pathlib import Path
+from uuid import uuid4
+
+import pytest
+
+from tests.support.documents import encoded, output, state
+from tests.support.switching import Repository, backend, block, read, tables, write
+
+SIZE = 'variable "size" { default = 1 }\n'
+
+
+@pytest.fixture
+def repository(kl, service, monkeypatch):
+    Path("work").mkdir()
+    monkeypatch.chdir("work")
+    return Repository(kl, service)
+
+
+@pytest.fixture
+def key(repository):
+    key = f"{uuid4().hex}.tfstate"
+    repository.imported("app", key)
+    return key
+
+
+def variable_files():
+    return {name: table.get("var_files") for name, table in tables().items()}
+
+
+@pytest.mark.parametrize(
+    ("name", "default", "automatic", "is_used"),
+    [
+        ("prod.s3.tfbackend", "", "", False),
+        ("backend-prod.tfvars", 'default = "eu"', "", False),
+        ("backend-prod.tfvars", "", 'region = "eu"', False),
+        ("backend-prod.tfvars", "", "", True),
+    ],
+)
+def test_a_backend_file_overrides_no_variable(repository, key, name, default, automatic, is_used):
+    write({"app/b.tf": block() + f'variable "region" {{ {default} }}'})
+    write({f"app/{name}": f'bucket = "sw"\nkey = "{key}"\nregion = "us"'})
+    write({"app/a.auto.tfvars": automatic})
+    assert repository.switch() == {}
+    assert variable_files() == {"app:prod": [name] if is_used else None}
+
+
+def test_the_variable_file_of_another_root_module(repository):
+    for name in ("app", "db"):
+        repository.imported(f"{name}@prod", f"env:/prod/{name}")
+        write({f"stacks/{name}/b.tf": backend(name) + SIZE})
+    write({"envs/prod/db.tfvars": "size = 2"})
+    assert repository.switch() == {}
+    assert variable_files() == {
+        "stacks/app:prod": None,
+        "stacks/db:prod": ["../../envs/prod/db.tfvars"],
+    }
+
+
+def test_the_variable_file_of_another_environment(repository):
+    repository.imported("eu", "eu")
+    for name in ("eu", "us"):
+        repository.imported(f"{name}@prod", f"env:/prod/{name}")
+        write({f"app/{name}.tfbackend": f'key = "{name}"'})
+    write({"app/b.tf": block(bucket="sw") + SIZE, "app/vars/eu/prod.tfvars": "size = 2"})
+    assert repository.switch() == {}
+    assert variable_files() == {
+        "app:eu": None,
+        "app:eu-prod": ["vars/eu/prod.tfvars"],
+        "app:us-prod": None,
+    }
+
+
+@pytest.mark.parametrize("root", ["app", "backend"])
+def test_a_generic_backend_file_names_no_environment(repository, key, root):
+    write({f"{root}/b.tf": block(bucket="sw"), f"{root}/backend.hcl": f'key = "{key}"'})
+    write({f"{root}/dev.tfvars": "", f"{root}/prod.tfvars": ""})
+    assert "no environment's name" in repository.switch()[root]
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("terraform.tfvars", 'bucket = "assets"\nkey = "a.zip"'),
+        ("files/app.conf", 'bucket = "assets"'),
+        ("app.hcl", 'key = "host"'),
+    ],
+)
+def test_an_unrelated_bucket_or_key(repository, key, name, text):
+    write({"backend/b.tf": backend(key), f"backend/{name}": text})
+    assert repository.switch() == {}
+    assert f'"{repository.url}/app"' in read("backend/b.tf")
+
+
+@pytest.mark.parametrize("text", ['key = "prod.tfstate"', 'bucket = "other"\nkey = "other"'])
+def test_a_file_whose_content_overrides_the_block(repository, key, text):
+    repository.imported("prod")
+    write({"app/b.tf": backend(key), "app/envs/prod.conf": text})
+    assert "differently" in repository.switch()["app"]
+
+
+@pytest.mark.parametrize("name", ["backend.hcl", "terraform.tfvars", "README.md"])
+def test_a_link_to_the_files_of_another_directory(repository, key, name):
+    write({"prod/b.tf": block(), f"prod/{name}": 'bucket = "other"\nkey = "prod"'})
+    write({"staging/backend.hcl": f'bucket = "sw"\nkey = "{key}"'})
+    Path("staging/b.tf").symlink_to("../prod/b.tf")
+    only_lends = name == "README.md"
+    assert repository.switch().keys() == (set() if only_lends else {"prod", "staging"})
+    assert repository.url not in read("prod/b.tf")
+
+
+@pytest.mark.parametrize("option", [None, "bucket=gb", "bucket=g{env}"])
+def test_a_gcs_bucket_is_directly_above_the_prefix(repository, option):
+    repository.copied(*(f"gb/{e}/default.tfstate" for e in ("legacy/app", "dns", "prod/dns")))
+    for prefix in ("app", "dns", "prod/dns"):
+        write({f"{prefix}/b.tf": block("gcs", prefix=prefix)})
+    write({} if option else {"backend.hcl": 'bucket = "gb"'})
+    options = [f"-backend-config={option}"] if option else []
+    assert list(repository.switch(".", *options)) == ["app"]
+
+
+def test_a_container_is_directly_above_the_key(repository):
+    repository.copied("acct/states/terraform.tfstate", "acct/states/aks/terraform.tfstate")
+    write({"core/b.tf": block("azurerm", key="terraform.tfstate")})
+    write({"aks/b.tf": block("azurerm", key="aks/terraform.tfstate")})
+    options = "-backend-config=storage_account_name=acct", "-backend-config=container_name=states"
+    assert repository.switch(".", *options) == {}
+    assert f'"{repository.url}/acct/states"' in read("core/b.tf")
+
+
+def test_an_unnamed_copy_is_shown(repository):
+    repository.copied("app/default.tfstate")
+    write({"app/b.tf": block("gcs", bucket="acme-prod", prefix="app")})
+    assert f"  {Path('../copy').resolve()} for acme-prod" in repository.run("switch", ".").lines
+
+
+@pytest.mark.parametrize("name", ["encryption_key", "credentials", "client_certificate"])
+def test_the_diff_shows_no_credential_in_a_comment(repository, key, name):
+    write({"app/b.tf": backend(key, f'# {name} = "SECRET"\n')})
+    assert f"# {name} = (sensitive)" in repository.run("switch", ".").out.decode()
+
+
+def test_a_selected_local_workspace_without_a_state(repository):
+    write({"app/m.tf": "", "app/terraform.tfstate": encoded(state(outputs={"a": output("a")}))})
+    write({"app/.terraform/environment": "scratch"})
+    Path("app/terraform.tfstate.d/scratch").mkdir(parents=True)
+    assert repository.run("from", ".").exit_code == 0
+    assert repository.switch() == {}
+    assert f'"{repository.url}/app"' in read("app/backend.tf")
