@@ -6,8 +6,15 @@ import pytest
 
 from tests.support.equality import objects
 from tests.support.large import document
-from tests.support.service import Backend
+from tests.support.service import Backend, running_server
 from tests.support.terraform import Terraform
+
+
+@pytest.fixture
+def backend(newest_cluster):
+    """The shared server would go on indexing the state for minutes, beside later tests."""
+    with newest_cluster.clone() as database, running_server(database) as server:
+        yield server.backend()
 
 
 @pytest.mark.parametrize(
