@@ -10,6 +10,8 @@ from cli.migration.transfer import MigrationStatus
 from tests.support.documents import instance, resource, state
 from tests.support.switching import Repository, backend, block, read, reader, tables, tree, write
 
+pytestmark = pytest.mark.slow
+
 VARIABLE_FILES = {"app/dev.tfvars": "", "app/prod.tfvars": ""}
 
 

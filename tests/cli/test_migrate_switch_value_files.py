@@ -8,6 +8,8 @@ import pytest
 from tests.support.documents import encoded, output, state
 from tests.support.switching import Repository, backend, block, read, tables, write
 
+pytestmark = pytest.mark.slow
+
 SIZE = 'variable "size" { default = 1 }\n'
 
 

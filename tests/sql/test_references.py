@@ -8,6 +8,8 @@ from tests.support.documents import ENCRYPTED, instance, remote_state, resource,
 from tests.support.readers import marks
 from tests.support.writing import put
 
+pytestmark = pytest.mark.slow
+
 VPC, GROUP = "vpc-0a1b2c3d4e5f60718", "sg-0a1b2c3d4e5f60718"
 UUID = "5b8e2a1c-7a0e-4c1d-9a55-1d2f3b4c5d6e"
 TOPIC = "arn:aws:sns:eu-west-1:111111111111:alerts"
