@@ -150,3 +150,17 @@ def test_a_selected_local_workspace_without_a_state(repository):
     assert repository.run("from", ".").exit_code == 0
     assert repository.switch() == {}
     assert f'"{repository.url}/app"' in read("app/backend.tf")
+
+
+def test_a_file_with_only_the_key_hides_no_bucket(repository, key):
+    write({"app/b.tf": block(), "app/backend.hcl": f'key = "{key}"'})
+    write({"app/dev.tfbackend": 'bucket = "sw"', "app/prod.tfbackend": 'bucket = "elsewhere"'})
+    assert "nothing was imported from elsewhere" in str(repository.switch())
+
+
+def test_the_path_of_the_checkout_names_no_environment(repository, key, monkeypatch):
+    Path("dev/infra/.git").mkdir(parents=True)
+    monkeypatch.chdir("dev/infra")
+    write({"app/b.tf": block(key=key), "app/dev.tfbackend": 'bucket = "sw"'})
+    assert repository.switch() == {}
+    assert list(tables()) == ["app:dev"]

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from cli.configuration.data_files import repository_of
 from cli.migration.switch.imports import Imports, Match
 from cli.migration.switch.left import Cause, LeftError
 from cli.migration.switch.sources import ARGUMENTS, BUCKETS, KEYS, SourceState
@@ -121,7 +122,9 @@ class OldBackend:
             is_plain = all(claim.match.workspace == "default" for claim in claims)
             has_several |= is_plain and len(self.files.own_variable_files(self.directory)) > 1
         # dev.tfbackend suggests another environment, unless the root module is in dev/.
-        places = set(map(environment_of, [self.directory, *self.directory.parents]))
+        top = repository_of(self.directory) or Path.cwd()
+        inside = (path for path in self.directory.parents if top in path.parents)
+        places = set(map(environment_of, [self.directory, *inside]))
         for claim in claims:
             files = self._files_naming(claim)
             if claim.file is None and len(files) == 1:
@@ -219,8 +222,10 @@ class OldBackend:
                     raise LeftError(reason, Cause.AMBIGUOUS)
 
     def _nearest_buckets(self) -> dict[Path, str]:
-        if not self._open_buckets or self._key_files():
+        if not self._open_buckets:
             return {}
+        if not set(self._key_files()).isdisjoint(self.files.setting(self._open_buckets[0])):
+            return {}  # the files with its keys have its buckets, too
         return self.files.nearest_buckets(self.directory, self.kind, self._open_buckets[0])
 
     def _files_naming(self, claim: Claim) -> list[Path]:
