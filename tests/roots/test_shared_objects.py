@@ -350,3 +350,12 @@ def test_a_saved_plan_of_one_instance_settles_no_move(repository):
     inside(repository, "a", f"plan -target={other} -replace={other} -out=p")
     inside(repository, "a", "apply p -ignore-other-states")
     assert "were moved to" in inside(repository, "a", "apply -auto-approve", 1).err
+
+
+def test_a_pending_import_in_a_cycle_stops_the_destruction(repository):
+    each = 'resource "terraform_data" "db" { for_each = O.a.ids }\n'
+    each += "import {\nfor_each = O.a.ids\nto = terraform_data.db[each.key]\nid = each.value\n}"
+    identifier = start(repository, 'output "ids" { value = {} }', "READ(a)\n" + each)
+    repository.root("a", KEEP + f'READ(b)\noutput "ids" {{ value = {{ k = "{identifier}" }} }}')
+    assert "may import" in repository.apply(MERGE, 1).table["a"][1]
+    assert ids(repository, "a")["db"] == identifier

@@ -60,7 +60,12 @@ def _find_refusal(task: RootTask, module: RootModule, planned: Planned) -> RootO
     if options.confirm is None and options.ignore_other_states:
         return None
     effects = Effects.of(last.plan, planned.links)
-    links, awaits = with_imports(task.root, effects, repository, task.first_outcomes)
+    # In a cycle, a root is planned on stored outputs, so it may import more when it runs again.
+    outcomes = {
+        root: outcome if len(task.order.cycles[root]) == 1 else RootOutcome(Status.INCOMPLETE)
+        for root, outcome in task.first_outcomes.items()
+    }
+    links, awaits = with_imports(task.root, effects, repository, outcomes)
     if awaits:
         detail = f"{shorten(awaits)} may import what this plan destroys; kl previews that first"
         outcome = outcome_of(module, last, "full", planned.links)  # they are previewed on it
