@@ -91,7 +91,29 @@ def known(database):
 
 def test_plain_terraform_may_use_any_output(known):
     put(known, "app", app(2, engine="postgres", new=SECRET))
-    assert masked(known) == {"new"}
+    assert masked(known) == {"engine", "new"}
+
+
+def test_a_plain_write_that_only_removes_ends_the_knowledge_for_later_secrets(database):
+    put(database, "app", app(a=SECRET, gone=SECRET))
+    record(database, "host")
+    put(database, "app", app(2, a=SECRET))
+    put(database, "db", db(password=SECRET))
+    assert masked(database) == {"a", "gone"}
+
+
+def test_a_plain_write_of_a_slice_keeps_what_is_known_of_the_rest(database):
+    put(database, "app", app(mine="postgres", theirs="postgres"))
+    record(database, "host")
+    put(database, "db", db(user="postgres"))
+    addresses = ["terraform_data.mine"]
+    rows(database, "select kl.create_slice('app', 'team', %s, p_permanent => true)", addresses)
+    with running_server(database) as server:
+        url = "/v1/states/app?slice=team"
+        document = server.client.get(url).json()
+        document |= {"serial": document["serial"] + 1, "outputs": {"new": output("x")}}
+        server.client.post(url, json=document).raise_for_status()
+    assert masked(database) == {"mine"}
 
 
 @pytest.mark.parametrize(

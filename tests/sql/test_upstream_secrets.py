@@ -194,6 +194,13 @@ def test_a_secret_passes_through_a_state(database, passed_on, is_last):
     assert shown(database) == [MASKED]
 
 
+def test_a_map_that_looks_like_a_dynamic_value(database):
+    put(database, "db", upstream())
+    values = {"tags": {"type": SECRET, "value": "other"}}
+    put(database, "app", state(1, remote_state("db"), resource("app", instance(values))))
+    assert shown(database) == [{"tags": MASK}]
+
+
 def type_of(value):
     if isinstance(value, str):
         return "string"

@@ -230,9 +230,14 @@ as $$
                 when e.key is null then '{}'
                 else jsonb_build_object('type', 'get_attr', 'value', e.key)
             end,
-            case when kl_internal.is_dynamic(e.value) then e.value -> 'value' else e.value end
+            v.value
         from fields as f
         cross join lateral kl_internal.members(f.value) as e
+        -- Paths leave out the wrapper of a dynamic value. A map may only look like one.
+        cross join lateral unnest(case
+            when kl_internal.is_dynamic(e.value) then array[e.value -> 'value', e.value -> 'type']
+            else array[e.value]
+        end) as v (value)
         where e.value::text like any (p_patterns)
     )
     select f.path, f.value #>> '{}' from fields as f where jsonb_typeof(f.value) = 'string';

@@ -166,6 +166,42 @@ begin
 end;
 $$;
 
+-- A client other than kl apply may use any output in all that it can write, also where no value has
+-- changed. Returns the objects that are no longer known, or null.
+create or replace function kl_internal.forget_known_objects(
+    p_version kl_internal.state_versions,
+    p_scopes  kl_internal.paths
+)
+returns bigint[]
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+as $$
+declare
+    v_ids bigint[];
+begin
+    if not exists (select from kl_internal.known_objects as k where k.state_id = p_version.state_id)
+        or exists (
+            select
+            from kl_internal.apply_runs as a
+            where a.state_id = p_version.state_id and a.slice is not null
+                and a.id::text = p_version.run_id
+        )
+    then
+        return null;
+    end if;
+    with forgotten as (
+        delete from kl_internal.known_objects as k
+        where k.state_id = p_version.state_id and k.id = any (array(
+            select o.id from kl_internal.open_objects(p_version.state_id, p_scopes) as o
+        ))
+        returning k.id
+    )
+    select array_agg(f.id) into v_ids from forgotten as f;
+    return v_ids;
+end;
+$$;
+
 create or replace function kl_internal.are_known(p_state_id uuid, p_ids bigint[])
 returns boolean
 language sql stable

@@ -19,6 +19,7 @@ declare
     v_version kl_internal.state_versions%rowtype;
     v_closed  record;
     v_opened  record;
+    v_unknown bigint[];
 begin
     perform kl_internal.require_release();
     v_version.version_no := coalesce(v_base.version_no, 0) + 1;
@@ -119,7 +120,10 @@ begin
             perform kl_internal.find_upstreams(p_state_id, v_opened.read_ids);
         end if;
         perform kl_internal.record_known_objects(v_version, v_opened.ids, p_scopes = '{}');
-        perform kl_internal.mark_secrets(p_state_id, v_opened.ids);
+    end if;
+    v_unknown := kl_internal.forget_known_objects(v_version, p_scopes);
+    if v_opened.ids || v_unknown is not null then
+        perform kl_internal.mark_secrets(p_state_id, v_opened.ids || v_unknown);
     end if;
     perform kl_internal.settle_drift(p_state_id, v_version.version_no, p_origin.source, p_scopes);
     perform kl_internal.invalidate_objects(p_state_id, v_closed.ids || v_opened.ids);
