@@ -15,7 +15,7 @@ from typing import Final
 from cli import client
 from cli.applying.saved_plan import Manifest
 from cli.output import print_notice
-from cli.planning import git
+from cli.planning import git, state_reads
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import FALLBACK
 from cli.terraform import flags
@@ -33,9 +33,11 @@ def run_whole_apply(root: RootModule, args: Sequence[str]) -> int:
         apply_id = begin(root, manifest, locks=bool(locks))
     except KilolockError:  # Terraform names the problem, if it has one
         return root.binary.run(args)
+    has_plan_file = not all(arg.startswith("-") for arg in args[1:])
+    if not has_plan_file:  # which may be older than the configuration
+        state_reads.announce(root)
     with watching(root, apply_id) as watch:
         code = root.binary.run(args, watch=watch)
-    has_plan_file = not all(arg.startswith("-") for arg in args[1:])
     is_approved = has_plan_file or flags.is_on(given, "-auto-approve")
     try:
         if code == 0:

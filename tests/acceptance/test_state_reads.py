@@ -15,6 +15,10 @@ pytestmark = pytest.mark.slow
 
 REMOTE = "data.terraform_remote_state"
 OUTPUTS = {name: {"value": name, "type": "string"} for name in "abc"}
+MASKED = (
+    "select name from kl.resources where state_name = %(name)s and type = 'terraform_data'"
+    " and attributes::text ~ 'sensitive value' order by name"
+)
 
 
 def source(name, address, more=""):
@@ -108,25 +112,37 @@ def test_a_scoped_apply_keeps_other_reads(terraform, backend, hubs, protocol):
     assert reads(backend) == first | {f"{REMOTE}.b": (hubs[1].name, ["b"])}
 
 
-def test_an_unused_output_masks_only_what_plain_terraform_writes(terraform, backend, service):
+def test_an_unused_output_masks_nothing_until_plain_terraform_writes(terraform, backend, service):
     hub = service.backend()
     user = {"value": "postgres", "type": "string", "sensitive": True}
     hub.post(state(1, outputs=OUTPUTS | {"user": user})).raise_for_status()
     terraform.write(source("db", f'"{hub.address}"') + f"locals {{ a = {REMOTE}.db.outputs.a }}")
-    masked = (
-        "select name from kl.resources where state_name = %(name)s and type = 'terraform_data'"
-        " and attributes::text !~ 'postgres'"
-    )
-    for name, scope in (("changed", "-changed"), ("file", "-f file.tf")):
+    for name, scope in (("changed", "-changed"), ("file", "-f file.tf"), ("whole", "")):
         terraform.write(
             f'resource "terraform_data" "{name}" {{ input = "postgres" }}', f"{name}.tf"
         )
         run(terraform, f"apply -auto-approve {scope}")
-        assert backend.rows(masked) == []
-    terraform.write('resource "terraform_data" "plain" { input = "postgres" }', "plain.tf")
-    terraform("plan", "-out=saved")
-    run(terraform, "apply saved")
-    assert backend.rows(masked) == [("plain",)]
+        assert backend.rows(MASKED) == []
+    terraform.write('resource "terraform_data" "plain" { input = "mysql" }', "plain.tf")
+    terraform("apply", "-auto-approve")
+    assert backend.rows(MASKED) == [("changed",), ("file",), ("whole",)]
+
+
+@pytest.mark.parametrize("plan_file", ["", "saved"])
+def test_a_new_use_is_masked_even_if_the_apply_fails(terraform, backend, service, plan_file):
+    hub = service.backend()
+    user = {"value": "postgres", "type": "string", "sensitive": True}
+    hub.post(state(1, outputs=OUTPUTS | {"user": user})).raise_for_status()
+    terraform.write(source("db", f'"{hub.address}"') + f"locals {{ a = {REMOTE}.db.outputs.a }}")
+    run(terraform, "apply -auto-approve -changed")
+    fails = 'provisioner "local-exec" { command = "false" }'
+    text = f'resource "terraform_data" "new" {{\ninput = {REMOTE}.db.outputs.user\n{fails}\n}}'
+    terraform.write(text, "new.tf")
+    if plan_file:
+        terraform("plan", f"-out={plan_file}")
+        terraform.write("", "new.tf")
+    run(terraform, f"apply -auto-approve {plan_file}", code=1)
+    assert backend.rows(MASKED) == [("new",)]
 
 
 def test_a_failed_apply_adds_reads_and_removes_none(terraform, backend, hubs):
