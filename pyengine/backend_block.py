@@ -5,11 +5,13 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from pyengine import hcl
 from pyengine.errors import KilolockError
-from pyengine.module_directory import configuration_files, data_directory, init_record
+from pyengine.module_directory import configuration_files, data_directory, init_record, uses_tofu
 from pyengine.state_url import names_state
-from pyengine.textfile import read_text
+from pyengine.textfile import decode_leniently
 
+_BLOCK: Final = re.compile(r'\b(?:backend|cloud)\b"?\s*(?:["{:/]|\w+\s*\{)')
 _CONNECTION: Final = {
     "server_ca": "client_ca_certificate_pem",
     "client_certificate": "client_certificate_pem",
@@ -57,21 +59,32 @@ def initialized_backend(cwd: Path, env: Mapping[str, str]) -> dict[str, Any] | N
 def written_backend(cwd: Path) -> dict[str, Any] | None:
     """Return the literal arguments of the configuration's backend, if it is an HTTP backend."""
     try:
-        files = configuration_files(cwd, tofu=True)
-    except OSError:
+        files = configuration_files(cwd, tofu=uses_tofu(cwd))
+        found = read_backend({path.name: path.read_bytes() for path in files})
+    except OSError:  # Terraform reports it
         return None
-    for path in reversed(files):  # the last override wins
-        try:
-            text = read_text(path)
-            if "terraform" not in text or not re.search(r"\bbackend\b|\bcloud\"?\s*[{:]", text):
-                continue  # parsing every file would slow down each command
-            from pyengine import hcl
+    return found[1].literals() if found and found[0] == "http" else None
 
-            file = hcl.parse(text, path.name, recover=True)
-        except (OSError, KilolockError):
+
+def read_backend(sources: Mapping[str, bytes]) -> tuple[str, hcl.Body] | None:
+    """Return the type and the body of a module's backend. A `cloud` block has the type "cloud".
+
+    sources: the module's files by name, in Terraform's order.
+    """
+    for name, source in reversed([*sources.items()]):  # the last override wins
+        text = decode_leniently(source)
+        if "terraform" not in text or not _BLOCK.search(text):
+            continue  # parsing every file would slow down each command
+        try:
+            file = hcl.parse(text, name, recover=True)
+        except KilolockError:
             continue  # Terraform reports it
         if file.blocks("terraform", "cloud"):
-            return None
+            return "cloud", hcl.Body([])
         for backend in file.blocks("terraform", "backend"):
-            return next((block.literals() for block in backend.blocks("http")), None)
+            for kind, _ in backend.entries:
+                if bodies := backend.blocks(kind):
+                    return kind, bodies[0]
+        if any(block.values("backend") for block in file.blocks("terraform")):
+            return "", hcl.Body([])  # Terraform rejects it
     return None

@@ -5,7 +5,7 @@ Blocks, their labels and objects all become nested bodies, as in HCL's JSON synt
 
 import json
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
@@ -26,9 +26,13 @@ _HCL1_TOKEN: Final = re.compile(
 
 @dataclass(frozen=True)
 class Body:
-    """Names with their values, in order. Names may repeat. A computed value is None."""
+    """Names with their values, in order. Names may repeat. A computed value is None.
+
+    expressions: the source text of each argument, in native syntax only.
+    """
 
     entries: list[tuple[str, Any]]
+    expressions: dict[str, str] = field(default_factory=dict, compare=False)
 
     def values(self, name: str) -> list[Any]:
         """Return every value of a name. A list counts as its elements."""
@@ -109,18 +113,22 @@ def parser() -> "Parser":
 
 def _body(parent: "Node") -> Body:
     entries: list[tuple[str, Any]] = []
+    expressions: dict[str, str] = {}
     for node in parent.named_children:
         if node.type in ("body", "ERROR"):
-            entries += _body(node).entries
+            body = _body(node)
+            entries += body.entries
+            expressions |= body.expressions
         elif node.type in ("attribute", "object_elem") and not node.has_error:
             key, value = _children(node, "identifier", "expression")
             entries.append((_name(key), _value(value)))
+            expressions[_name(key)] = _text(value)
         elif node.type == "block" and not node.has_error:
             body = _body(node)
             for label in reversed(_children(node, "identifier", "string_lit")):
                 body = Body([(_name(label), body)])
             entries += body.entries
-    return Body(entries)
+    return Body(entries, expressions)
 
 
 def _value(node: "Node") -> Any:  # noqa: ANN401 - any literal

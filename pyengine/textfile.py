@@ -50,6 +50,14 @@ def decode(data: bytes, name: str, *, code: str = "invalid_configuration") -> st
         raise KilolockError(code, message) from None
 
 
+def decode_leniently(data: bytes) -> str:
+    """Return the text of a Terraform file, whose comments may be in any code page."""
+    try:
+        return decode(data, "")
+    except KilolockError:
+        return data.decode(errors="replace")
+
+
 def _detect(data: bytes) -> tuple[bytes, str]:
     """Return the byte order mark, which may be empty, and the encoding."""
     for mark, encoding in _MARKS:

@@ -13,6 +13,8 @@ from cli.configuration.directory import ModuleDirectory
 from cli.configuration.evaluation import UNKNOWN, Value, Values
 from cli.configuration.graph import Configuration, InstalledModule
 from cli.configuration.variables import Variables
+from pyengine import hcl
+from pyengine.backend_block import read_backend
 from pyengine.module_directory import uses_tofu
 
 LOCAL_SOURCE: Final = re.compile(r"\.\.?[/\\]")
@@ -46,21 +48,22 @@ class Checkout(Configuration):
         """Return the assignments of the root variables."""
         return Variables(self.directory, self._flags)
 
-    def backend(self) -> tuple[str, dict[str, Any]] | None:
-        """Return the backend's type and arguments. A `cloud` block has the type "cloud"."""
-        directory = self.module("")
-        for file in reversed(directory.files):  # the last override wins
-            for item in file.items("terraform"):
-                if item.key == "terraform.cloud":
-                    return "cloud", {}
-                if item.key == "terraform.backend":
-                    text = directory.sources[file.name][item.start : item.end]
-                    return self._values.backend(text, is_json=file.is_json)
-        return None
+    def backend(self, *, with_variables: bool = True) -> tuple[str, dict[str, Any]] | None:
+        """Return the backend's type and arguments, in which OpenTofu allows variables."""
+        if self._backend_block is None:
+            return None
+        kind, body = self._backend_block
+        hidden = () if with_variables else self.module("").keys("var")
+        values = Values(self, self.variables, known=dict.fromkeys(hidden, UNKNOWN))
+        return kind, values.of_body(body)
 
     def source_of(self, module: str) -> tuple[Value, Value]:
         """Return `source` and `version` of a module's call. See `Values.source_of`."""
         return self._values.source_of(module)
+
+    @cached_property
+    def _backend_block(self) -> tuple[str, hcl.Body] | None:
+        return read_backend(self.module("").sources)
 
     @cached_property
     def _values(self) -> Values:

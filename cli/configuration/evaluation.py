@@ -125,15 +125,10 @@ class Values:
             version if isinstance(version, str) else UNKNOWN,
         )
 
-    def backend(self, text: bytes, *, is_json: bool) -> tuple[str, dict[str, Value]]:
-        """Return the type and the arguments in the text of a backend block."""
-        if is_json:
-            name, body = next(iter(_json_body(_json_value(text)).items()), ("", {}))
-            given = _json_arguments(body)
-        else:
-            block = NativeFile(text + b"\n").elements()[0]
-            name, given = "".join(block.labels), _arguments(block)
-        return name, {key: self.of(expression) for key, expression in given.items()}
+    def of_body(self, body: hcl.Body) -> dict[str, Value]:
+        """Return the arguments of a block that `pyengine.hcl` has read."""
+        given = body.expressions or _json_arguments(body.literals())
+        return {name: self.of(expression) for name, expression in given.items()}
 
     def _call_of(self, module: str) -> dict[str, str]:
         assert self.configuration is not None

@@ -15,12 +15,13 @@ from cli.configuration.evaluation import arguments
 from cli.migration.directory import Directory
 from cli.migration.store import STATE_FILE
 from cli.migration.switch import workspaces
-from cli.migration.switch.files import ConfigurationFile, Files, TextFile, backend_lines, decoded
+from cli.migration.switch.files import ConfigurationFile, Files, TextFile, backend_lines
 from cli.migration.switch.left import Cause, LeftError
 from cli.migration.switch.matching import Claim, OldBackend
 from pyengine.module_directory import configuration_files
 from pyengine.settings.project_file import DeclaredRoot
 from pyengine.settings.values import invalid
+from pyengine.textfile import decode_leniently
 
 _ROOT_NAME: Final = re.compile(r"(?a)(?!\.+$)[\w.-]+")
 _BLOCK: Final = "terraform.backend"
@@ -194,7 +195,7 @@ class OldRoot:
             reason = "no workspace was imported; if it has none, remove its workspace_key_prefix"
             raise LeftError(reason, Cause.NOT_IMPORTED)
         record = self.directory / ".terraform" / "environment"
-        selected = decoded(record.read_bytes()).strip() if record.is_file() else ""
+        selected = decode_leniently(record.read_bytes()).strip() if record.is_file() else ""
         if selected not in ("", "default", *(claim.match.workspace for claim in self.claims)):
             raise LeftError(
                 f"its selected workspace {selected} was not imported", Cause.NOT_IMPORTED
@@ -265,7 +266,7 @@ def replace_workspace_uses(roots: Collection[OldRoot]) -> None:
 def require_valid(project_file: TextFile) -> None:
     """Raise `invalid_configuration` unless the new tables leave valid TOML."""
     try:
-        tomllib.loads(decoded(project_file.result))
+        tomllib.loads(decode_leniently(project_file.result))
     except tomllib.TOMLDecodeError as exc:
         raise invalid(f"{project_file.path}: cannot append a [[root]]: {exc}") from exc
 

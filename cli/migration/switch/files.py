@@ -15,9 +15,9 @@ from cli.configuration.json_syntax import JsonElement, JsonFile
 from cli.configuration.syntax import Edit, NativeElement, NativeFile, blank, edited
 from cli.migration.switch.left import LeftError
 from cli.migration.switch.sources import ARGUMENTS
-from pyengine import textfile
 from pyengine.errors import KilolockError
 from pyengine.quoting import quoted
+from pyengine.textfile import decode_leniently
 
 Element = NativeElement | JsonElement
 _ADDRESSES: Final = ("address", "lock_address", "unlock_address")
@@ -49,7 +49,7 @@ class TextFile:
     def append(self, text: str) -> None:
         """Add a paragraph, in the file's encoding and with its line endings."""
         source = self.source
-        old = decoded(source)
+        old = decode_leniently(source)
         encoding = next((e for e in _ENCODINGS if source.endswith(old.encode(e))), "UTF-8")
         if any(start == len(source) for start, _, _ in self.edits) or old.endswith("\n"):
             text = f"\n{text}"
@@ -61,7 +61,7 @@ class TextFile:
     def diff(self, name: str) -> str:
         """Return the edits as a unified diff, without the credentials that backends may have."""
         shown = edited(self.source, self._concealed)
-        old, new = (decoded(each).splitlines() for each in (shown, self.result))
+        old, new = (decode_leniently(each).splitlines() for each in (shown, self.result))
         lines = unified_diff(old, new, f"a/{name}", f"b/{name}", n=1, lineterm="")
         return _SECRET.sub(r"\1(sensitive)", "\n".join(lines))
 
@@ -210,14 +210,6 @@ class Files(dict[Path, TextFile]):
         if (path := path.resolve()) not in self:
             self[path] = TextFile(path)
         return self[path]
-
-
-def decoded(content: bytes) -> str:
-    """Return a file's text. Terraform accepts comments in any code page."""
-    try:
-        return textfile.decode(content, "")
-    except KilolockError:
-        return content.decode(errors="replace")
 
 
 def backend_lines(url: str | None) -> list[str]:

@@ -10,7 +10,6 @@ from typing import Any, Final
 
 from cli.configuration.addresses import Node, node_of
 from cli.configuration.checkout import Checkout
-from cli.configuration.evaluation import UNKNOWN, Values
 from cli.configuration.items import UnreadableError
 from cli.migration.store import STATE_FILE, state_url
 from cli.migration.switch import workspaces
@@ -117,9 +116,11 @@ class Switch:
         layout, found = self._layout, []
         value_files = ValueFiles(layout.paths, layout.checkouts, self._imports)
         for directory, checkout in layout.checkouts.items():
-            kind, written = _backend_of(checkout)
+            kind, written = checkout.backend() or ("local", {})
             address = written.get("address")
             if kind in ARGUMENTS:
+                # A pipeline may give the block's variables other values.
+                _, written = checkout.backend(with_variables=False) or (kind, {})
                 applies = layout.is_inside(directory) and checkout.backend()
                 options = backend_config if applies else ()
                 backend = OldBackend(
@@ -346,18 +347,6 @@ class Switch:
         if is_stale or self._layout.is_inside(path):
             place, is_reader = os.path.relpath(path) + part, path not in self._layout.checkouts
             self.left.append(Left(place, str(error), is_stale, error.cause, is_reader))
-
-
-def _backend_of(checkout: Checkout) -> tuple[str, dict[str, Any]]:
-    """Return the type and arguments. OpenTofu allows variables, which a pipeline may set."""
-    kind, written = checkout.backend() or ("local", {})
-    module = checkout.module("")
-    if kind not in ARGUMENTS or len(blocks := module.items("terraform.backend")) != 1:
-        return kind, written
-    file = module.files_of("terraform.backend")[0]
-    values = Values(checkout, checkout.variables, known=dict.fromkeys(module.keys("var"), UNKNOWN))
-    text = module.sources[file.name][blocks[0].start : blocks[0].end]
-    return values.backend(text, is_json=file.is_json)
 
 
 def _is_missing(checkout: Checkout, module: str) -> bool:

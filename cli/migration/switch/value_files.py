@@ -7,10 +7,10 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Final
 
-from cli.migration.switch.files import decoded
 from cli.migration.switch.imports import Imports
 from pyengine import hcl
 from pyengine.errors import KilolockError
+from pyengine.textfile import decode_leniently
 
 _VARIABLES: Final = (".tfvars", ".tfvars.json")
 _ENDINGS: Final = (*_VARIABLES, ".tfbackend", ".hcl", ".conf", ".config", ".backend")
@@ -32,7 +32,10 @@ class ValueFiles:
 
     def values(self, path: Path, *, strict: bool = False) -> dict[str, str]:
         """Return the strings that a file sets. strict: fail if it cannot be read or parsed."""
-        body = hcl.parse(decoded(path.read_bytes()), str(path)) if strict else self._read(path)
+        if strict:
+            body = hcl.parse(decode_leniently(path.read_bytes()), str(path))
+        else:
+            body = self._read(path)
         return {name: value for name, value in body.entries if isinstance(value, str)}
 
     def setting(self, argument: str) -> dict[Path, str]:
@@ -118,7 +121,7 @@ class ValueFiles:
         if path not in self._bodies:
             try:
                 # A .conf file with syntax errors belongs to another program.
-                text, recover = decoded(path.read_bytes()), path.name.endswith(_VARIABLES)
+                text, recover = decode_leniently(path.read_bytes()), path.name.endswith(_VARIABLES)
                 self._bodies[path] = hcl.parse(text, path.name, recover=recover)
             except (OSError, KilolockError):
                 self._bodies[path] = hcl.Body([])
