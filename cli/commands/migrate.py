@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Sequence
+from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
@@ -167,6 +168,8 @@ def switch(
             "state_not_found",
             "there is no imported state that you can read; run kl migrate from first",
         )
+    if prefix:
+        imports.read_all = cache(lambda: use(ctx, lambda each: Imports.read(each, server, [""])))
     settings = settings_of(ctx)
     planned = Switch(
         directory, imports, backend_config, lambda root: find_binary(root, Path.cwd(), settings)

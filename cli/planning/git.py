@@ -31,6 +31,11 @@ def commit_in(clone: Path, name: str) -> str | None:
     return found.decode().strip() if found else None
 
 
+def ignores(path: Path) -> bool:
+    """Return whether a file is untracked, and matches an ignore rule."""
+    return _git(path.parent, "check-ignore", "--quiet", "--", path.name) is not None
+
+
 def last_content(path: Path) -> bytes | None:
     """Return the last content of a deleted file, whether or not its deletion is committed."""
     last = (_git(path.parent, "rev-list", "-1", "HEAD", "--", path.name) or b"").decode().strip()

@@ -1,6 +1,7 @@
 """Where the records do not determine a state, kl migrate switch leaves the block and says why."""
 
 import json
+import subprocess
 from pathlib import Path
 from uuid import uuid4
 
@@ -114,8 +115,9 @@ def test_a_lone_backend_file_names_an_environment(repository, key):
 
 def test_variable_files_that_belong_to_others(repository):
     repository.bucket = "acme-prod"
-    repository.imported("app@dev", "env:/dev/a")
-    write({"app/b.tf": block(key="a") + 'variable "a" {}', "db/m.tf": ""})
+    key = uuid4().hex
+    repository.imported("app@dev", f"env:/dev/{key}")
+    write({"app/b.tf": block(key=key) + 'variable "a" {}', "db/m.tf": ""})
     write({"app/prod.tfvars": "", "app/test.tfvars": "", "config/db/dev.tfvars": "a = 1"})
     assert repository.switch() == {}
     assert "var_files" not in tables()["app:dev"]
@@ -157,6 +159,33 @@ def test_placeholders(repository, key):
 def test_a_generated_file(repository, key):
     write({"app/b.tf": "// TERRAMATE: GENERATED AUTOMATICALLY DO NOT EDIT\n" + backend(key)})
     assert "b.tf is generated" in left(repository)
+
+
+def test_a_file_that_git_ignores(repository, key):
+    subprocess.run(["git", "init", "--quiet"], check=True)  # noqa: S607
+    write({"app/b.tf": backend(key), ".gitignore": "b.tf"})
+    assert "git ignores b.tf" in left(repository)
+    subprocess.run(["git", "add", "--force", "app/b.tf"], check=True)  # noqa: S607
+    assert repository.switch() == {}
+
+
+@pytest.mark.parametrize("options", [(), ("-backend-config=bucket=sw",)])
+def test_a_prefix_hides_no_environment(repository, key, options):
+    own = repository.prefix
+    repository.prefix, repository.bucket = uuid4().hex, "production"
+    repository.imported("app", key)
+    repository.prefix = own
+    write({"app/b.tf": block(key=key)})
+    assert f"also matches s3://production/{key}" in left(repository, *options)
+    write({"app/backend.hcl": 'bucket = "sw"'})
+    assert repository.switch(".", *options) == {}
+
+
+def test_the_end_of_a_longer_prefix_in_a_copy(repository):
+    name = uuid4().hex
+    repository.copied(f"states/old/{name}/default.tfstate")
+    write({"app/b.tf": block("gcs", prefix=name)})
+    assert "the end of a longer key" in left(repository)
 
 
 def test_a_directory_that_only_lends_its_file(repository, key):

@@ -29,12 +29,14 @@ def test_an_option_that_contradicts_the_block(repository):
 
 
 def test_one_key_option_does_not_give_two_roots_one_state(repository):
+    key = f"{repository.prefix}.tfstate"
+    repository.imported("one", key)
     write({"net/b.tf": PARTIAL, "app/b.tf": PARTIAL})
-    options = "-backend-config=bucket=sw", "-backend-config=key=net.tfstate"
+    options = "-backend-config=bucket=sw", f"-backend-config=key={key}"
     assert repository.switch(".", *options).keys() == {"net", "app"}
     assert read("net/b.tf") == PARTIAL
     assert repository.switch("net", *options) == {}
-    assert "net.tfstate" in repository.switch(".", *options)["app"]
+    assert key in repository.switch(".", *options)["app"]
     assert read("app/b.tf") == PARTIAL
 
 

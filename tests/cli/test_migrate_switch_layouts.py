@@ -189,3 +189,29 @@ def test_a_copy_of_a_gcs_bucket(move):
     assert move.migrate("switch", ".")[-1] == "Switched 2 root modules and 1 reader"
     shutil.rmtree(".copy")
     move.require_empty_plans(2, "app")
+
+
+def test_a_copy_of_an_azure_container_with_workspaces(move):
+    """As for gcs. The blob of a workspace is KEYenv:WORKSPACE."""
+    account = uuid4().hex
+    copy = Path(".copy", account, "states")
+    copy.mkdir(parents=True)
+    block = 'data "terraform_remote_state" "up" {\nbackend = "%s"\nconfig = { %s }\n}\n' + USES_UP
+    named = 'resource "terraform_data" "b" { triggers_replace = terraform.workspace }\n'
+    write({"net/m.tf": 'output "id" { value = "net" }', "app/n.tf": named})
+    write({"app/m.tf": block % ("local", 'path = "../net/terraform.tfstate"')})
+    move.apply("net")
+    move.apply("app")
+    move.apply("app", workspace="prod")
+    Path("net/terraform.tfstate").rename(copy / "net.tfstate")
+    Path("app/terraform.tfstate").rename(copy / "app.tfstate")
+    Path("app/terraform.tfstate.d/prod/terraform.tfstate").rename(copy / "app.tfstateenv:prod")
+    shutil.rmtree("app/.terraform")
+    place = f'storage_account_name = "{account}"\ncontainer_name = "states"\nkey = "%s.tfstate"'
+    for name in ("net", "app"):
+        write({f"{name}/b.tf": f'terraform {{\nbackend "azurerm" {{\n{place % name}\n}}\n}}'})
+    write({"app/m.tf": block % ("azurerm", place % "net")})
+    move.migrate("from", ".copy")
+    assert move.migrate("switch", ".")[-1] == "Switched 2 root modules and 1 reader"
+    shutil.rmtree(".copy")
+    move.require_empty_plans(3, "net", "app:default", "app:prod")

@@ -114,14 +114,15 @@ def test_a_variable_named_key_selects_no_state(repository):
 
 
 def test_two_directories_with_one_key(repository):
-    in_buckets(repository, "account", "shop", "tools")
-    write({f"{name}/b.tf": block(key="account.tfstate") for name in ("shop", "tools")})
+    key = repository.prefix
+    in_buckets(repository, key, "shop", "tools")
+    write({f"{name}/b.tf": block(key=f"{key}.tfstate") for name in ("shop", "tools")})
     option = "-backend-config=bucket=acme-tools"
     assert repository.switch().keys() == repository.switch(".", option).keys() == {"shop", "tools"}
     assert repository.switch("tools", option) == {}
-    assert f'"{repository.url}/tools/account"' in read("tools/b.tf")
+    assert f'"{repository.url}/tools/{key}"' in read("tools/b.tf")
     assert repository.switch() == {}
-    assert f'"{repository.url}/shop/account"' in read("shop/b.tf")
+    assert f'"{repository.url}/shop/{key}"' in read("shop/b.tf")
 
 
 def test_the_nearest_backend_file_tells_directories_apart(repository):
@@ -159,11 +160,12 @@ def test_a_pattern_for_the_key(repository):
 
 def test_a_pattern_does_not_take_the_state_of_a_neighbour(repository):
     for name in ("prod", "dns"):
-        repository.imported(name)
+        repository.imported(name, f"{repository.prefix}/{name}.tfstate")
     write({"main/b.tf": block(), "dns/b.tf": block()})
-    pattern = "-backend-config=key={env}.tfstate"
+    option = f"-backend-config=key={repository.prefix}"
+    pattern = option + "/{env}.tfstate"
     assert "may be the state of dns" in repository.switch("main", pattern)["main"]
-    assert repository.switch("dns", "-backend-config=key={dir}.tfstate") == {}
+    assert repository.switch("dns", option + "/{dir}.tfstate") == {}
     assert repository.switch("main", pattern) == {}
     assert list(tables()) == ["main:prod"]
 

@@ -60,6 +60,18 @@ def test_the_variable_file_of_another_root_module(repository):
     }
 
 
+def test_the_variable_file_of_a_distant_root_module(repository):
+    for name, directory in {"app": "stacks/web/app", "db": "stacks/data/db"}.items():
+        repository.imported(f"{name}@prod", f"env:/prod/{name}")
+        write({f"{directory}/b.tf": backend(name) + SIZE})
+    write({"config/db/prod.tfvars": "size = 2"})
+    assert repository.switch() == {}
+    assert variable_files() == {
+        "stacks/web/app:prod": None,
+        "stacks/data/db:prod": ["../../../config/db/prod.tfvars"],
+    }
+
+
 def test_the_variable_file_of_another_environment(repository):
     repository.imported("eu", "eu")
     for name in ("eu", "us"):
@@ -114,21 +126,24 @@ def test_a_link_to_the_files_of_another_directory(repository, key, name):
 
 @pytest.mark.parametrize("option", [None, "bucket=gb", "bucket=g{env}"])
 def test_a_gcs_bucket_is_directly_above_the_prefix(repository, option):
-    repository.copied(*(f"gb/{e}/default.tfstate" for e in ("legacy/app", "dns", "prod/dns")))
-    for prefix in ("app", "dns", "prod/dns"):
-        write({f"{prefix}/b.tf": block("gcs", prefix=prefix)})
+    end = uuid4().hex
+    prefixes = "legacy/app", "dns", "prod/dns"
+    repository.copied(*(f"gb/{prefix}/{end}/default.tfstate" for prefix in prefixes))
+    for name in ("app", "dns", "prod/dns"):
+        write({f"{name}/b.tf": block("gcs", prefix=f"{name}/{end}")})
     write({} if option else {"backend.hcl": 'bucket = "gb"'})
     options = [f"-backend-config={option}"] if option else []
     assert list(repository.switch(".", *options)) == ["app"]
 
 
 def test_a_container_is_directly_above_the_key(repository):
-    repository.copied("acct/states/terraform.tfstate", "acct/states/aks/terraform.tfstate")
-    write({"core/b.tf": block("azurerm", key="terraform.tfstate")})
-    write({"aks/b.tf": block("azurerm", key="aks/terraform.tfstate")})
+    name = uuid4().hex
+    repository.copied(f"acct/states/{name}.tfstate", f"acct/states/aks/{name}.tfstate")
+    write({"core/b.tf": block("azurerm", key=f"{name}.tfstate")})
+    write({"aks/b.tf": block("azurerm", key=f"aks/{name}.tfstate")})
     options = "-backend-config=storage_account_name=acct", "-backend-config=container_name=states"
     assert repository.switch(".", *options) == {}
-    assert f'"{repository.url}/acct/states"' in read("core/b.tf")
+    assert f'"{repository.url}/acct/states/{name}"' in read("core/b.tf")
 
 
 def test_an_unnamed_copy_is_shown(repository):

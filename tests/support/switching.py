@@ -54,7 +54,10 @@ def tree():
 
 
 class Repository:
-    """The current directory, and states imported from a bucket that only these tests name."""
+    """The current directory, and states imported from a bucket that only these tests name.
+
+    A block without a bucket needs a unique key: it also matches the imports of other tests.
+    """
 
     def __init__(self, kl, service):
         self._kl, self._service = kl, service

@@ -15,6 +15,7 @@ from cli.configuration.json_syntax import JsonElement, JsonFile
 from cli.configuration.syntax import Edit, NativeElement, NativeFile, blank, edited
 from cli.migration.switch.left import LeftError
 from cli.migration.switch.sources import ARGUMENTS
+from cli.planning import git
 from pyengine.errors import KilolockError
 from pyengine.quoting import quoted
 from pyengine.textfile import decode_leniently
@@ -69,6 +70,8 @@ class TextFile:
         """Raise LeftError if a generator would undo the edits."""
         if _GENERATED.match(self.source):
             raise LeftError(f"{self.path.name} is generated; change its source")
+        if self.source and git.ignores(self.path):
+            raise LeftError(f"git ignores {self.path.name}; change its source, or commit it")
 
     def require_unchanged(self) -> None:
         """Raise `migration_failed` if the file was saved since it was read."""

@@ -2,7 +2,7 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -51,6 +51,7 @@ class Imports:
 
     names: the states that came from each origin. reads: the rows of kl.external_state_reads.
     buckets: those that the repository's backend blocks name, by backend.
+    read_all: reads them again without -prefix, if that option was given.
     """
 
     def __init__(
@@ -61,6 +62,7 @@ class Imports:
     ) -> None:
         self.server, self.statuses, self.reads = server, statuses, reads
         self.buckets: dict[str, set[tuple[str, ...]]] = defaultdict(set)
+        self.read_all: Callable[[], Imports] | None = None
         names = defaultdict(list)
         for name, status in statuses.items():
             if status.origin:
@@ -107,6 +109,13 @@ class Imports:
     def is_empty(self, origin: str) -> bool:
         """Return whether the state from a location has no resources and no outputs."""
         return all(self.statuses[name].is_empty for name in self.names[origin])
+
+    def is_nested(self, match: Match) -> bool:
+        """Return whether a copy's key begins deeper than a bucket in the imported directory."""
+        depth = len(BUCKETS[match.source.backend]) + 1
+        directories = "/".join(match.place.split("/")[-depth:])
+        names = self.names[match.origin] if match.source.is_copied else ()
+        return any(f"/{directories}/" in f"/{name}" for name in names)
 
     def origin_of(self, state: str) -> str:
         """Return the old location of a state, or its name if it was not imported."""

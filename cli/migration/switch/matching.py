@@ -3,7 +3,7 @@
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -144,6 +144,7 @@ class OldBackend:
                 name = self._open_buckets[0]
             reason += f"; pass a pattern, as in '{name}=acme-{{env}}'"
             raise LeftError(reason, Cause.AMBIGUOUS)
+        self._require_no_hidden_buckets(claims)
 
     def nearness(self, claim: Claim) -> int:
         """Return how near the root module is to a backend file with a claim's bucket."""
@@ -211,7 +212,7 @@ class OldBackend:
         return sorted(found) if any(any(self._claims_of(path)) for path in found) else []
 
     def _require_no_sibling_keys(self) -> None:
-        """Outside the root module, the neighbours of a file may be for it or for others."""
+        """Outside the root module, the files beside a backend file may be for it or for others."""
         if (file := self._option_file) and self.files.module_of(file) != self.directory:
             for other in self.files.setting(self._key):
                 if other != file and other.parent == file.parent:
@@ -220,6 +221,21 @@ class OldBackend:
                         f" {self._key}=VALUE, with {{env}} if it has several"
                     )
                     raise LeftError(reason, Cause.AMBIGUOUS)
+
+    def _require_no_hidden_buckets(self, claims: Sequence[Claim]) -> None:
+        """Without backend files, the same key in another bucket may be another environment."""
+        if not self._open_buckets or self._nearest_buckets() or self._key_files():
+            return
+        if not self.imports.read_all or all(claim.environment for claim in claims):
+            return
+        places = {claim.match.place for claim in claims}
+        for claim in replace(self, imports=self.imports.read_all()).claims():
+            if claim.match.place not in places and claim.match.origin not in self.imports.names:
+                reason = (
+                    f"its key also matches {claim.match.origin}, which -prefix hides; leave that"
+                    " option out, or name its bucket in a backend file"
+                )
+                raise LeftError(reason, Cause.AMBIGUOUS)
 
     def _nearest_buckets(self) -> dict[Path, str]:
         if not self._open_buckets:
@@ -245,6 +261,8 @@ class OldBackend:
         for claim in claims:
             if nearest and not self._files_naming(claim):
                 problem = "no backend file near it does"
+            elif not nearest and self.imports.is_nested(claim.match):
+                problem = "that may be the end of a longer key; if it is not, pass its bucket"
             elif not nearest and claim.match.origin in self.imports.written:
                 problem = "some root module already writes that; if it is this one, pass its bucket"
             else:

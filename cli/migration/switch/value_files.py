@@ -86,16 +86,16 @@ class ValueFiles:
         its backend file. Two files that are equally near count as none.
         """
         levels = defaultdict(list)
-        # config/db/prod.tfvars belongs to the neighbor stacks/db.
-        neighbors = {each.name for each in self._modules if each.parent == directory.parent}
-        neighbors -= {name, *directory.parts}
+        # config/db/prod.tfvars belongs to another directory, such as stacks/db.
+        modules = {each.name for each in self._modules} - {name, *directory.parts}
         for path in self._usable(directory):
             stem, is_own = path.name.partition(".tfvars")[0], path.is_relative_to(directory)
             is_named = name in (environment_of(path), stem)
             if path.parent.name == name and not directory.is_relative_to(path.parent):
                 is_named |= is_own or stem == directory.name
-            is_shared = neighbors.isdisjoint(path.parts) and self._sets_any(path, declared)
-            marks = {path, stem, *path.parts[nearness(path, directory) :]}
+            below = path.parts[nearness(path, directory) :]
+            is_shared = modules.isdisjoint(below) and self._sets_any(path, declared)
+            marks = {path, stem, *below}
             if is_named and (is_own or is_shared) and marks.isdisjoint(others):
                 levels[nearness(path, directory)].append(path)
         return [paths[0] for _, paths in sorted(levels.items()) if len(paths) == 1]
