@@ -1,6 +1,7 @@
 """A large state goes in by `terraform state push` and comes out equal."""
 
 import json
+import os
 
 import pytest
 
@@ -21,7 +22,7 @@ def backend(newest_cluster):
     "instances",
     [
         pytest.param(1_000, marks=pytest.mark.opentofu),
-        pytest.param(100_000, marks=pytest.mark.slow),
+        pytest.param(int(os.environ.get("KL_TEST_OBJECTS", "100000")), marks=pytest.mark.slow),
     ],
 )
 def test_push_change_and_pull(backend: Backend, terraform: Terraform, instances: int) -> None:
