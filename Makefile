@@ -91,8 +91,8 @@ roots-demo: $(PROGRAMS) ## plan a repository of root modules, with the effects d
 chaos: setup ## inject faults under concurrent writes, and fuzz the parsers
 	$(BIN)/python -m pytest -m chaos tests/chaos -s $(PYTEST_ARGS)
 
-bench: setup ## measure, and print a table with the limits
-	$(BIN)/python -m pytest -m bench tests/bench -s $(PYTEST_ARGS)
+bench: setup ## measure, and print tables with the limits; the servers log to .venv/bench.log
+	$(BIN)/python -m pytest -m bench tests/bench -s $(PYTEST_ARGS) 2>.venv/bench.log
 
 shots: setup ## take the screenshots in docs/pictures; needs chromium
 	$(BIN)/python -m docs.generators.screenshots

@@ -44,11 +44,17 @@ def cpu_seconds(conn, query):
     return sum(backend.cpu_times()[:2]) - before
 
 
-def test_a_new_secret_in_every_object_of_200_readers(server):
-    database = server.database
+@pytest.fixture
+def database(newest_cluster):
+    with newest_cluster.clone() as clone:
+        yield clone
+
+
+@pytest.mark.parametrize("readers", sizes(200))
+def test_a_new_secret_in_every_object_of_many_readers(database, readers):
     values = {f"field{n}": f"value {n}" for n in range(20)} | {"env": [{"user": "everywhere"}]}
     blocks = [resource(f"r{no}", instance(values | {"id": str(no)})) for no in range(300)]
-    for no in range(200):
+    for no in range(readers):
         put(database, f"reader{no}", state(1, remote_state("hub"), *blocks))
     # A schema makes the value a secret, so that the work runs in a session of this test.
     login = {"user": "everywhere"}
@@ -76,6 +82,6 @@ def test_a_new_secret_in_every_object_of_200_readers(server):
         )
         assert conn.execute(masked).rowcount == len(blocks)
     table = Table()
-    table.note("a new secret in 60,000 objects, CPU seconds", marking)
+    table.note(f"a new secret in {readers * len(blocks):,} objects, CPU seconds", marking)
     table.ratio("the same / parsing them, CPU", marking / parsing, 12)
     table.show()

@@ -8,6 +8,7 @@ from tests.bench.table import Table
 from tests.support import large
 from tests.support.clusters import running_cluster
 from tests.support.documents import encoded
+from tests.support.measuring import settle
 from tests.support.service import running_server
 
 pytestmark = pytest.mark.bench
@@ -40,11 +41,16 @@ def test_page() -> None:
         for serial in (1, 2):
             document = large.document(INSTANCES, serial)
             assert server.backend("large").post(encoded(document)).status_code == 200
-        for view, (path, limit) in VIEWS.items():
-            times = []
-            for _ in range(ROUNDS):
-                answer = server.client.get(path)
-                assert answer.status_code == 200, view
-                times.append(1000 * answer.elapsed.total_seconds())
+        for view in ("a resource", "overview"):
+            table.note(f"{view} just after the upload, ms", _time(server, view))
+        settle(server.superuser)
+        for view, (_, limit) in VIEWS.items():
+            times = [_time(server, view) for _ in range(ROUNDS)]
             table.limit(f"{view}, p50 ms", statistics.median(times), limit)
     table.show()
+
+
+def _time(server, view):
+    response = server.client.get(VIEWS[view][0])
+    assert response.status_code == 200, view
+    return 1000 * response.elapsed.total_seconds()

@@ -16,10 +16,9 @@ from click.testing import CliRunner
 from cli.output import print_table
 from server.commands import kld
 from tests.support.clusters import Cluster, Connection, running_cluster
-from tests.support.measuring import Writer, large_body, request
+from tests.support.measuring import Writer, large_body, process_of, request, settle
 from tests.support.replicas import following
 from tests.support.service import Server, running_server
-from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.bench
 
@@ -38,11 +37,6 @@ def _postgres(conn: Connection) -> psutil.Process:
     """Return the first process of the server behind a session of a superuser."""
     ((folder,),) = conn.execute("show data_directory").fetchall()
     return psutil.Process(int(Path(folder, "postmaster.pid").read_text("ascii").split()[0]))
-
-
-def _serving() -> psutil.Process:
-    [found] = [p for p in psutil.Process().children() if "serve" in p.cmdline()]
-    return found
 
 
 def _seconds(first: psutil.Process) -> float:
@@ -65,18 +59,12 @@ def _cost(work: Callable[[int], object], processes: list[psutil.Process]) -> lis
     ]
 
 
-def _settle(conn: Connection) -> None:
-    """Finish the background work after the first upload, which would count as the requests'."""
-    wait_for(lambda: not conn.execute("select from kl_internal.cache_backlog").fetchall())
-    conn.execute("vacuum analyze")
-
-
 def _measure(server: Server, name: str, others: dict[str, Connection]) -> None:
     """Print what the requests of a day cost."""
-    places = {"server": _serving(), "main database": _postgres(server.superuser)}
+    places = {"server": process_of(server), "main database": _postgres(server.superuser)}
     places |= {other: _postgres(conn) for other, conn in others.items()}
     processes = list(places.values())
-    _settle(others.get("its database", server.superuser))
+    settle(others.get("its database", server.superuser))
     bodies = [large_body(_SIZE, serial) for serial in (2, 3)]
     steps: dict[str, Callable[[int], object]] = {
         "read": lambda _: request(server, "GET", "s"),

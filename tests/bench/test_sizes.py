@@ -9,9 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from urllib.parse import urlsplit
 
-import psutil
 import psycopg
 import pytest
 
@@ -24,6 +22,7 @@ from tests.support.measuring import (
     insert_text,
     large_body,
     milliseconds,
+    process_of,
     request,
     select_jsonb,
     select_text,
@@ -136,12 +135,7 @@ def _small_steps(server: Server, size: int) -> Numbers:
 @contextmanager
 def _memory(server: Server) -> Iterator[Callable[[], int]]:
     """Watch the memory of the server's process, and return by how much it rose."""
-    port = urlsplit(server.url).port
-    [process] = [
-        child
-        for child in psutil.Process().children()
-        if port in [c.laddr.port for c in child.net_connections() if c.status == "LISTEN"]
-    ]
+    process = process_of(server)
     idle = process.memory_info().rss
     seen, done = [idle], threading.Event()
 

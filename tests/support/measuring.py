@@ -13,10 +13,12 @@ from urllib.parse import urlsplit
 
 import httpx
 import msgspec
+import psutil
 
 from tests.support import large
 from tests.support.clusters import Connection
 from tests.support.service import Server
+from tests.support.waiting import wait_for
 
 _CHUNK = 1 << 20
 
@@ -25,6 +27,27 @@ def sizes(*usual: int) -> tuple[int, ...]:
     """Return the numbers of objects to measure. KL_BENCH_SIZES can name others."""
     named = os.environ.get("KL_BENCH_SIZES")
     return tuple(int(size) for size in named.split(",")) if named else usual
+
+
+def process_of(server: Server) -> psutil.Process:
+    """Return the process of a server. Others may be running, such as the shared one."""
+    port = urlsplit(server.url).port
+    [process] = [
+        child
+        for child in psutil.Process().children()
+        if port in [c.laddr.port for c in child.net_connections() if c.status == "LISTEN"]
+    ]
+    return process
+
+
+def settle(conn: Connection) -> None:
+    """Finish the background work after an upload, which would count as that of later requests."""
+    pending = (
+        "select from kl_internal.cache_backlog"
+        " union all select from kl_internal.identifier_cache where identifier is null limit 1"
+    )
+    wait_for(lambda: not conn.execute(pending).fetchall(), 3600)
+    conn.execute("vacuum analyze")
 
 
 def milliseconds(work: Callable[[], object]) -> float:
