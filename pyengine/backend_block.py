@@ -11,7 +11,7 @@ from pyengine.module_directory import configuration_files, data_directory, init_
 from pyengine.state_url import names_state
 from pyengine.textfile import decode_leniently
 
-_BLOCK: Final = re.compile(r'\b(?:backend|cloud)\b"?\s*(?:["{:/]|\w+\s*\{)')
+_BLOCK: Final = re.compile(r'\b(?:backend|cloud)\b"?\s*(?:["{:/]|\w+\s*[{/])')
 _CONNECTION: Final = {
     "server_ca": "client_ca_certificate_pem",
     "client_certificate": "client_certificate_pem",
@@ -60,7 +60,7 @@ def written_backend(cwd: Path) -> dict[str, Any] | None:
     """Return the literal arguments of the configuration's backend, if it is an HTTP backend."""
     try:
         files = configuration_files(cwd, tofu=uses_tofu(cwd))
-        found = read_backend({path.name: path.read_bytes() for path in files})
+        found = read_backend({path.name: path.read_bytes() for path in files if path.exists()})
     except OSError:  # Terraform reports it
         return None
     return found[1].literals() if found and found[0] == "http" else None

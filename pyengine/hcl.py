@@ -16,6 +16,11 @@ if TYPE_CHECKING:
 
 _WRAPPERS: Final = ("expression", "literal_value", "collection_value", "template_expr")
 _ESCAPE: Final = re.compile(r'\\(?:[nrt"\\]|u[0-9a-fA-F]{4}|U00(?:0[0-9a-fA-F]|10)[0-9a-fA-F]{4})')
+# The grammar knows an exponent only after a decimal point.
+_EXPONENT: Final = re.compile(rb"(?<![\w.\\])\d+[eE][+-]?\d+\b")
+# It takes a key in parentheses for a call of the name that ends the line before.
+_COMPUTED_KEY: Final = re.compile(rb"(?m)^([ \t]*)\((.*?)\)(?=[ \t]*(?:=(?![=>])|:))")
+_HEREDOC: Final = re.compile(rb"(?ms)<<-?([\w\x80-\xff-]+)\r?\n(.*?)^[ \t]*\1[ \t]*\r?$")
 _HCL1_TOKEN: Final = re.compile(
     r"(?P<comment>(?:#|//)[^\n]*|/\*.*?\*/)"
     r"|<<-?(\w+)\n.*?^[ \t]*\2$"  # a heredoc
@@ -66,10 +71,11 @@ def parse(text: str, name: str, *, recover: bool = False) -> Body:
         if text.lstrip().startswith("{"):
             body: Body = json.loads(text, object_pairs_hook=Body, parse_float=str)
             return body
-        root = parser().parse(text.replace("\r\n", "\n").encode() + b"\n").root_node
+        source = text.replace("\r\n", "\n").encode() + b"\n"
+        root = syntax_tree(source)
         if root.has_error and not recover:
             raise _invalid(name, f"syntax error near line {_error_line(root)}")
-        return _body(root)
+        return _body(root, source)
     except json.JSONDecodeError as exc:
         raise _invalid(name, f"syntax error near line {exc.lineno}") from None
     except RecursionError:
@@ -102,6 +108,19 @@ def parse_hcl1(text: str, name: str) -> Body:
     raise _invalid(name, "unbalanced braces")
 
 
+def syntax_tree(source: bytes) -> "Node":
+    """Parse native syntax. Take a node's text from `source`, by its range.
+
+    The parser sees a copy of the same length, in which it makes no known mistake.
+    """
+    copy = _HEREDOC.sub(_without_marker_prefixes, source)
+    root = parser().parse(copy).root_node
+    if root.has_error:
+        copy = _EXPONENT.sub(lambda match: b"0" * len(match[0]), copy)
+        root = parser().parse(_COMPUTED_KEY.sub(rb"\1 \2 ", copy)).root_node
+    return root
+
+
 @cache
 def parser() -> "Parser":
     """Return the parser. Most commands never load it."""
@@ -111,45 +130,57 @@ def parser() -> "Parser":
     return tree_sitter.Parser(tree_sitter.Language(tree_sitter_hcl.language()))
 
 
-def _body(parent: "Node") -> Body:
+def _without_marker_prefixes(heredoc: re.Match[bytes]) -> bytes:
+    """Let no line of a heredoc begin like its marker: the grammar loses the next character."""
+    first = heredoc[1][:1]
+    if not first.isalpha():
+        return heredoc[0]
+    # Only lines with an interpolation: any other may be the end of another heredoc.
+    line = rb"(?m)^([ \t]*)%s(?=.*[$%%]\{)" % first
+    body = re.sub(line, rb"\1y" if first == b"x" else rb"\1x", heredoc[2])
+    start, end = (offset - heredoc.start() for offset in heredoc.span(2))
+    return heredoc[0][:start] + body + heredoc[0][end:]
+
+
+def _body(parent: "Node", source: bytes) -> Body:
     entries: list[tuple[str, Any]] = []
     expressions: dict[str, str] = {}
     for node in parent.named_children:
         if node.type in ("body", "ERROR"):
-            body = _body(node)
+            body = _body(node, source)
             entries += body.entries
             expressions |= body.expressions
         elif node.type in ("attribute", "object_elem") and not node.has_error:
             key, value = _children(node, "identifier", "expression")
-            entries.append((_name(key), _value(value)))
-            expressions[_name(key)] = _text(value)
+            entries.append((_name(key, source), _value(value, source)))
+            expressions[_name(key, source)] = _text(value, source)
         elif node.type == "block" and not node.has_error:
-            body = _body(node)
+            body = _body(node, source)
             for label in reversed(_children(node, "identifier", "string_lit")):
-                body = Body([(_name(label), body)])
+                body = Body([(_name(label, source), body)])
             entries += body.entries
     return Body(entries, expressions)
 
 
-def _value(node: "Node") -> Any:  # noqa: ANN401 - any literal
+def _value(node: "Node", source: bytes) -> Any:  # noqa: ANN401 - any literal
     if node.type in _WRAPPERS:
         inner = [child for child in node.named_children if child.type != "comment"]
-        return _value(inner[0]) if len(inner) == 1 else None
+        return _value(inner[0], source) if len(inner) == 1 else None
     if node.type == "object":
-        return _body(node)
+        return _body(node, source)
     if node.type == "tuple":
-        return [_value(child) for child in _children(node, "expression")]
+        return [_value(child, source) for child in _children(node, "expression")]
     if node.type in ("string_lit", "quoted_template", "heredoc_template"):
-        return _string(node)
+        return _string(node, source)
     if node.type == "bool_lit":
-        return _text(node) == "true"
-    return _text(node) if node.type == "numeric_lit" else None
+        return _text(node, source) == "true"
+    return _text(node, source) if node.type == "numeric_lit" else None
 
 
-def _string(node: "Node") -> str | None:
+def _string(node: "Node", source: bytes) -> str | None:
     if _children(node, "template_interpolation", "template_directive"):
         return None
-    text = re.sub(r"([$%])\1\{", r"\1{", _text(node))
+    text = re.sub(r"([$%])\1\{", r"\1{", _text(node, source))
     if node.type != "heredoc_template":
         return _ESCAPE.sub(lambda escape: escape[0].encode().decode("unicode_escape"), text[1:-1])
     lines = re.findall(r".*\n", text)[1:]
@@ -160,17 +191,17 @@ def _string(node: "Node") -> str | None:
     return "".join(line[indent:] if line.strip() else line for line in lines)
 
 
-def _name(node: "Node") -> str:
-    value = _value(node)
-    return value if isinstance(value, str) else _text(node)
+def _name(node: "Node", source: bytes) -> str:
+    value = _value(node, source)
+    return value if isinstance(value, str) else _text(node, source)
 
 
 def _children(node: "Node", *types: str) -> list["Node"]:
     return [child for child in node.named_children if child.type in types]
 
 
-def _text(node: "Node") -> str:
-    return (node.text or b"").decode().strip()
+def _text(node: "Node", source: bytes) -> str:
+    return source[node.start_byte : node.end_byte].decode().strip()
 
 
 def _error_line(node: "Node") -> int:

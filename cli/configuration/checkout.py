@@ -63,7 +63,9 @@ class Checkout(Configuration):
 
     @cached_property
     def _backend_block(self) -> tuple[str, hcl.Body] | None:
-        return read_backend(self.module("").sources)
+        own = self.module("")
+        names = (file.name for file in own.files if "terraform" in file.keys)
+        return read_backend({name: own.sources[name] for name in names})
 
     @cached_property
     def _values(self) -> Values:

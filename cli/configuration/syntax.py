@@ -21,17 +21,12 @@ from cli.configuration.items import Reference, UnreadableError
 from pyengine import hcl
 
 if TYPE_CHECKING:
-    from tree_sitter import Node, Parser, Query
+    from tree_sitter import Node, Query
 
 Edit = tuple[int, int, bytes]  # a range of bytes, and its new text
 # An expression that means something else in a copy: "module", "abspath" or "file", and its range.
 PathUse = tuple[str, int, int]
 
-# The grammar knows an exponent only after a decimal point.
-_EXPONENT: Final = re.compile(rb"(?<![\w.\\])\d+[eE][+-]?\d+\b")
-# It takes a key in parentheses for a call of the name that ends the line before.
-_COMPUTED_KEY: Final = re.compile(rb"(?m)^([ \t]*)\((.*?)\)(?=[ \t]*(?:=(?![=>])|:))")
-_HEREDOC: Final = re.compile(rb"(?ms)<<-?([\w\x80-\xff-]+)\r?\n(.*?)^[ \t]*\1[ \t]*\r?$")
 _PATH_MODULE: Final = re.compile(rb"path\s*\.\s*module\b")
 _FUNCTION: Final = re.compile(rb"(?:core\s*::\s*)?(\w*)")
 _ALIGNED: Final = re.compile(rb"(?m)^([\w-]+)[ \t]+=[ \t]*")
@@ -45,18 +40,12 @@ class NativeFile:
         """Parse the source. Raises UnreadableError."""
         from tree_sitter import QueryCursor
 
-        parser, query = _grammar()
-        # The parser sees a copy of the same length, in which it makes no known mistake.
-        copy = _HEREDOC.sub(_without_marker_prefixes, source)
-        root = parser.parse(copy).root_node
-        if root.has_error:
-            copy = _EXPONENT.sub(lambda match: b"0" * len(match[0]), copy)
-            root = parser.parse(_COMPUTED_KEY.sub(rb"\1 \2 ", copy)).root_node
+        root = hcl.syntax_tree(source)
         if root.has_error or any(child.type == "object" for child in root.children):
             while inner := next((child for child in root.children if child.has_error), None):
                 root = inner
             raise UnreadableError(root.start_byte)
-        self._root, self._found = root, QueryCursor(query).captures(root)
+        self._root, self._found = root, QueryCursor(_query()).captures(root)
         comments = (node.byte_range for node in self._found.get("comment", ()))
         self.text = edited(source, ((start, end, b" " * (end - start)) for start, end in comments))
         self.starts = sorted(node.start_byte for node in self._found.get("variable", ()))
@@ -165,18 +154,6 @@ def blank(source: bytes, start: int, end: int) -> Edit:
     return start, end, b"\n" * source.count(b"\n", start, end)
 
 
-def _without_marker_prefixes(heredoc: re.Match[bytes]) -> bytes:
-    """Let no line of a heredoc begin like its marker: the grammar loses the next character."""
-    first = heredoc[1][:1]
-    if not first.isalpha():
-        return heredoc[0]
-    # Only lines with an interpolation: any other may be the end of another heredoc.
-    line = rb"(?m)^([ \t]*)%s(?=.*[$%%]\{)" % first
-    body = re.sub(line, rb"\1y" if first == b"x" else rb"\1x", heredoc[2])
-    start, end = (offset - heredoc.start() for offset in heredoc.span(2))
-    return heredoc[0][:start] + body + heredoc[0][end:]
-
-
 def _members(outer: "Node") -> "Iterator[Node]":
     for node in outer.children:
         if node.type in ("block", "attribute", "object_elem"):
@@ -186,10 +163,9 @@ def _members(outer: "Node") -> "Iterator[Node]":
 
 
 @cache
-def _grammar() -> "tuple[Parser, Query]":
+def _query() -> "Query":
     from tree_sitter import Query
 
-    parser = hcl.parser()
-    assert parser.language is not None
-    wanted = "(variable_expr) @variable (function_call) @call (comment) @comment"
-    return parser, Query(parser.language, wanted)
+    language = hcl.parser().language
+    assert language is not None
+    return Query(language, "(variable_expr) @variable (function_call) @call (comment) @comment")

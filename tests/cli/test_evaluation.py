@@ -141,6 +141,22 @@ def test_a_lock_file_of_opentofu_selects_the_tofu_files_of_a_module(tmp_path, mo
     assert inside.of("local.v") == "tofu"
 
 
+@pytest.mark.parametrize("label", ['"http"', "http /* comment */"])
+@pytest.mark.parametrize(
+    "before",
+    [
+        'variable "bytes" {\n default = 1e9\n}',
+        "locals {\n a = {\n b = local.c\n (local.d) = 1\n}\n}",
+    ],
+)
+def test_other_syntax_hides_no_backend(tmp_path, before, label):
+    backend = f'terraform {{\n backend {label} {{\n address = "a/1e9"\n}}\n}}'
+    (tmp_path / "main.tf").write_text(f"{before}\n{backend}")
+    assert Checkout(tmp_path).backend() == ("http", {"address": "a/1e9"})
+    (tmp_path / "z.tf").symlink_to("missing")
+    assert written_backend(tmp_path) == {"address": "a/1e9"}
+
+
 def test_a_cloud_block_overrides_the_backend(tmp_path):
     (tmp_path / "main.tf").write_text('terraform {\n backend "http" { address = "a" }\n}')
     (tmp_path / "override.tf").write_text("terraform {\n cloud {}\n}")
