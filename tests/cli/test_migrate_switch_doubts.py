@@ -177,6 +177,8 @@ def test_a_prefix_hides_no_environment(repository, key, options):
     repository.prefix = own
     write({"app/b.tf": block(key=key)})
     assert f"also matches s3://production/{key}" in left(repository, *options)
+    write({"backend.hcl": 'bucket = "sw"'})
+    assert "-prefix hides" in left(repository, *options)
     write({"app/backend.hcl": 'bucket = "sw"'})
     assert repository.switch(".", *options) == {}
 
@@ -186,6 +188,17 @@ def test_the_end_of_a_longer_prefix_in_a_copy(repository):
     repository.copied(f"states/old/{name}/default.tfstate")
     write({"app/b.tf": block("gcs", prefix=name)})
     assert "the end of a longer key" in left(repository)
+
+
+def test_a_key_that_ends_every_key_in_a_copy(repository):
+    repository.copied("account/states/legacy/terraform.tfstate")
+    write({"app/b.tf": block("azurerm", key="terraform.tfstate")})
+    assert "the end of a longer key" in left(repository)
+
+
+def test_an_outside_file_that_overrides_the_block(repository, key):
+    write({"app/b.tf": backend(key), "backends/prod.hcl": f'bucket = "prod"\nkey = "{key}"'})
+    assert "set bucket differently" in left(repository)
 
 
 def test_a_directory_that_only_lends_its_file(repository, key):

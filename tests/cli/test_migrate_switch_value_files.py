@@ -72,6 +72,24 @@ def test_the_variable_file_of_a_distant_root_module(repository):
     }
 
 
+@pytest.mark.parametrize(
+    ("path", "text", "is_used"),
+    [
+        ("config/prod.tfvars", "", True),
+        ("config/backend/prod.tfvars", "", True),
+        ("config/app/prod.tfvars", "", True),
+        ("config/legacy/app/prod.tfvars", "", False),
+        ("backend/prod.tfvars", 'bucket = "sw"', False),
+    ],
+)
+def test_whose_an_outside_variable_file_is(repository, path, text, is_used):
+    repository.imported("app@prod", "env:/prod/app")
+    write({"stacks/app/b.tf": backend("app") + SIZE, "legacy/app/b.tf": backend("old")})
+    write({"modules/config/m.tf": "", path: f"size = 2\n{text}"})
+    repository.switch()
+    assert variable_files() == {"stacks/app:prod": [f"../../{path}"] if is_used else None}
+
+
 def test_the_variable_file_of_another_environment(repository):
     repository.imported("eu", "eu")
     for name in ("eu", "us"):

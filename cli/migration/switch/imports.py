@@ -115,7 +115,7 @@ class Imports:
         depth = len(BUCKETS[match.source.backend]) + 1
         directories = "/".join(match.place.split("/")[-depth:])
         names = self.names[match.origin] if match.source.is_copied else ()
-        return any(f"/{directories}/" in f"/{name}" for name in names)
+        return any(f"/{directories}/" in f"/{name.partition('@')[0]}/" for name in names)
 
     def origin_of(self, state: str) -> str:
         """Return the old location of a state, or its name if it was not imported."""

@@ -183,7 +183,7 @@ class OldBackend:
             raise LeftError(reason, Cause.AMBIGUOUS)
         # Terraform would prefer the option, but one option applies to many root modules here.
         others = {"-backend-config": self._options.get(name, value)}
-        for path in filter(self._is_for_backend, self._own_files(name)):
+        for path in filter(self._is_for_backend, self._overriding_files(name)):
             others[os.path.relpath(path)] = self.files.values(path)[name]
         for place, other in others.items():
             if value not in (None, other):
@@ -200,6 +200,14 @@ class OldBackend:
     def _own_files(self, argument: str) -> list[Path]:
         files = filter(self.files.is_backend_file, self.files.setting(argument))
         return [path for path in files if self.files.module_of(path) == self.directory]
+
+    def _overriding_files(self, argument: str) -> list[Path]:
+        """Return its own files, and those outside any module that have the block's key."""
+        keys = self.files.setting(self._key)
+        same = (path for path, key in keys.items() if key == self.written.get(self._key))
+        outside = (path for path in same if self.files.module_of(path) is None)
+        files = filter(self.files.is_backend_file, outside)
+        return [*self._own_files(argument), *filter(self.files.setting(argument).get, files)]
 
     def _key_files(self) -> list[Path]:
         """Return the root module's own backend files with a key, if one names an import."""
@@ -223,17 +231,18 @@ class OldBackend:
                     raise LeftError(reason, Cause.AMBIGUOUS)
 
     def _require_no_hidden_buckets(self, claims: Sequence[Claim]) -> None:
-        """Without backend files, the same key in another bucket may be another environment."""
-        if not self._open_buckets or self._nearest_buckets() or self._key_files():
+        """The same key in another bucket may be another environment."""
+        if not self.imports.read_all or not self._open_buckets:
             return
-        if not self.imports.read_all or all(claim.environment for claim in claims):
-            return
+        has_pattern = any("{env}" in value for value in self._options.values())
+        if has_pattern or self._own_files(self._open_buckets[0]):
+            return  # these list its environments
         places = {claim.match.place for claim in claims}
         for claim in replace(self, imports=self.imports.read_all()).claims():
             if claim.match.place not in places and claim.match.origin not in self.imports.names:
                 reason = (
                     f"its key also matches {claim.match.origin}, which -prefix hides; leave that"
-                    " option out, or name its bucket in a backend file"
+                    " option out, or name its bucket in a backend file in this directory"
                 )
                 raise LeftError(reason, Cause.AMBIGUOUS)
 

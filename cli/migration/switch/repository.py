@@ -114,7 +114,8 @@ class Switch:
     def _find_roots(self, backend_config: Sequence[str]) -> list[OldRoot]:
         """Return the directories with an old backend, and note the states of the others."""
         layout, found = self._layout, []
-        value_files = ValueFiles(layout.paths, layout.checkouts, self._imports)
+        roots = [path for path, checkout in layout.checkouts.items() if checkout.backend()]
+        value_files = ValueFiles(layout.paths, layout.checkouts, roots, self._imports)
         for directory, checkout in layout.checkouts.items():
             kind, written = checkout.backend() or ("local", {})
             address = written.get("address")

@@ -4,10 +4,12 @@ import os
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
 from cli.migration.switch.imports import Imports
+from cli.migration.switch.sources import BUCKETS
 from pyengine import hcl
 from pyengine.errors import KilolockError
 from pyengine.textfile import decode_leniently
@@ -22,10 +24,19 @@ _GENERIC: Final = re.compile(
 
 
 class ValueFiles:
-    """All such files of a repository. modules: the directories with configuration files."""
+    """All such files of a repository.
 
-    def __init__(self, paths: Iterable[Path], modules: Collection[Path], imports: Imports) -> None:
-        self._modules, self._imports = modules, imports
+    modules: the directories with configuration files. roots: those that have a backend block.
+    """
+
+    def __init__(
+        self,
+        paths: Iterable[Path],
+        modules: Collection[Path],
+        roots: Collection[Path],
+        imports: Imports,
+    ) -> None:
+        self._modules, self._roots, self._imports = modules, roots, imports
         self._paths = sorted(filter(is_value_file, paths))
         self._bodies: dict[Path, hcl.Body] = {}
         self._setting: dict[str, dict[Path, str]] = {}
@@ -86,17 +97,15 @@ class ValueFiles:
         its backend file. Two files that are equally near count as none.
         """
         levels = defaultdict(list)
-        # config/db/prod.tfvars belongs to another directory, such as stacks/db.
-        modules = {each.name for each in self._modules} - {name, *directory.parts}
         for path in self._usable(directory):
             stem, is_own = path.name.partition(".tfvars")[0], path.is_relative_to(directory)
             is_named = name in (environment_of(path), stem)
             if path.parent.name == name and not directory.is_relative_to(path.parent):
                 is_named |= is_own or stem == directory.name
-            below = path.parts[nearness(path, directory) :]
-            is_shared = modules.isdisjoint(below) and self._sets_any(path, declared)
-            marks = {path, stem, *below}
-            if is_named and (is_own or is_shared) and marks.isdisjoint(others):
+            marks = {path, stem, *path.parts[nearness(path, directory) :]}
+            if not is_named or not marks.isdisjoint(others):
+                continue
+            if is_own or (self._sets_any(path, declared) and self._is_for(path, directory, name)):
                 levels[nearness(path, directory)].append(path)
         return [paths[0] for _, paths in sorted(levels.items()) if len(paths) == 1]
 
@@ -105,6 +114,17 @@ class ValueFiles:
         automatic = [each for each in self._paths if _is_automatic(each, directory)]
         given = {name for each in automatic for name, _ in self._read(each).entries}
         return path.name.endswith(_VARIABLES) and self._sets_any(path, {*required} - given)
+
+    def _is_for(self, path: Path, directory: Path, name: str) -> bool:
+        """Return whether an outside file may be for a root. config/db/… is for stacks/db."""
+        if self.is_backend_file(path) and self._sets_any(path, {*chain(*BUCKETS.values())}):
+            return False
+        depth = nearness(path, directory)
+        words = set(path.parts[depth:])
+        foreign = words - {name, *directory.parts[depth:]}
+        siblings = (each for each in self._modules if each.parent == directory.parent)
+        named = (each for each in (*self._roots, *siblings) if each.name in words)
+        return all(foreign.isdisjoint(each.parts[depth:]) for each in named)
 
     def _usable(self, directory: Path) -> Iterable[Path]:
         """Yield the variable files, except those of other modules and the automatic ones."""
