@@ -12,12 +12,15 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from typing import Final
 
+import msgspec
+
 from cli import client
 from cli.applying.saved_plan import Manifest
 from cli.output import print_notice
-from cli.planning import git, state_reads
+from cli.planning import git
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import FALLBACK
+from cli.planning.state_reads import BlockRead, configured_reads
 from cli.terraform import flags
 from pyengine.errors import KilolockError
 
@@ -29,13 +32,12 @@ def run_whole_apply(root: RootModule, args: Sequence[str]) -> int:
     given = [*flags.from_environment("apply"), *args[1:]]
     manifest = Manifest(FALLBACK, root.state.slice_name, commit=git.current_commit(root.directory))
     locks = flags.is_on(given, "-lock", default=True) and root.backend.address("lock_address")
+    has_plan_file = not all(arg.startswith("-") for arg in args[1:])
+    reads = None if has_plan_file else configured_reads(root)  # a plan may be older than the files
     try:
-        apply_id = begin(root, manifest, locks=bool(locks))
+        apply_id = begin(root, manifest, reads, locks=bool(locks))
     except KilolockError:  # Terraform names the problem, if it has one
         return root.binary.run(args)
-    has_plan_file = not all(arg.startswith("-") for arg in args[1:])
-    if not has_plan_file:  # which may be older than the configuration
-        state_reads.announce(root)
     with watching(root, apply_id) as watch:
         code = root.binary.run(args, watch=watch)
     is_approved = has_plan_file or flags.is_on(given, "-auto-approve")
@@ -51,11 +53,24 @@ def run_whole_apply(root: RootModule, args: Sequence[str]) -> int:
     return code
 
 
-def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:
-    """Record an apply, and return its ID. locks: whether Terraform will lock the state."""
+def begin(
+    root: RootModule,
+    manifest: Manifest,
+    reads: list[BlockRead] | None = None,
+    *,
+    locks: bool = True,
+) -> str:
+    """Record an apply, and return its ID.
+
+    reads: for Terraform's own apply. locks: whether Terraform will lock the state.
+    """
     apply_id, settings = str(uuid.uuid4()), root.settings
     ci_run = os.environ.get("GITHUB_RUN_ID") or os.environ.get("CI_JOB_ID")
-    info = {"fallback_reason": manifest.reason, "ci_run": ci_run}
+    info = {
+        "fallback_reason": manifest.reason or None,
+        "ci_run": ci_run or None,
+        "reads": msgspec.to_builtins(reads),
+    }
     root.state.call(
         "begin_scoped_apply",
         apply_id=apply_id,
@@ -66,7 +81,7 @@ def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:
         blocks=manifest.blocks,
         resources_planned=manifest.changes,
         git_commit=manifest.commit,
-        info={name: value for name, value in info.items() if value},
+        info={name: value for name, value in info.items() if value is not None},
     )
     return apply_id
 

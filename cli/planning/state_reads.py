@@ -119,18 +119,13 @@ def record(root: RootModule, reads: Reads | None, *, is_applied: bool = True) ->
             print_notice(f"cannot record which outputs this root module reads: {exc.message}")
 
 
-def announce(root: RootModule) -> None:
-    """Before Terraform's own apply, record the outputs that it may use of any upstream state."""
-    with _never_failing():
-        nodes = remote_states(root.configuration)
-        reads = _describe(root, nodes, PriorState({}, {}, has_types=True), set(), complete=True)
-        if not (nodes and reads.complete):
-            return
-        if len(nodes) > 1 and any(block.outputs is None for block in reads.blocks):
-            return  # every output of every upstream state would count as used, for ever
-        # A first record would replace "may read any output", even if the apply is not approved.
-        if root.state.call("state_outline", slice=root.state.slice_name).get("has_reads"):
-            record(root, reads, is_applied=False)
+def configured_reads(root: RootModule) -> list[BlockRead] | None:
+    """Return the outputs that each block uses, without addresses. None: they are not known."""
+    with suppress(Exception):  # the record after the apply reports it
+        nodes, state = remote_states(root.configuration), PriorState({}, {}, has_types=True)
+        reads = _describe(root, nodes, state, set(), complete=True)
+        return reads.blocks if reads.complete else None
+    return None
 
 
 def reader_notices(root: RootModule, plan: Plan) -> list[str]:

@@ -128,6 +128,24 @@ def test_an_unused_output_masks_nothing_until_plain_terraform_writes(terraform, 
     assert backend.rows(MASKED) == [("changed",), ("file",), ("whole",)]
 
 
+def test_a_whole_apply_uses_each_output_only_in_its_own_state(terraform, backend, service):
+    db, ci = service.backend(), service.backend()
+    for hub, is_sensitive in ((db, True), (ci, False)):
+        user = {"value": "postgres", "type": "string", "sensitive": is_sensitive}
+        hub.post(state(1, outputs=OUTPUTS | {"user": user})).raise_for_status()
+    values = f"[{REMOTE}.db.outputs.a, {REMOTE}.ci.outputs.user]"
+    uses = f'resource "terraform_data" "uses" {{ input = {values} }}'
+    terraform.write(source("db", f'"{db.address}"') + source("ci", f'"{ci.address}"') + uses)
+    run(terraform, "apply -auto-approve -changed")
+    declined = f'resource "terraform_data" "a" {{ input = {REMOTE}.db.outputs.user }}'
+    terraform.write(declined, "a.tf")
+    run(terraform, "apply -input=false", code=1)
+    assert reads(backend)[f"{REMOTE}.db"] == (db.name, ["a"])
+    terraform.write('resource "terraform_data" "a" { input = "postgres" }', "a.tf")
+    run(terraform, "apply -auto-approve")
+    assert backend.rows(MASKED) == []
+
+
 @pytest.mark.parametrize("plan_file", ["", "saved"])
 def test_a_new_use_is_masked_even_if_the_apply_fails(terraform, backend, service, plan_file):
     hub = service.backend()

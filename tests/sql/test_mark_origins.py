@@ -118,12 +118,22 @@ def test_a_plain_write_of_a_slice_keeps_what_is_known_of_the_rest(database):
 
 @pytest.mark.parametrize(
     ("outputs", "expected"),
-    [(["host"], set()), (["password"], {"b"}), ([], {"a", "b"})],
+    [(["host"], set()), (["password"], {"b"}), ([], {"a", "b", "engine"})],
     ids=["unused", "used", "not recorded"],
 )
 def test_kl_apply_uses_the_outputs_that_it_has_recorded(known, outputs, expected):
     kl_apply(known, app(2, engine="postgres", a="postgres", b=SECRET), *outputs)
     assert masked(known) == expected
+
+
+def test_a_run_without_a_lock_vouches_for_no_write(known):
+    """Its kl may have been killed long ago."""
+    begin = (
+        "select kl.begin_scoped_apply('app', %s, 'full-trunk-fallback', '', 'ann', p_info => %s)"
+    )
+    rows(known, begin, uuid.uuid4(), f'{{"reads": {reads("host", known=False)}}}')
+    put(known, "app", app(2, a=SECRET), source="http_backend")
+    assert "a" in masked(known)
 
 
 @pytest.mark.parametrize(("outputs", "is_known"), [(["user"], True), ([], True), (["user"], False)])

@@ -81,26 +81,7 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    perform kl_internal.lock_upstreams(p_state_id);
-    update kl_internal.upstreams as u
-    set outputs = array(select unnest(u.outputs) union select unnest(n.outputs))
-    from (
-        select u.place, u.name, array_remove(array_agg(o.name), null) as outputs
-        from kl_internal.upstreams as u
-        -- A block without known instances may read any of the upstreams.
-        join jsonb_to_recordset(p_reads) as b (outputs text[], instances jsonb)
-            on coalesce(b.instances, '{}') = '{}'
-            or jsonb_path_query_array(b.instances, '$.*') ? (u.place || u.name)
-        left join unnest(coalesce(b.outputs, '{*}')) as o (name) on true
-        where u.state_id = p_state_id
-        group by u.place, u.name
-    ) as n
-    where (u.state_id, u.place, u.name) = (p_state_id, n.place, n.name)
-        and (u.outputs @> n.outputs) is not true;
-    if found then
-        perform kl_internal.mark_secrets(p_state_id);
-    end if;
-
+    perform kl_internal.add_used_outputs(p_state_id, p_reads);
     if not p_complete then  -- kl records before its Terraform locks; of two runs, it may be either
         update kl_internal.apply_runs as a
         set has_reads = true
@@ -122,6 +103,35 @@ begin
 end;
 $$;
 
+-- p_reads: as for kl.record_state_reads.
+create or replace function kl_internal.add_used_outputs(p_state_id uuid, p_reads jsonb)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    perform kl_internal.lock_upstreams(p_state_id);
+    update kl_internal.upstreams as u
+    set outputs = array(select unnest(u.outputs) union select unnest(n.outputs))
+    from (
+        select u.place, u.name, array_remove(array_agg(o.name), null) as outputs
+        from kl_internal.upstreams as u
+        -- A block without known instances may read any of the upstreams.
+        join jsonb_to_recordset(p_reads) as b (outputs text[], instances jsonb)
+            on coalesce(b.instances, '{}') = '{}'
+            or jsonb_path_query_array(b.instances, '$.*') ? (u.place || u.name)
+        left join unnest(coalesce(b.outputs, '{*}')) as o (name) on true
+        where u.state_id = p_state_id
+        group by u.place, u.name
+    ) as n
+    where (u.state_id, u.place, u.name) = (p_state_id, n.place, n.name)
+        and (u.outputs @> n.outputs) is not true;
+    if found then
+        perform kl_internal.mark_secrets(p_state_id);
+    end if;
+end;
+$$;
+
 -- The objects that a version opened are known if kl applied them after recording its reads, or if a
 -- move, a refresh or a rollback made them from known ones. p_is_native: no client has sent them.
 create or replace function kl_internal.record_known_objects(
@@ -133,6 +143,8 @@ returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
+declare
+    v_reads jsonb;
 begin
     if not exists (select from kl_internal.upstreams as u where u.state_id = p_version.state_id)
     then
@@ -154,19 +166,41 @@ begin
             cross join lateral kl_internal.object_of(k.state_id, k.id) as o
             where k.state_id = p_version.state_id
         );
-    elsif exists (
-        select
-        from kl_internal.apply_runs as a
-        where a.state_id = p_version.state_id and a.slice is not null and a.has_reads
-            and a.id::text = p_version.run_id
-    ) then
+    elsif exists (select from kl_internal.knowing_run(p_version)) then
         insert into kl_internal.known_objects (state_id, id)
         select p_version.state_id, unnest(p_opened);
+        -- A whole apply has named only its outputs. Its stored data sources show the upstreams.
+        select jsonb_agg(b.block || jsonb_build_object('instances', (
+            select jsonb_object_agg(c.address, c.reads_state)
+            from kl_internal.computed_resources as c
+            where c.state_id = p_version.state_id and c.type = 'terraform_remote_state'
+                and kl_internal.path_address(c.config_path) = b.block ->> 'block'
+                and c.reads_state is not null
+        )))
+        into v_reads
+        from kl_internal.knowing_run(p_version) as a
+        cross join lateral jsonb_array_elements(a.info::jsonb -> 'reads') as b (block);
+        if v_reads is not null then
+            perform kl_internal.add_used_outputs(p_version.state_id, v_reads);
+        end if;
     end if;
 end;
 $$;
 
--- A client other than kl apply may use any output in all that it can write, also where no value has
+-- The run of kl apply that wrote a version, if kl has recorded its outputs. Without a lock or a
+-- slice of its own, the write may be another Terraform's.
+create or replace function kl_internal.knowing_run(p_version kl_internal.state_versions)
+returns setof kl_internal.apply_runs
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select a.*
+    from kl_internal.apply_runs as a
+    where a.state_id = p_version.state_id and a.slice is not null and a.id::text = p_version.run_id
+        and a.has_reads and (a.lane = 'native-slice' or a.who is not null);
+$$;
+
+-- Any other client may use any output in all that it can write, also where no value has
 -- changed. Returns the objects that are no longer known, or null.
 create or replace function kl_internal.forget_known_objects(
     p_version kl_internal.state_versions,
@@ -181,12 +215,7 @@ declare
     v_ids bigint[];
 begin
     if not exists (select from kl_internal.known_objects as k where k.state_id = p_version.state_id)
-        or exists (
-            select
-            from kl_internal.apply_runs as a
-            where a.state_id = p_version.state_id and a.slice is not null
-                and a.id::text = p_version.run_id
-        )
+        or exists (select from kl_internal.knowing_run(p_version))
     then
         return null;
     end if;
