@@ -4,12 +4,11 @@ Terraform uses TF_HTTP_PASSWORD for every `http` backend without a password, inc
 `terraform_remote_state`. Readers of our own states need that, so the variable cannot be avoided.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from pathlib import Path
-from subprocess import Popen
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cli.configuration.addresses import Node, show
 from cli.configuration.evaluation import UNKNOWN, Value, Values, arguments
@@ -20,7 +19,6 @@ from cli.configuration.variables import Variables
 from cli.output import print_notice, shorten
 from cli.planning.remote_state import RemoteState
 from cli.terraform import flags
-from cli.terraform.binary import TerraformBinary
 from pyengine.backend_block import backend_settings, initialized_backend
 from pyengine.errors import KilolockError
 from pyengine.settings.trust import is_vouched_for, same_server
@@ -29,27 +27,6 @@ if TYPE_CHECKING:
     from cli.planning.root_module import RootModule
 
 _ARGUMENTS: Final = ("backend", "config")
-
-
-@dataclass(frozen=True)
-class CheckedBinary(TerraformBinary):
-    """A binary that runs pending checks, with the command's arguments, before a plan or apply."""
-
-    checks: list[Callable[[Sequence[str]], None]] = field(default_factory=list, repr=False)
-
-    def run(
-        self,
-        args: Sequence[str],
-        directory: Path | None = None,
-        variables: Mapping[str, str | None] | None = None,
-        watch: Callable[[Popen[bytes]], None] | None = None,
-        **options: Any,  # noqa: ANN401 - those of Popen
-    ) -> int:
-        """Run a command. A check that has passed is not repeated."""
-        while self.checks and args[0] in ("plan", "apply"):
-            self.checks[0](args)
-            del self.checks[0]
-        return super().run(args, directory, variables, watch, **options)
 
 
 def check_credentials(root: "RootModule", args: Sequence[str]) -> None:

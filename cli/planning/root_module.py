@@ -5,7 +5,6 @@ process. One process can therefore plan several root modules.
 """
 
 from collections.abc import Mapping
-from dataclasses import fields
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Self
@@ -15,7 +14,7 @@ from cli.configuration.readers import Readers
 from cli.configuration.statements import Statements
 from cli.options import TERRAGRUNT_HINT
 from cli.output import kl_command_in, print_notice
-from cli.planning.credentials import CheckedBinary, check_credentials
+from cli.planning.credentials import check_credentials
 from cli.planning.remote_state import RemoteState
 from cli.planning.runs import Runs
 from cli.terraform import flags
@@ -30,9 +29,8 @@ class RootModule:
 
     def __init__(self, binary: TerraformBinary, settings: Settings) -> None:
         """Raise `invalid_configuration` if the state is not in Kilolock."""
-        self.settings, self.directory = settings, binary.directory
-        given = {each.name: getattr(binary, each.name) for each in fields(binary)}
-        self.binary = CheckedBinary(**given, checks=[partial(check_credentials, self)])
+        self.binary, self.settings, self.directory = binary, settings, binary.directory
+        binary.checks.append(partial(check_credentials, self))
         if settings.state_url is None and (self.directory / "terragrunt.hcl").exists():
             raise KilolockError("invalid_configuration", TERRAGRUNT_HINT)
         if settings.state_url is None:

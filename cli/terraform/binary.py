@@ -36,7 +36,7 @@ class TerraformBinary:
 
     directory: the configuration. started_in: where `kl` was started; -chdir makes the difference.
     variables: additions to its environment; None removes a variable. interrupts: the signals that
-    were meant to stop it.
+    were meant to stop it. checks: each gets the arguments of a plan or apply, until it has passed.
     """
 
     path: str
@@ -44,6 +44,7 @@ class TerraformBinary:
     started_in: Path
     variables: dict[str, str | None] = field(default_factory=dict, repr=False)
     interrupts: list[int] = field(default_factory=list, repr=False)
+    checks: list[Callable[[Sequence[str]], None]] = field(default_factory=list, repr=False)
 
     @property
     def name(self) -> str:
@@ -117,6 +118,9 @@ class TerraformBinary:
         starts after one. The binary ignores SIGHUP, so it keeps running if the terminal is closed.
         watch: called repeatedly while the binary runs.
         """
+        while self.checks and args[0] in ("plan", "apply"):
+            self.checks[0](args)
+            del self.checks[0]
         directory = directory or self.directory
         chdir = [] if directory == self.started_in else [f"-chdir={directory}"]
         witness: Witness | None = None
