@@ -12,8 +12,8 @@ from typing import Any, Final, cast
 import click
 
 from cli.commands.recursive import is_recursive
-from cli.commands.terraform_options import SELECTED, F, backend_options, flags_of, started_in
-from cli.options import Command
+from cli.commands.terraform_options import SELECTED, backend_options, flags_of, started_in
+from cli.options import Command, F
 from cli.output import print_notice, print_output, shorten
 from cli.roots import environment
 from pyengine.errors import KilolockError

@@ -23,15 +23,16 @@ from cli.commands.recursive import (
     show_review,
 )
 from cli.commands.terraform_options import (
-    F,
     TerraformCommand,
     binary_of,
+    find_root_module,
     flags_of,
     refuse_other_state,
     root_module_of,
     terraform_flags,
 )
 from cli.configuration.addresses import parse_target
+from cli.options import F
 from cli.output import escaped, print_notice, print_output
 from cli.planning.entry import Planned, plan_request
 from cli.planning.plain import run_whole
@@ -180,17 +181,15 @@ def plan(
         raise click.UsageError(f"unexpected argument {more_files[0]!r}; a file needs -f", ctx)
     if is_recursive(ctx):
         return run_recursive(
-            ctx,
-            scope,
-            summary,
-            verify=verify,
-            detailed_exitcode=detailed_exitcode,
+            ctx, scope, summary, verify=verify, detailed_exitcode=detailed_exitcode
         )
     request = request_of(ctx, more_files, scope, will_apply=bool(out))
     if request is None:
         if verify or summary:
             raise click.UsageError("-verify and -summary need -changed, -f or -target", ctx)
-        own = [f"-out={out}"] * bool(out) + ["-detailed-exitcode"] * detailed_exitcode
+        own = [f"-out={out}"] if out else []
+        if detailed_exitcode:
+            own.append("-detailed-exitcode")
         return run_plain(ctx, "plan", *own)
     detailed_exitcode = detailed_exitcode or flags.is_on(request.flags, "-detailed-exitcode")
     code = _plan_scope(root_module_of(ctx), request, out, summary, verify=verify)
@@ -244,9 +243,8 @@ def run_plain(ctx: click.Context, name: str, *args: str) -> int:
 
 
 def _run_relayed(ctx: click.Context, args: Sequence[str]) -> int:
-    try:
-        root = root_module_of(ctx)
-    except (KilolockError, OSError, ValueError):  # another backend, or init has not run
+    root = find_root_module(ctx)
+    if root is None:
         return binary_of(ctx).run(args)
     if args[0] == "show":
         return run_whole(root, args)

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cli.commands.terraform_options import F, flags_of
-from cli.options import format_of
+from cli.commands.terraform_options import backend_options, flags_of, started_in
+from cli.options import F, format_of
 from cli.output import kl_command, print_json, print_notice, shorten
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import EXIT_FAILED, KilolockError
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
 
 _KEY: Final = "kilolock.recursive"
 _MOST_JOBS: Final = 4  # by default: a large provider takes a gigabyte of memory
-_CHANGES: Final = 2
 # These flags apply to a single root module.
 _REFUSED: Final = ("-replace", "-destroy", "-refresh-only", "-target", "-out")
 
@@ -100,17 +99,13 @@ def opened_repository(ctx: click.Context, flags: Sequence[str]) -> Iterator["Rep
     from cli.roots.finding.servers import Servers
     from cli.roots.running.opening import prepare_environment
 
-    given, shared = ctx.meta[_KEY], ctx.ensure_object(dict)
-    started_in = Path(shared.get("started_in", Path.cwd()))
+    given, shell = ctx.meta[_KEY], started_in(ctx)
     try:
-        options = {name: shared.get(name) for name in ("state_url", "actor")}
-        servers = Servers(options, runs_terraform="list" not in given)
+        servers = Servers(backend_options(ctx), runs_terraform="list" not in given)
         only, exclude = given.get("only", ()), given.get("exclude", ())
         with tempfile.TemporaryDirectory(prefix="kl-") as scratch:
-            repository = Repository(
-                Path.cwd(), started_in, servers, flags, Path(scratch), only, exclude
-            )
-            prepare_environment(started_in)
+            repository = Repository(Path.cwd(), shell, servers, flags, Path(scratch), only, exclude)
+            prepare_environment(shell)
             yield repository
     except KilolockError as exc:
         exc.exit_code = EXIT_FAILED
@@ -132,6 +127,7 @@ def run_recursive(
     review_file: the bound of an apply.
     """
     from cli.planning.request import Request
+    from cli.planning.rounds import CHANGES
     from cli.roots.run import run_repository
     from cli.roots.running.work import RunOptions
 
@@ -172,7 +168,7 @@ def run_recursive(
             repository, request, options, partial(_command_with, ctx, review_file)
         )
     is_detailed = detailed_exitcode or terraform_flags.is_on(flags, "-detailed-exitcode")
-    return 0 if code == _CHANGES and not is_detailed else code
+    return 0 if code == CHANGES and not is_detailed else code
 
 
 def _read_review(ctx: click.Context, name: str, scope: Mapping[str, Any]) -> "Review":

@@ -15,7 +15,14 @@ from cli.client import ServerClient, use, use_server
 from cli.commands.env import root_option
 from cli.commands.recursive import is_recursive, opened_repository, selection_options
 from cli.commands.refresh_report import print_report, progress_bar
-from cli.commands.terraform_options import SELECTED, TerraformCommand, flags_of, variable_flags
+from cli.commands.terraform_options import (
+    SELECTED,
+    TerraformCommand,
+    backend_options,
+    flags_of,
+    started_in,
+    variable_flags,
+)
 from cli.options import Time, settings_of, shared_options
 from cli.output import print_notice
 from cli.state_options import slice_of, state_argument
@@ -219,13 +226,12 @@ def _refresh_one(
     state, slice_name = slice_of(ctx, name)
     with progress_bar() as progress:
         if _is_root_module_of(ctx, state, slice_name):
-            given = ctx.ensure_object(dict)
             result = refresh_root_module(
                 Path.cwd(),
                 flags_of(ctx),
                 options,
-                started_in=given.get("started_in"),
-                given={key: given.get(key) for key in ("state_url", "actor")},
+                started_in=started_in(ctx),
+                given=backend_options(ctx),
                 search_path=search_path,
                 progress=progress,
                 use=connect,

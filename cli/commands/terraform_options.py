@@ -1,12 +1,12 @@
 """The options that kl passes to Terraform, and the root module that a command works in."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Final, cast
 
 import click
 
-from cli.options import Command, actor_option, settings_of
+from cli.options import Command, F, actor_option, settings_of
 from cli.terraform.binary import TerraformBinary, find_binary
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, split_state_url
@@ -14,8 +14,6 @@ from pyengine.state_url import StateUrl
 
 if TYPE_CHECKING:
     from cli.planning.root_module import RootModule
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 # Flags that are passed to Terraform unchanged, each with its metavar and its help.
 _FLAGS: Final[Mapping[str, tuple[str | None, str]]] = {
@@ -103,6 +101,14 @@ def root_module_of(ctx: click.Context) -> "RootModule":
     root = RootModule.open(Path.cwd(), started_in(ctx), backend_options(ctx))
     ctx.call_on_close(root.runs.close)
     return root
+
+
+def find_root_module(ctx: click.Context) -> "RootModule | None":
+    """Return `root_module_of`, or None if the backend is another one, or `init` has not run."""
+    try:
+        return root_module_of(ctx)
+    except (KilolockError, OSError, ValueError):
+        return None
 
 
 def refuse_other_state(ctx: click.Context) -> None:
