@@ -117,7 +117,7 @@ def _open(ctx: click.Context, flags: list[str], *, for_shell: bool = False) -> e
             )
         prepare_environment(started_in(ctx))
         os.environ.pop("TF_WORKSPACE", None)
-        module = ctx.meta[SELECTED] = open_root(root, repository, [*root.flags, *flags])
+        module = ctx.meta[SELECTED] = open_root(root, repository)
         ctx.call_on_close(module.runs.close)
         return environment.entering(root, Path(scratch))
 

@@ -188,7 +188,7 @@ def _refresh_roots(
 
     with opened_repository(ctx, flags_of(ctx)) as repository:
         processes = Jobs(bool, sys.stderr.buffer)  # standard output may be JSON
-        found = refresh_roots(repository, processes, flags_of(ctx), options, search_path, jobs)
+        found = refresh_roots(repository, processes, options, search_path, jobs)
     for warning in repository.warnings:
         print_notice(warning)
     outcomes = []

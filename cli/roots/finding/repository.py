@@ -43,7 +43,7 @@ class Repository:
         flags, scratch: as for `Discovery`.
         """
         self.top, self.started_in, self.servers = top, started_in, servers
-        self.flags, self.only, self.exclude = flags, list(only), list(exclude)
+        self._flags, self.only, self.exclude = flags, list(only), list(exclude)
         found = Discovery(top, flags, scratch)
         self.discovered = found.roots
         if not found.roots:
@@ -81,9 +81,13 @@ class Repository:
         """Return whether -only and -exclude select a root or a directory."""
         return not _matches(name, self.exclude) and (not self.only or _matches(name, self.only))
 
+    def flags_of(self, root: DiscoveredRoot) -> list[str]:
+        """Return a root's declared variables, and then the flags of the command."""
+        return [*root.flags, *self._flags]
+
     def read_again(self, root: DiscoveredRoot) -> Checkout:
         """Return a root's files as they are now."""
-        return Checkout(root.directory, [*root.flags, *self.flags])
+        return Checkout(root.directory, self.flags_of(root))
 
     def canonical(self, address: StateUrl) -> StateUrl:
         """Return an address with the shortest name of its state."""

@@ -3,7 +3,6 @@
 from dataclasses import replace
 
 from cli.applying.scope import apply_request
-from cli.configuration.checkout import Checkout
 from cli.output import print_notice, shorten
 from cli.planning.entry import Planned, no_input
 from cli.planning.links import find_refusal, warnings
@@ -85,5 +84,5 @@ def _check_review(task: RootTask, last: Round) -> str | None:
     if review is None or not last.needs_apply:
         return None
     # An upstream apply, or anyone else, may have written a file since the run began.
-    difference = guards.find_difference(root, Checkout(root.directory, task.request.flags), review)
+    difference = guards.find_difference(root, task.repository.read_again(root), review)
     return difference or guards.name_unreviewed(records_of(last.plan), review.by_name[root.name])

@@ -2,7 +2,6 @@
 
 import os
 import shlex
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
@@ -46,7 +45,7 @@ class _Module(RootModule):
         return prefix + kl_command_in(self.directory, self._shell, *args)
 
 
-def open_root(root: DiscoveredRoot, repository: Repository, flags: Sequence[str]) -> RootModule:
+def open_root(root: DiscoveredRoot, repository: Repository) -> RootModule:
     """Change into a root and initialize it. The caller must call `runs.close()`."""
     settings = repository.servers.settings(root)
     binary = find_binary(root.directory, root.directory, settings)  # the same as in the survey
@@ -54,6 +53,8 @@ def open_root(root: DiscoveredRoot, repository: Repository, flags: Sequence[str]
     os.environ.update(root.environment)
     if settings.token_withheld:
         os.environ.pop("KL_TOKEN", None)
-    for_init = [flag for flag in flags if flag.startswith(("-var", "-no-color"))]
+    for_init = [
+        flag for flag in repository.flags_of(root) if flag.startswith(("-var", "-no-color"))
+    ]
     initialize(root, binary, for_init, exists=bool(repository.heads[root].version_no))
     return _Module(binary, settings, root, repository.started_in)

@@ -17,7 +17,6 @@ from pyengine.refresh.result import Options, Result
 def refresh_roots(
     repository: Repository,
     jobs: Jobs,
-    flags: Sequence[str],
     options: Options,
     search_path: Sequence[Path],
     most_jobs: int,
@@ -27,9 +26,8 @@ def refresh_roots(
     places = [path.absolute() for path in search_path]
 
     def refresh(root: DiscoveredRoot) -> RootOutcome:
-        own = [*root.flags, *flags]
-        open_root(root, repository, own)
-        given = repository.servers.options
+        open_root(root, repository)
+        own, given = repository.flags_of(root), repository.servers.options
         result = refresh_root_module(root.directory, own, options, given=given, search_path=places)
         print_notice(f"the refresh {result.status}")
         status = Status.UNCHANGED if result.status == "succeeded" else Status.FAILED

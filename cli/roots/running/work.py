@@ -103,7 +103,7 @@ class RootTask:
         if self.request.explain:
             print_notice(f"planned, because {self.reason or '-verify plans every root module'}")
         try:
-            module = open_root(self.root, self.repository, self.request.flags)
+            module = open_root(self.root, self.repository)
             with closing(module.runs):
                 self._check_downloads(module)
                 outcome = work(module)
