@@ -10,6 +10,7 @@ from cli.configuration.addresses import Node, enclosing
 from cli.configuration.checkout import Checkout
 from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.state_reads import StateRead, find_reads
+from cli.output import shorten
 from cli.terraform.backend import ADDRESSES
 from pyengine.backend_block import initialized_backend
 from pyengine.state_url import StateUrl
@@ -125,3 +126,8 @@ class DiscoveredRoot:
         name = self.table_name
         own = [Path(f"{self.directory}:{name}"), self.directory / f".:{name}"] if name else []
         return [*own, self.directory, *self.directory.parents]
+
+
+def name_roots(roots: Iterable[DiscoveredRoot]) -> str:
+    """Return the first names in alphabetical order, for a sentence, or "" for no roots."""
+    return shorten(sorted({root.name for root in roots}))

@@ -9,10 +9,9 @@ from pathlib import Path
 from cli.configuration.addresses import Node, node_of
 from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.state_reads import StateRead
-from cli.output import shorten
 from cli.roots.finding.repository import Repository
 from cli.roots.finding.servers import own_states
-from cli.roots.root import DiscoveredRoot
+from cli.roots.root import DiscoveredRoot, name_roots
 from pyengine.state_url import StateUrl
 
 _Graph = Mapping[DiscoveredRoot, list[DiscoveredRoot]]
@@ -123,9 +122,8 @@ def _declared_order(repository: Repository) -> _Graph:
     for root, cycle in _find_cycles(after).items():
         if len(cycle) > 1:
             after[root] = []
-            names = shorten([each.name for each in cycle])
             repository.errors[root] = (
-                f'"after" in .kl.toml forms a cycle of {names}; remove an entry'
+                f'"after" in .kl.toml forms a cycle of {name_roots(cycle)}; remove an entry'
             )
     return after
 

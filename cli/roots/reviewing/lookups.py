@@ -1,6 +1,6 @@
 """Data sources look up objects, so they can see an upstream change that no output shows."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from cli.configuration.addresses import parent
@@ -8,7 +8,7 @@ from cli.configuration.checkout import Checkout
 from cli.configuration.graph import Configuration
 from cli.output import shorten
 from cli.roots.finding.order import Order
-from cli.roots.outcome import RootOutcome
+from cli.roots.outcome import Outcomes, RootOutcome
 from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping.inputs import find_lookups
 
@@ -37,9 +37,7 @@ def mark_lookups(
         }
 
 
-def find_changing(
-    root: DiscoveredRoot, order: Order, outcomes: Mapping[DiscoveredRoot, RootOutcome]
-) -> list[DiscoveredRoot]:
+def find_changing(root: DiscoveredRoot, order: Order, outcomes: Outcomes) -> list[DiscoveredRoot]:
     """Return the roots whose objects change, or may change, and that a root could look up."""
     changing = {
         other

@@ -1,12 +1,11 @@
 """`-plan-json DIRECTORY`: each root's `show -json`, for policy and cost tools."""
 
-from collections.abc import Mapping
 from pathlib import Path
 from urllib.parse import quote
 
 import msgspec
 
-from cli.roots.outcome import RootOutcome
+from cli.roots.outcome import Outcomes
 from cli.roots.root import DiscoveredRoot
 from pyengine.errors import KilolockError
 
@@ -24,9 +23,7 @@ def write_plan(directory: Path, root: DiscoveredRoot, shown: bytes) -> None:
     _write(directory / _file_of(root), shown)
 
 
-def write_index(
-    directory: Path, outcomes: Mapping[DiscoveredRoot, RootOutcome], *, changed: bool
-) -> None:
+def write_index(directory: Path, outcomes: Outcomes, *, changed: bool) -> None:
     """Say for each root what its plan covers."""
     roots = [
         {

@@ -12,19 +12,19 @@ from cli.planning import summary
 from cli.planning.rounds import CHANGES
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
-from cli.roots.outcome import RootOutcome, Status
+from cli.roots.outcome import Outcomes, RootOutcome, Status
 from cli.roots.reviewing.review_file import Review
 from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping.survey import Survey
 from pyengine.errors import EXIT_FAILED
 from pyengine.wording import count
 
-Outcomes = Mapping[str, RootOutcome]  # by name, in order
+NamedOutcomes = Mapping[str, RootOutcome]  # in order
 
 _QUIET: Final = (Status.UNCHANGED, Status.SKIPPED)
 
 
-def print_outcomes(command: str, outcomes: Outcomes, *, explain: bool) -> None:
+def print_outcomes(command: str, outcomes: NamedOutcomes, *, explain: bool) -> None:
     """Print the totals and the table. Only count the unchanged roots, unless `explain`."""
     click.echo()
     listed = _listed(outcomes)
@@ -39,7 +39,7 @@ def print_outcomes(command: str, outcomes: Outcomes, *, explain: bool) -> None:
     click.echo(count_roots(outcomes))
 
 
-def count_roots(outcomes: Outcomes) -> str:
+def count_roots(outcomes: NamedOutcomes) -> str:
     """Return a sentence such as "10 roots: 1 with changes, 9 unchanged (8 skipped)"."""
     found = Counter(outcome.status for outcome in outcomes.values())
     skipped = found.pop(Status.SKIPPED, 0)
@@ -53,7 +53,7 @@ def count_roots(outcomes: Outcomes) -> str:
     return f"{count(len(outcomes), 'root')}: {', '.join(parts)}{note}"
 
 
-def exit_code(command: str, outcomes: Outcomes) -> int:
+def exit_code(command: str, outcomes: NamedOutcomes) -> int:
     """Return the exit status of -detailed-exitcode."""
     found = {outcome.status for outcome in outcomes.values()}
     if any(status.is_failure for status in found) or Status.NOT_RUN in found:
@@ -67,7 +67,7 @@ def notes(
     repository: Repository,
     order: Order,
     survey: Survey,
-    outcomes: Mapping[DiscoveredRoot, RootOutcome],
+    outcomes: Outcomes,
     command: Callable[[list[str]], str],
 ) -> list[str]:
     """Return the hints that follow the table. command: this one, with another selection."""
@@ -104,7 +104,7 @@ def notes(
 
 
 def _blocked_readers(
-    order: Order, outcomes: Mapping[DiscoveredRoot, RootOutcome]
+    order: Order, outcomes: Outcomes
 ) -> Iterator[tuple[DiscoveredRoot, list[str]]]:
     """A cloud refuses to delete an object in use, and its users come later in the order."""
     for root in (root for root, outcome in outcomes.items() if outcome.failed_to_destroy):
@@ -112,7 +112,7 @@ def _blocked_readers(
             yield root, readers
 
 
-def as_markdown(command: str, outcomes: Outcomes, notices: Sequence[str]) -> str:
+def as_markdown(command: str, outcomes: NamedOutcomes, notices: Sequence[str]) -> str:
     """Return the totals, the table, the notices and the changes of each root."""
     listed = _listed(outcomes)
     # If the table is truncated, it keeps the destructions and the failures.
@@ -196,7 +196,7 @@ def print_list(rows: Sequence[Mapping[str, Any]]) -> None:
     )
 
 
-def _headline(command: str, outcomes: Outcomes) -> str:
+def _headline(command: str, outcomes: NamedOutcomes) -> str:
     """Return Terraform's totals for all roots."""
     changes = (change for outcome in outcomes.values() for change in outcome.changes)
     text = f"{command.capitalize()}: {summary.totals(changes, is_applied=command == 'apply')}"
@@ -215,7 +215,7 @@ def _section(name: str, outcome: RootOutcome) -> summary.Section:
     return summary.Section(name, outcome.notices, changes)
 
 
-def _listed(outcomes: Outcomes) -> list[tuple[str, RootOutcome]]:
+def _listed(outcomes: NamedOutcomes) -> list[tuple[str, RootOutcome]]:
     """Return the roots that are not unchanged, those that destroy objects first."""
     rank = {status: number for number, status in enumerate(Status)}
     found = [(name, each) for name, each in outcomes.items() if each.status not in _QUIET]

@@ -20,7 +20,7 @@ from cli.output import shorten
 from cli.planning.summary import ChangeRecord
 from cli.roots.files import files_digest
 from cli.roots.finding.repository import Repository
-from cli.roots.outcome import RootOutcome
+from cli.roots.outcome import Outcomes
 from cli.roots.root import DiscoveredRoot
 from pyengine.errors import KilolockError
 from pyengine.state_url import state_path, with_slice
@@ -86,7 +86,7 @@ class Review(Struct, frozen=True, kw_only=True, dict=True):
 
 def review_of(
     repository: Repository,
-    outcomes: Mapping[DiscoveredRoot, RootOutcome],
+    outcomes: Outcomes,
     digests: Mapping[DiscoveredRoot, str],
     *,
     changed: bool,

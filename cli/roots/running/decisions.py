@@ -13,7 +13,7 @@ from cli.roots.outcome import Outcomes, RootOutcome, Status, name_unfinished
 from cli.roots.reviewing.failures import Pending
 from cli.roots.reviewing.guards import find_difference
 from cli.roots.reviewing.lookups import find_changing, mark_lookups
-from cli.roots.root import DiscoveredRoot
+from cli.roots.root import DiscoveredRoot, name_roots
 from cli.roots.running.apply_root import apply_root
 from cli.roots.running.jobs import Work
 from cli.roots.running.plan_root import RootPlan
@@ -141,8 +141,8 @@ class Decisions:
 
     def _find_reason(self, root: DiscoveredRoot, sources: dict[str, PreviewSource]) -> str | None:
         """Return why a root must be planned, or None."""
-        if certain := {w.name for s in sources.values() if s.is_certain for w in s.writers}:
-            return f"it reads planned outputs of {shorten(sorted(certain))}"
+        if certain := [w for s in sources.values() if s.is_certain for w in s.writers]:
+            return f"it reads planned outputs of {name_roots(certain)}"
         # Even an empty plan takes time, in which a colleague may have applied that root.
         before = [*self.order.follows[root], *self.order.cycles[root]]
         if self.survey.has_data_sources(root):
@@ -210,14 +210,12 @@ class Decisions:
     def _mark_cycle(self, cycle: tuple[DiscoveredRoot, ...]) -> None:
         """The roots of a cycle are planned on stored outputs, which is exact unless they change."""
         unseen = {root: self._unseen_writers(root) for root in cycle}
-        names = shorten(sorted({writer.name for writers in unseen.values() for writer in writers}))
+        names = name_roots(writer for writers in unseen.values() for writer in writers)
         if not names:
             return
         for root in cycle:
-            outcome, planned = (
-                self.outcomes[root],
-                [w for w in unseen[root] if self.outcomes[w].plan],
-            )
+            outcome = self.outcomes[root]
+            planned = [writer for writer in unseen[root] if self.outcomes[writer].plan]
             pending = Pending(
                 shorten([writer.name for writer in planned]),
                 outputs={name for writer in planned for name in self.outcomes[writer].outputs},

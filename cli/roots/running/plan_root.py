@@ -8,7 +8,7 @@ from cli.configuration.addresses import Node
 from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.items import FallbackError
 from cli.configuration.state_reads import reading_blocks
-from cli.output import print_notice, print_output, shorten
+from cli.output import print_notice, print_output
 from cli.planning.entry import no_input, plan_request
 from cli.planning.links import find_links, read_moves
 from cli.planning.orphans import Orphans
@@ -22,7 +22,7 @@ from cli.roots.reviewing.lookups import find_changing
 from cli.roots.reviewing.masking import mask_keys, without_secrets
 from cli.roots.reviewing.plan_json import write_plan
 from cli.roots.reviewing.preview import PlannedState, preview
-from cli.roots.root import DiscoveredRoot
+from cli.roots.root import DiscoveredRoot, name_roots
 from cli.roots.running.work import PreviewSource, RootTask, outcome_of
 from pyengine.errors import KilolockError
 
@@ -89,14 +89,14 @@ class RootPlan:
         except FallbackError as reason:
             if not is_certain:
                 return None
-            names = _names(list(sources.values()))
+            names = name_roots(task.writers)
             raise _NoPreviewError(f"it cannot be previewed after {names}: {reason}") from None
         except PlanFailedError as exc:
             return self._failed_preview(exc.output, states)
         task.check_reads(module, last)
         if not (used or is_certain):
             return None
-        names = _names([sources[url] for url in used or sources])
+        names = name_roots(writer for url in used or sources for writer in sources[url].writers)
         print_notice(f"a preview on the planned outputs of {names}; the apply plans it again")
         secrets = list(self._secrets())
         print_output(without_secrets(last.output, secrets))
@@ -120,23 +120,22 @@ class RootPlan:
             print_output(without_secrets(output, self._secrets()))
         if reason:
             raise _NoPreviewError(reason)
-        names = _names(list(self.task.sources.values()))
+        names = name_roots(self.task.writers)
         return self.task.failed(self.module, f"the plan failed on the planned outputs of {names}")
 
     def _explain(self, output: bytes, states: dict[str, PlannedState] | None) -> str | None:
         """Return how pending applies explain a failure. states: of a preview."""
         task, configuration = self.task, self.module.configuration
-        writers = [writer for source in task.sources.values() for writer in source.writers]
         changing = find_changing(task.root, task.order, task.outcomes)
-        names = sorted({each.name for each in writers + self.unfinished or changing})
+        names = name_roots(task.writers + self.unfinished or changing)
         if not names or self.module.binary.interrupts:
             return None
         unplanned = [each for each in self.unfinished if task.outcomes[each].plan is None]
-        unseen = unplanned if states else unplanned + writers
+        unseen = unplanned if states else unplanned + task.writers
         heads = task.repository.heads
         of_providers = configuration.closure(configuration.nodes("provider"))
         return Pending(
-            shorten(names),
+            names,
             has_unknown_values=any(state.unknown for state in (states or {}).values()),
             in_provider=not of_providers.isdisjoint(self._reading_blocks()),
             outputs=None if unplanned else {n for w in unseen for n in task.outcomes[w].outputs},
@@ -171,7 +170,7 @@ class RootPlan:
         """Yield the sensitive outputs, planned and stored, that can reach the root."""
         task = self.task
         # A root in between can pass a secret on in an output that is not sensitive.
-        readers = [task.root, *(w for source in task.sources.values() for w in source.writers)]
+        readers = [task.root, *task.writers]
         wanted = {source.address: task.root for source in task.sources.values()}
         for reader in readers:
             reads = task.order.reads.get(reader, reader.reads)
@@ -196,7 +195,3 @@ class RootPlan:
     def _save(self) -> Callable[[bytes], None] | None:
         directory = self.task.options.plan_json
         return partial(write_plan, directory, self.task.root) if directory else None
-
-
-def _names(sources: list[PreviewSource]) -> str:
-    return shorten(sorted({root.name for source in sources for root in source.writers}))

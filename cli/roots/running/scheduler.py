@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from cli.roots.finding.repository import Repository
-from cli.roots.outcome import RootOutcome, Status
+from cli.roots.outcome import Outcomes, RootOutcome, Status
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.jobs import Jobs, Work
 
@@ -49,7 +49,7 @@ def run_roots(
                 end(root, outcome)
 
 
-def _has_failed(repository: Repository, outcomes: dict[DiscoveredRoot, RootOutcome]) -> bool:
+def _has_failed(repository: Repository, outcomes: Outcomes) -> bool:
     return any(root in repository.errors for root in repository.roots) or any(
         outcome.status.is_failure for outcome in outcomes.values()
     )

@@ -25,7 +25,7 @@ from cli.roots.effects import Effects
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.finding.servers import recorded_path
-from cli.roots.outcome import RootOutcome, Status
+from cli.roots.outcome import Outcomes, RootOutcome, Status
 from cli.roots.reviewing.failures import find_cause
 from cli.roots.reviewing.lookups import find_changing, mark_lookups
 from cli.roots.reviewing.preview import changed_outputs
@@ -94,9 +94,14 @@ class RootTask:
     repository: Repository
     order: Order
     survey: Survey
-    outcomes: Mapping[DiscoveredRoot, RootOutcome]
-    first_outcomes: Mapping[DiscoveredRoot, RootOutcome]
+    outcomes: Outcomes
+    first_outcomes: Outcomes
     options: RunOptions
+
+    @property
+    def writers(self) -> list[DiscoveredRoot]:
+        """Return the roots that write the states in `sources`."""
+        return [writer for source in self.sources.values() for writer in source.writers]
 
     def run(self, work: Callable[[RootModule], RootOutcome]) -> RootOutcome:
         """Initialize the root, and do the work in it."""
@@ -116,9 +121,8 @@ class RootTask:
             raise
         changing = find_changing(self.root, self.order, self.outcomes)
         if outcome.plan == "preview":  # its plan no longer shows which of these it reads
-            writers = (w for source in self.sources.values() for w in source.writers)
             changing += [
-                w for w in writers if self.outcomes[w].changes_objects and w not in changing
+                w for w in self.writers if self.outcomes[w].changes_objects and w not in changing
             ]
         mark_lookups(outcome, module.configuration, [] if self.request.will_apply else changing)
         return outcome
@@ -143,12 +147,11 @@ class RootTask:
             ended = self.outcomes.get(writer)
             if ended is None or ended.status.is_unfinished:
                 return False
+            is_seen = ended.status is not Status.CHANGED or url in self.sources
             if writer in self.order.follows[self.root]:
-                return (
-                    ended.status is not Status.CHANGED or url in self.sources or not ended.outputs
-                )
+                return is_seen or not ended.outputs
             is_final = len(self.order.cycles[writer]) == 1
-            return is_final and (ended.status is not Status.CHANGED or url in self.sources)
+            return is_final and is_seen
 
         early = {
             (node, url)
