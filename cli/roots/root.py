@@ -1,6 +1,6 @@
 """One root module of a repository, as its files describe it."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -32,11 +32,11 @@ class DiscoveredRoot:
     name: str
     directory: Path
     data: str = ".terraform"
-    sharing: list[str | None] = field(default_factory=list, repr=False)
-    flags: list[str] = field(default_factory=list)
-    backend: dict[str, Any] = field(default_factory=dict, repr=False)
-    overrides: dict[str, str] = field(default_factory=dict, repr=False)
-    after: list[Path] = field(default_factory=list)
+    sharing: Sequence[str | None] = field(default=(), repr=False)
+    flags: Sequence[str] = ()
+    backend: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    overrides: Mapping[str, str] = field(default_factory=dict, repr=False)
+    after: Sequence[Path] = ()
     checkout: Checkout | None = None
     address: StateUrl | None = None
     error: str | None = None

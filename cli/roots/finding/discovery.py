@@ -21,8 +21,6 @@ from cli.terraform.backend import ADDRESSES
 from pyengine.settings.project_file import PROJECT_FILE, DeclaredRoot
 from pyengine.state_url import StateUrl, lock_address, names_state
 
-__all__ = ["Discovery", "configuration_directories"]
-
 
 class Discovery:
     """uncovered: the other directories that may be root modules, each with the reason."""
@@ -71,15 +69,17 @@ class Discovery:
     def _add(self, root: DiscoveredRoot, table: DeclaredRoot | None) -> None:
         """Add a root with its address or an error, unless its state is not in Kilolock."""
         patterns = [each for each in self._tables if each.matches(root.directory)]
+        flags: list[str] = []
         try:
             for each in filter(None, (*patterns, table)):
-                root.flags.extend(variable_flags(each, root.directory, self._parsed, self._scratch))
-            checkout = Checkout(root.directory, [*root.flags, *self._flags], self._parsed)
+                flags += variable_flags(each, root.directory, self._parsed, self._scratch)
+            checkout = Checkout(root.directory, [*flags, *self._flags], self._parsed)
             kind, written = checkout.backend() or (None, {})
         except OSError as exc:
             self.roots.append(replace(root, error=f"cannot read {exc.filename}: {exc.strerror}"))
             return
-        root, error = replace(root, checkout=checkout), _find_unreadable_backend(checkout)
+        root = replace(root, flags=flags, checkout=checkout)
+        error = _find_unreadable_backend(checkout)
         if not error and (reason := _find_other_backend(kind, written, table)):
             if not table:
                 self.uncovered[root.name] = reason

@@ -66,7 +66,7 @@ class Servers:
         """Return a key that is equal for the roots that share credentials and a .kl.toml."""
         if root not in self._keys:
             assert root.address is not None
-            backend = (root.recorded_backend() or {}) | root.backend
+            backend = {**(root.recorded_backend() or {}), **root.backend}
             parts = urlsplit(root.url)
             key = self._keys[root] = repr((
                 (root.address.server, parts.netloc, find_project_file(root.directory)),
