@@ -3,7 +3,7 @@
 import os
 import uuid
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
@@ -89,20 +89,15 @@ class Servers:
 
     def heads(self, wanted: Sequence[Wanted], *, outputs: bool) -> list[StateHead | KilolockError]:
         """Return each state's head. outputs: only its output digests, which need `outputs:read`."""
-
-        def arguments(numbers: Sequence[int]) -> dict[str, Any]:
-            return {"slices": [wanted[n][1].slice for n in numbers], "outputs": outputs}
-
-        rows = self._call_batched("state_heads", wanted, arguments)
+        slices = [address.slice for _, address in wanted]
+        rows = self._call_batched("state_heads", wanted, {"slices": slices}, outputs=outputs)
         return [r if isinstance(r, KilolockError) else msgspec.convert(r, StateHead) for r in rows]
 
     def match(self, digests: Mapping[DiscoveredRoot, list[str]]) -> set[tuple[DiscoveredRoot, str]]:
         """Return the digests for which a root's state has a receipt, each with its root."""
         pairs = [(root, digest) for root in digests for digest in digests[root]]
         wanted = own_states(root for root, _ in pairs)
-        rows = self._call_batched(
-            "match_root_receipts", wanted, lambda ns: {"digests": [pairs[n][1] for n in ns]}
-        )
+        rows = self._call_batched("match_root_receipts", wanted, {"digests": [d for _, d in pairs]})
         return {pair for pair, row in zip(pairs, rows, strict=True) if row is True}
 
     def recorded_reads(self, wanted: Sequence[Wanted]) -> list[dict[str, str]]:
@@ -110,7 +105,7 @@ class Servers:
 
         A failure counts as no record: the root's own plan then shows its reads.
         """
-        rows = self._call_batched("recorded_reads", wanted, lambda _: {})
+        rows = self._call_batched("recorded_reads", wanted, {})
         return [{} if isinstance(row, KilolockError) else row["reads"] for row in rows]
 
     def siblings(self, roots: Iterable[DiscoveredRoot]) -> tuple[str, dict[StateUrl, str]]:
@@ -131,21 +126,21 @@ class Servers:
         return next((name for name, _ in repositories.most_common(1)), str(uuid.uuid4())), found
 
     def _call_batched(
-        self,
-        function: str,
-        wanted: Sequence[Wanted],
-        arguments: Callable[[Sequence[int]], dict[str, Any]],
+        self, function: str, wanted: Sequence[Wanted], arrays: dict[str, list[str]], **common: bool
     ) -> list[Any]:
-        """Return one element or error for each state. A rejected request is bisected."""
+        """Return one element or error for each state. A rejected request is bisected.
+
+        arrays: the arguments that have an element for each state. common: the other arguments.
+        """
+        arrays = {"states": [address.state for _, address in wanted]} | arrays
         results: dict[int, Any] = {}
 
         def send(numbers: Sequence[int]) -> list[Any]:
             if len(numbers) <= _BATCH:
-                given = {"states": [wanted[n][1].state for n in numbers]} | arguments(numbers)
+                root, _ = wanted[numbers[0]]
+                given = {name: [array[n] for n in numbers] for name, array in arrays.items()}
                 try:
-                    return list(
-                        call_server(self.settings(wanted[numbers[0]][0]), function, **given)
-                    )
+                    return list(call_server(self.settings(root), function, **given, **common))
                 except KilolockError as exc:
                     if exc.code not in _OF_ONE or len(numbers) == 1:
                         return [exc] * len(numbers)
