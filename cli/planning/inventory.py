@@ -18,8 +18,8 @@ from cli.configuration.data_files import repository_of
 from cli.configuration.graph import InstalledModule
 from cli.output import print_notice
 from cli.planning import git
+from cli.planning.remote_state import bookkeeping
 from cli.planning.root_module import RootModule
-from pyengine.errors import KilolockError
 from pyengine.provider.lockfile import read_lock_file
 
 # After an optional `git::` and scheme: user information, or a password with an unescaped slash.
@@ -68,12 +68,9 @@ def record(root: RootModule, inventory: Inventory | None) -> None:
     """Store an inventory, if the token may write and the state exists."""
     if inventory is None:
         return
-    try:
+    with bookkeeping("record the module and provider versions"):
         arguments = msgspec.to_builtins(inventory)
         root.state.call("record_inventory", slice=root.state.slice_name, **arguments)
-    except KilolockError as exc:
-        if exc.code not in ("forbidden", "state_not_found"):
-            print_notice(f"cannot record the module and provider versions: {exc.message}")
 
 
 def run_apply(root: RootModule, args: Sequence[str], run: Callable[[Sequence[str]], int]) -> int:

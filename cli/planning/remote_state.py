@@ -1,6 +1,7 @@
 """The state of a root module on its Kilolock server."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import cached_property
 from typing import Any
 
@@ -95,3 +96,13 @@ class RemoteState:
                 f"{other['who']} is waiting to lock {scope}, and keeps its queue position for"
                 f" {age(other['seconds_left'])}"
             )
+
+
+@contextmanager
+def bookkeeping(task: str) -> Iterator[None]:
+    """A failure to keep records never fails a plan or an apply."""
+    try:
+        yield
+    except KilolockError as exc:
+        if exc.code not in ("forbidden", "state_not_found"):  # a read-only token, or a first plan
+            print_notice(f"cannot {task}: {exc.message}")

@@ -22,10 +22,10 @@ from cli.configuration.addresses import Node, is_root_output
 from cli.configuration.cut import Cut, Scope, cut
 from cli.configuration.directory import ModuleDirectory
 from cli.configuration.evaluation import arguments
-from cli.configuration.graph import Configuration
 from cli.configuration.items import FallbackError
 from cli.configuration.scratch import Scratch
 from cli.configuration.syntax import NativeFile, edited
+from cli.output import encode_json
 from cli.planning import scratch_checks
 from cli.planning.relaying import texts_of_plan
 from cli.planning.root_module import RootModule
@@ -41,7 +41,6 @@ _UNKNOWN: Final = "jsondecode(timestamp())"  # of any type, at plan time
 _FILE: Final = "~kl_preview.tf"
 _OVERRIDE: Final = "~kl_preview_override.tf"
 _REFERENCE: Final = re.compile(rb"\bdata\s*\.\s*terraform_remote_state\s*\.\s*([\w\x80-\xff-]+)")
-_encode: Final = msgspec.json.Encoder(decimal_format="number").encode
 
 
 class PlannedState:
@@ -66,7 +65,8 @@ class PlannedState:
 
     def document(self) -> bytes:
         """Return a state with the known values."""
-        return _encode({"version": 4, "serial": 1, "lineage": "preview", "outputs": self.outputs})
+        state = {"version": 4, "serial": 1, "lineage": "preview", "outputs": self.outputs}
+        return encode_json(state)
 
 
 def changed_outputs(module: RootModule, last: Round) -> dict[str, Output]:
@@ -105,9 +105,7 @@ def preview(
         for number, state in enumerate(states.values()):
             paths[number].write_bytes(state.document())
         for name in {node.module for node in nodes}:
-            _redirect(
-                copy, configuration, [node for node in nodes if node.module == name], states, paths
-            )
+            _redirect(copy, module, [node for node in nodes if node.module == name], states, paths)
         shutil.copy(module.binary.data / RECORD, copy.data)
         try:
             last = _plan(module, copy, whole, flags, save_json)
@@ -153,23 +151,22 @@ def _as_written(output: bytes) -> bytes:
 
 def _redirect(
     copy: Scratch,
-    configuration: Configuration,
+    root: RootModule,
     nodes: Sequence[Node],
     states: Mapping[str, PlannedState],
     paths: Sequence[Path],
 ) -> None:
     """Make some data sources, all of one module, return the planned outputs."""
-    module = nodes[0].module
+    configuration, module = root.configuration, nodes[0].module
     place, names = copy.copy_of(module), {node.name.encode() for node in nodes}
-    files = configuration.module(module).files
-    for file in files:
+    for file in configuration.module(module).files:
         path = place / file.name
         path.write_bytes(_rewritten(path.read_bytes(), names, is_json=file.is_json))
     if not module:
         copy.require_unseen(_FILE)
         copy.require_unseen(_OVERRIDE)
     # The arguments of the copy, whose paths and references are rewritten.
-    directory = ModuleDirectory(place, None, tofu=any(".tofu" in file.name for file in files))
+    directory = ModuleDirectory(place, None, tofu=root.binary.is_tofu)
     overrides = [_override(node, arguments(directory, node.key)) for node in nodes]
     values = [_replacement(node, configuration.repetition(node)) for node in nodes]
     (place / _OVERRIDE).write_text("\n".join(overrides), "utf-8")

@@ -1,8 +1,8 @@
 """What the plan and the apply of one root module share. This runs in the root's own process."""
 
 import os
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import closing, contextmanager
+from collections.abc import Callable, Mapping
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -16,6 +16,7 @@ from cli.planning import summary
 from cli.planning.changed.strategy import ChangedScope
 from cli.planning.entry import Planned
 from cli.planning.links import Link
+from cli.planning.remote_state import bookkeeping
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
@@ -190,7 +191,7 @@ class RootTask:
         """Drop a receipt that still matches, or the next run would call the root unchanged."""
         if self.root.address and self.survey.reasons[self.root] is None:
             settings = self.repository.servers.settings(self.root)
-            with _bookkeeping("drop the receipt of this root module"):
+            with bookkeeping("drop the receipt of this root module"):
                 call_server(settings, "drop_receipts", state=self.root.address.state, addresses=[])
 
     def conclude(self, module: RootModule, planned: Planned) -> RootOutcome:
@@ -201,7 +202,7 @@ class RootTask:
         assert isinstance(planned.strategy, ChangedScope)
         may_write = planned.strategy.outline.may_write and not module.state.has_slice_token
         if may_write:
-            with _bookkeeping("record the directory of this root module"):
+            with bookkeeping("record the directory of this root module"):
                 module.state.call(
                     "record_root",
                     repository=self.repository.id,
@@ -217,7 +218,7 @@ class RootTask:
                 outcome.detail = "-changed would have skipped changes"
         # The next apply must not skip a root with pending moves, because it settles them.
         elif root in self.survey.inputs and not (last.needs_apply or planned.moves):
-            with _bookkeeping("store the receipt of this root module"):
+            with bookkeeping("store the receipt of this root module"):
                 self._record(module, last, outcome, may_write=may_write)
         return outcome
 
@@ -246,13 +247,3 @@ def outcome_of(module: RootModule, last: Round, plan: str, links: list[Link]) ->
     outcome.outputs = changed_outputs(module, last)
     outcome.effects = Effects.of(last.plan, links)
     return outcome
-
-
-@contextmanager
-def _bookkeeping(task: str) -> Iterator[None]:
-    """A failure to keep records never fails a root."""
-    try:
-        yield
-    except KilolockError as exc:
-        if exc.code not in ("forbidden", "state_not_found"):
-            print_notice(f"cannot {task}: {exc.message}")

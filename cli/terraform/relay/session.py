@@ -17,6 +17,7 @@ import msgspec
 from cli.terraform.relay import schemas
 from cli.terraform.relay.plugins import Plugin
 from cli.terraform.relay.router import Router
+from pyengine.provider.address import parse_source
 from pyengine.provider.process import socket_directory
 
 _LOG: Final = logging.getLogger("kilolock.relay")
@@ -117,7 +118,7 @@ class RelaySession:
         self, plugin: Plugin, texts: Sequence[bytes] | None
     ) -> schemas.PluginSchemas | None:
         """Return None rather than fetch a schema that Terraform would not request."""
-        name = plugin.source.rpartition("/")[2].encode()
+        name = parse_source(plugin.source).type.encode()
         if cached := schemas.read_cached(plugin, self._environ):
             return cached
         if texts is None or any(name in text for text in texts):
