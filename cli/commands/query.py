@@ -18,7 +18,7 @@ from pyengine.wording import count
 _COMMENTED: Final = re.compile(r"--.*[\r\n]\s*\S")
 
 
-class _Query(Command):
+class _QueryCommand(Command):
     """A command whose argument may begin with an SQL comment."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -29,7 +29,7 @@ class _Query(Command):
         return super().parse_args(ctx, args)
 
 
-@click.command(cls=_Query)
+@click.command(cls=_QueryCommand)
 @click.argument("sql", required=False, type=TEXT)
 @click.option("-f", "-file", "file", type=click.File("rb"), help="Read the statement from a file.")
 @click.option(

@@ -28,7 +28,7 @@ _USER: Final = re.compile(r"^((?:\w+::)?(?:[\w+.-]+://)?)(?:[^/?]*|[^/?@:]*:(?![
 _REVISION: Final = re.compile(r"[?&](?:ref|rev|tag|digest|version)=([^&;#]*)")
 
 
-class ModuleCall(Struct, frozen=True):
+class ModuleVersion(Struct, frozen=True):
     """The source of a module, without credentials, and its installed version or its ref."""
 
     source: str
@@ -38,7 +38,7 @@ class ModuleCall(Struct, frozen=True):
 class Inventory(Struct, frozen=True):
     """The arguments of kl.record_inventory."""
 
-    modules: dict[str, ModuleCall | None]
+    modules: dict[str, ModuleVersion | None]
     providers: dict[str, str]
     repository: str | None
     directory: str
@@ -83,12 +83,12 @@ def run_apply(root: RootModule, args: Sequence[str], run: Callable[[Sequence[str
     return code
 
 
-def describe_module(module: InstalledModule) -> ModuleCall:
+def describe_module(module: InstalledModule) -> ModuleVersion:
     """Return the source of a module without credentials, and its version."""
     source, revision = _without_credentials(module.source), _REVISION.search(module.source)
     if revision is None:
-        return ModuleCall(source, module.version or None)
-    return ModuleCall(f"{source}?{revision[0][1:]}", module.version or unquote(revision[1]))
+        return ModuleVersion(source, module.version or None)
+    return ModuleVersion(f"{source}?{revision[0][1:]}", module.version or unquote(revision[1]))
 
 
 def repository_name(url: str) -> str:
@@ -113,9 +113,9 @@ def _installed(root: RootModule, saved_plan: Path | None) -> list[InstalledModul
 
 def _module_calls(
     modules: Iterable[InstalledModule], scope: Iterable[Node] | None
-) -> dict[str, ModuleCall | None]:
+) -> dict[str, ModuleVersion | None]:
     planned = {Node(node.module) for node in scope or ()}
-    calls: dict[str, ModuleCall | None] = {}
+    calls: dict[str, ModuleVersion | None] = {}
     for module in modules:
         call = Node(module.key)
         is_planned = scope is None or any(covers(call, each) for each in planned)

@@ -132,14 +132,14 @@ class _Change(Struct, frozen=True):
     after_sensitive: dict[str, Json]
 
 
-class _Resource(Struct, frozen=True):
+class _ResourceChange(Struct, frozen=True):
     name: str
     change: msgspec.Raw
     index: str | int | None = None
 
 
 class _Plan(Struct, frozen=True):
-    resource_changes: list[_Resource] = []
+    resource_changes: list[_ResourceChange] = []
 
 
 class _Evaluated(Struct, frozen=True):
@@ -271,7 +271,7 @@ def _defaults(configuration: Configuration, block: Node, given: Mapping[str, obj
 
 
 def _read_change(
-    node: Node, resource: _Resource, written: dict[str, Json], defaults: Sequence[str]
+    node: Node, resource: _ResourceChange, written: dict[str, Json], defaults: Sequence[str]
 ) -> _Evaluated:
     change = msgspec.json.decode(resource.change, type=_Change)
     key = "" if resource.index is None else msgspec.json.encode([resource.index]).decode()

@@ -32,7 +32,7 @@ class _Resource(Struct, frozen=True):
     provider: str = ""
 
 
-class _Document(Struct, frozen=True):
+class _StateDocument(Struct, frozen=True):
     version: int
     resources: list[_Resource] = []
 
@@ -161,7 +161,7 @@ class PriorState:
 
 def _blocks(document: bytes) -> _Blocks:
     found: _Blocks = {}
-    for each in msgspec.json.decode(document, type=_Document).resources:
+    for each in msgspec.json.decode(document, type=_StateDocument).resources:
         prefix = "" if each.mode == "managed" else f"{each.mode}."
         node = Node(each.module and node_of(each.module).module, f"{prefix}{each.type}.{each.name}")
         for instance in each.instances:

@@ -3,7 +3,7 @@
 import pytest
 
 from cli.configuration.graph import InstalledModule
-from cli.planning.inventory import ModuleCall, describe_module, repository_name
+from cli.planning.inventory import ModuleVersion, describe_module, repository_name
 
 
 @pytest.mark.parametrize(
@@ -23,12 +23,12 @@ from cli.planning.inventory import ModuleCall, describe_module, repository_name
     ],
 )
 def test_sources(given, source, version):
-    assert describe_module(InstalledModule("m", given, "")) == ModuleCall(source, version)
+    assert describe_module(InstalledModule("m", given, "")) == ModuleVersion(source, version)
 
 
 def test_a_registry_module_has_its_installed_version():
     module = InstalledModule("m", "example.com/acme/vpc/aws", "", "5.1.2")
-    assert describe_module(module) == ModuleCall("example.com/acme/vpc/aws", "5.1.2")
+    assert describe_module(module) == ModuleVersion("example.com/acme/vpc/aws", "5.1.2")
 
 
 @pytest.mark.parametrize(

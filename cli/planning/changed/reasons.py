@@ -26,7 +26,7 @@ class Reason(Enum):
         return self in (Reason.VOLATILE, Reason.DOWNSTREAM, Reason.NEEDED)
 
 
-class Cause(Struct, frozen=True, gc=False):
+class PlanCause(Struct, frozen=True, gc=False):
     """The reason of one block."""
 
     reason: Reason

@@ -15,7 +15,7 @@ from cli.configuration.fingerprints import Fingerprint, Fingerprints, Surroundin
 from cli.configuration.graph import Configuration
 from cli.configuration.provider_graph import without_default_host
 from cli.configuration.variables import Variables
-from cli.planning.changed.reasons import Cause, Reason
+from cli.planning.changed.reasons import PlanCause, Reason
 from cli.planning.root_module import RootModule
 from cli.terraform.binary import TerraformBinary
 from cli.terraform.prior_state import PriorState
@@ -29,9 +29,9 @@ _ENVIRONMENT: Final = re.compile(
     r"|ARM_(SUBSCRIPTION_ID|TENANT_ID|ENVIRONMENT)$|KUBE_(CTX|HOST)|GITHUB_OWNER$"
 )
 _CAUSES: Final = {
-    "input": Cause(Reason.INPUT),
-    "state": Cause(Reason.STATE),
-    "reads": Cause(Reason.READS),
+    "input": PlanCause(Reason.INPUT),
+    "state": PlanCause(Reason.STATE),
+    "reads": PlanCause(Reason.READS),
 }
 
 
@@ -57,7 +57,7 @@ class Receipts:
             if any(other.kind == "data" for other, _ in found.reads):
                 self._data_readers[node] = found
 
-    def missing(self) -> dict[Node, Cause]:
+    def missing(self) -> dict[Node, PlanCause]:
         """Return the blocks without a receipt for the current state, each with the reason."""
         return self._unmatched(self.digests)
 
@@ -100,7 +100,7 @@ class Receipts:
             for node, found in self._data_readers.items()
         }
 
-    def _unmatched(self, digests: Mapping[Node, bytes]) -> dict[Node, Cause]:
+    def _unmatched(self, digests: Mapping[Node, bytes]) -> dict[Node, PlanCause]:
         nodes, found = list(digests), {}
         for start in range(0, len(nodes), _BATCH):
             batch = [digests[node].hex() for node in nodes[start : start + _BATCH]]

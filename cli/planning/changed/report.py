@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from cli.configuration.addresses import Node, addresses, is_root_output, show
 from cli.output import RoutineNotice, print_notice, shorten
 from cli.planning import git
-from cli.planning.changed.reasons import Cause, Reason
+from cli.planning.changed.reasons import PlanCause, Reason
 from cli.planning.hints import names
 from cli.planning.rounds import Round
 from cli.planning.verification import compare, print_differences
@@ -44,11 +44,11 @@ def notices(changed: "ChangedScope", last: Round, *, explain: bool) -> Iterator[
 
 def _explain(changed: "ChangedScope", kept: set[Node]) -> Iterator[str]:
     """Yield the causes first, and then the other blocks with one line for each module."""
-    causes = changed.causes | dict.fromkeys(changed.orphans.deleted, Cause(Reason.DELETED))
+    causes = changed.causes | dict.fromkeys(changed.orphans.deleted, PlanCause(Reason.DELETED))
     others: dict[tuple[str, str], list[str]] = {}
     for node in sorted(kept | changed.orphans.deleted):
         if node.is_object or is_root_output(node):
-            cause = causes.get(node, Cause(Reason.NEEDED))
+            cause = causes.get(node, PlanCause(Reason.NEEDED))
             if cause.reason.is_routine:
                 others.setdefault((str(cause), node.module), []).append(node.key)
             else:

@@ -15,7 +15,7 @@ from cli.configuration.items import FallbackError
 from cli.configuration.variables import Variables
 from cli.output import print_notice
 from cli.planning.changed import report
-from cli.planning.changed.reasons import Cause, Reason
+from cli.planning.changed.reasons import PlanCause, Reason
 from cli.planning.changed.receipts import Receipts, find_full_plan_reason
 from cli.planning.dependents import find_impacts
 from cli.planning.orphans import Orphans
@@ -30,7 +30,7 @@ _CHEAP: Final = 300  # instances that cost less than one more round
 _LARGE: Final = 1000  # blocks; beyond that, cutting away less than half is not worth a slice
 # Their values change with every edit of a function.
 _READ_CODE: Final = ("data.archive_file.", "data.external.")
-_DOWNSTREAM: Final = Cause(Reason.DOWNSTREAM)
+_DOWNSTREAM: Final = PlanCause(Reason.DOWNSTREAM)
 _MOST_ROUNDS: Final = 6
 
 
@@ -57,7 +57,7 @@ class ChangedScope:
         self.root, self._variables, self._request = root, variables, request
         self.flags = [*request.flags] if request.full else [*request.flags, "-refresh=false"]
         self.held: set[Node] = set()
-        self.causes: dict[Node, Cause] = {}
+        self.causes: dict[Node, PlanCause] = {}
         self.outline = self._read_outline()
         self.orphans = Orphans(root)
         self._rounds = 0
@@ -85,9 +85,11 @@ class ChangedScope:
         if missing is None or (missing and not self.outline.has_receipts):
             self._full = "this is the first plan, or all receipts have expired"
             return
-        self.causes = missing | {n: Cause(Reason.VOLATILE, r) for n, r in receipts.volatile.items()}
+        self.causes = missing | {
+            n: PlanCause(Reason.VOLATILE, r) for n, r in receipts.volatile.items()
+        }
         for address in terraform_flags.values(self.flags, "-replace"):
-            self._add([parse_target(address, "-replace").node], Cause(Reason.REPLACE))
+            self._add([parse_target(address, "-replace").node], PlanCause(Reason.REPLACE))
         # A reader of a data source has a receipt for its values, so it seldom needs a second round.
         start = [
             n
@@ -148,7 +150,7 @@ class ChangedScope:
             more = self._affected(receipts, last)
             if self.outline.version_no:
                 unproven = receipts.missing_for_data(last.plan.state)
-                more |= dict.fromkeys(unproven, Cause(Reason.DATA))
+                more |= dict.fromkeys(unproven, PlanCause(Reason.DATA))
             known = self.orphans.all
             if has_moved:
                 more |= receipts.missing()
@@ -206,18 +208,20 @@ class ChangedScope:
         """Return whether the state was written since the last round."""
         return self._read_outline().version_no != self.outline.version_no
 
-    def _affected(self, receipts: Receipts, last: Round) -> dict[Node, Cause]:
+    def _affected(self, receipts: Receipts, last: Round) -> dict[Node, PlanCause]:
         """Return the blocks whose receipts say nothing about this plan."""
         readers = self.root.readers
         # Readers have receipts for the values of these data sources, but not of computing ones.
         read = {node for node in receipts.volatile if node.kind == "data"}
         impacts = find_impacts(readers, last.plan.changes, read)
-        found = {node: Cause(Reason.AFFECTED, impact.reason) for node, impact in impacts.items()}
+        found = {
+            node: PlanCause(Reason.AFFECTED, impact.reason) for node, impact in impacts.items()
+        }
         for node in [node for node in found if node.kind == "import"]:
             found[self.root.statements.ends[node]["to"]] = found[node]
         written = receipts.fingerprints.readers_of_written_files()
         for node in (*written, *readers.reach(written)):
-            found[node] = Cause(Reason.WRITTEN_FILE)
+            found[node] = PlanCause(Reason.WRITTEN_FILE)
         return {node: cause for node, cause in found.items() if node in receipts.digests}
 
     def _narrow(self, last: Round, chosen: Cut) -> bool:
@@ -249,7 +253,7 @@ class ChangedScope:
             )
         )
 
-    def _add(self, nodes: Iterable[Node], cause: Cause) -> None:
+    def _add(self, nodes: Iterable[Node], cause: PlanCause) -> None:
         blocks = self._receipts.digests if self._receipts else {}
         self.causes = {node: cause for node in nodes if node in blocks} | self.causes
 
