@@ -175,11 +175,7 @@ def _read_review(ctx: click.Context, name: str, scope: Mapping[str, Any]) -> "Re
     """Read a review file, and select its roots. The command line can narrow that selection."""
     from cli.roots.reviewing.review_file import read_review
 
-    try:
-        review, given = read_review(Path(name)), ctx.meta[_KEY]
-    except KilolockError as exc:
-        exc.exit_code = EXIT_FAILED
-        raise
+    review, given = read_review(Path(name)), ctx.meta[_KEY]
     if scope["changed"] and not review.changed:
         raise click.UsageError(f"{name} was planned without -changed; leave it out", ctx)
     given["only"] = given.get("only") or review.only
