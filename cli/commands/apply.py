@@ -22,6 +22,7 @@ from cli.commands.recursive import (
 )
 from cli.commands.terraform_options import (
     TerraformCommand,
+    find_root_module,
     flags_of,
     refuse_other_state,
     root_module_of,
@@ -34,7 +35,6 @@ from cli.planning.entry import Planned
 from cli.planning.links import OVERRIDE
 from cli.planning.planner import Planner
 from cli.planning.request import Request
-from cli.planning.root_module import RootModule
 from cli.planning.rounds import NATIVE
 from cli.terraform import flags
 from pyengine.errors import KilolockError
@@ -112,19 +112,12 @@ def apply(
 
 def _apply_whole(ctx: click.Context, *, auto_approve: bool, is_forced: bool) -> int:
     run = partial(run_plain, ctx, "apply", *["-auto-approve"] * auto_approve)
-    root = _kilolock_module(ctx)
+    root = find_root_module(ctx)
     if root is None:
         return run()
     given = [*flags.from_environment("apply"), *flags_of(ctx)]
     is_unattended = auto_approve or flags.is_on(given, "-auto-approve")
     return guard.run_whole(root, given, run, may_stop=is_unattended and not is_forced)
-
-
-def _kilolock_module(ctx: click.Context) -> RootModule | None:
-    try:
-        return root_module_of(ctx)
-    except (KilolockError, OSError, ValueError):  # another backend, or init has not run
-        return None
 
 
 def _apply_scope(
@@ -161,7 +154,7 @@ def _apply_saved(ctx: click.Context, name: str, *, is_forced: bool) -> int:
         command = kl_command("apply", "-recursive", name)
         raise click.UsageError(f"to apply a review file, add -recursive: {command}", ctx)
     manifest = saved_plan.read_manifest(Path(name))
-    root = root_module_of(ctx) if manifest else _kilolock_module(ctx)
+    root = root_module_of(ctx) if manifest else find_root_module(ctx)
     run = partial(run_plain, ctx, "apply", name)
     if root and manifest:
         if (reason := Planner(root).fallback) and manifest.lane == NATIVE:

@@ -24,6 +24,7 @@ from cli.output import print_notice, shorten
 from cli.planning import inventory
 from cli.planning.inventory import Inventory
 from cli.planning.links import find_links, read_moves, warnings
+from cli.planning.remote_state import bookkeeping
 from cli.planning.request import PARTIAL, Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import CHANGES, Round
@@ -34,7 +35,7 @@ from pyengine.errors import KilolockError
 from pyengine.settings import split_state_url
 
 _MOST_READERS: Final = 20
-# A read-only token, a first plan, or a token that sees no other state.
+# A first plan, or a token that sees no other state.
 _EXPECTED: Final = ("forbidden", "state_not_found")
 
 
@@ -107,16 +108,13 @@ def record(root: RootModule, reads: Reads | None, *, is_applied: bool = True) ->
     # No blocks: before an apply, its scope uses no output. After a complete one, nothing is read.
     if reads is None or (not reads.blocks and reads.complete != is_applied):
         return
-    try:
+    with bookkeeping("record which outputs this root module reads"):
         root.state.call(
             "record_state_reads",
             reads=msgspec.to_builtins(reads.blocks),
             complete=reads.complete and is_applied,
             slice=root.state.slice_name,
         )
-    except KilolockError as exc:
-        if exc.code not in _EXPECTED:
-            print_notice(f"cannot record which outputs this root module reads: {exc.message}")
 
 
 def configured_reads(root: RootModule) -> list[BlockRead] | None:

@@ -35,7 +35,7 @@ class Route:
     path: str
     function: str
     summary: str
-    body: type[types.Body] = types.StateBody
+    body: type[types.RequestBody] = types.StateBody
     method: str = "POST"
     arguments: dict[str, Any] = field(default_factory=dict)
 
@@ -50,7 +50,7 @@ ROUTES: Final = (
         "/capabilities",
         "capabilities",
         "List the features that the caller may use",
-        types.Body,
+        types.RequestBody,
         "GET",
     ),
     Route("/state/resolve", "resolve_state", "Find a state"),
@@ -59,7 +59,7 @@ ROUTES: Final = (
     Route("/scope/expand", "expand_scope", "Compute the scope of a change", types.Expand),
     Route("/apply-runs/begin", "begin_apply_run", "Begin an apply run", types.Begin),
     Route("/apply-runs/list", "list_apply_runs", "List apply runs", types.ListRuns),
-    Route(f"{_RUN}/status", "apply_run_status", "Read an apply run", types.Body, "GET"),
+    Route(f"{_RUN}/status", "apply_run_status", "Read an apply run", types.RequestBody, "GET"),
     Route(f"{_RUN}/finish", "finish_apply_run", "End an apply run", types.Finish),
     Route(f"{_RUN}/abort", "abort_apply_run", "Abort an apply run", types.Abort),
     Route("/reservations/acquire", "acquire_reservations", "Reserve addresses", types.Acquire),
@@ -258,7 +258,7 @@ def parse(body: bytes, kind: type[T]) -> T:
         raise types.invalid(f"the body is not JSON: {exc}", "") from exc
 
 
-def _caller(request: Request, given: types.Body) -> db.Caller:
+def _caller(request: Request, given: types.RequestBody) -> db.Caller:
     """Return the caller, with the actor that the body names."""
     caller = caller_of(request)
     return db.Caller(token=caller.token, actor=given.actor or caller.actor)

@@ -22,7 +22,7 @@ Lease = Annotated[int, Meta(ge=1, le=86400)]
 _NAMES: Final = ("state", "state_url", "workspace_id", "env_public_id", "state_name")
 
 
-class Body(Struct, kw_only=True, omit_defaults=True):
+class RequestBody(Struct, kw_only=True, omit_defaults=True):
     """A request. `actor` is the name of the user in the history."""
 
     actor: Text | None = None
@@ -34,7 +34,7 @@ class Body(Struct, kw_only=True, omit_defaults=True):
         return {name: value for name, value in given.items() if value is not None}
 
 
-class StateBody(Body, kw_only=True):
+class StateBody(RequestBody, kw_only=True):
     """A request about a state, which is named by `state`, by `state_url`, or by its three parts."""
 
     state: Text | None = None
@@ -133,7 +133,7 @@ class Begin(StateBody, kw_only=True):
     info: dict[str, Any] | None = None
 
 
-class Finish(Body, kw_only=True):
+class Finish(RequestBody, kw_only=True):
     """End an apply run, with its result."""
 
     status: Literal["committed", "failed"]
@@ -143,7 +143,7 @@ class Finish(Body, kw_only=True):
     error: Text | None = None
 
 
-class Abort(Body, kw_only=True):
+class Abort(RequestBody, kw_only=True):
     """Abort an apply run, with a reason."""
 
     reason: Text | None = None
@@ -173,14 +173,14 @@ class Acquire(StateBody, kw_only=True):
     wait_seconds: Annotated[int, Meta(ge=0, le=600)] = 0
 
 
-class Renew(Body, kw_only=True):
+class Renew(RequestBody, kw_only=True):
     """Renew the lease of all reservations of a run. The new lease starts now."""
 
     apply_id: UUID
     lease_seconds: Lease | None = None
 
 
-class Release(Body, kw_only=True):
+class Release(RequestBody, kw_only=True):
     """Release all reservations of a run."""
 
     apply_id: UUID
@@ -194,7 +194,7 @@ class Lock(StateBody, kw_only=True):
     scope_summary: list[Text] | None = None
 
 
-class Unlock(Body, kw_only=True):
+class Unlock(RequestBody, kw_only=True):
     """Release the lock that Terraform sees. Give either apply_id or lock_id."""
 
     apply_id: UUID | None = None
