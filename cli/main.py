@@ -83,6 +83,7 @@ def main(args: Sequence[str] | None = None) -> None:
     # httpx would import rich and pygments for its own command line, a sixth of a short command.
     sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
     logging.basicConfig(handlers=[logging.NullHandler()])
+    given = sys.argv[1:] if args is None else args
     try:
         _show_log(os.environ.get("KL_LOG"))
         code = kl.main(args=args, prog_name="kl", standalone_mode=False)
@@ -91,13 +92,13 @@ def main(args: Sequence[str] | None = None) -> None:
         sys.exit(EXIT_USAGE)
     except click.UsageError as exc:
         command = exc.ctx.command_path if exc.ctx else "kl"
-        _fail("usage", f"{exc.format_message()} (see {command} -help)", EXIT_USAGE)
+        _fail(given, "usage", f"{exc.format_message()} (see {command} -help)", EXIT_USAGE)
     except click.ClickException as exc:
-        _fail("failed", exc.format_message(), exc.exit_code)
+        _fail(given, "failed", exc.format_message(), exc.exit_code)
     except KilolockError as exc:
-        _fail(exc.code, exc.message, exc.exit_code)
+        _fail(given, exc.code, exc.message, exc.exit_code)
     except OSError as exc:
-        _fail("failed", str(exc), EXIT_FAILED)
+        _fail(given, "failed", str(exc), EXIT_FAILED)
     except (click.Abort, KeyboardInterrupt):
         sys.exit(_INTERRUPTED)
     sys.exit(code if isinstance(code, int) else 0)
@@ -172,8 +173,10 @@ def kl(ctx: click.Context) -> None:
         raise click.UsageError("only kl query and kl drift have -format csv", ctx)
 
 
-def _fail(code: str, message: str, exit_code: int) -> None:
-    if any(arg.lstrip("-") == "detailed-exitcode" for arg in sys.argv):
+def _fail(args: Sequence[str], code: str, message: str, exit_code: int) -> None:
+    variables = ("TF_CLI_ARGS", "TF_CLI_ARGS_plan") if "plan" in args else ()
+    given = [*args, *(os.environ.get(name, "") for name in variables)]
+    if any("-detailed-exitcode" in each for each in given):
         exit_code = EXIT_FAILED  # 2 would mean that there are changes
     print_notice(f"{code}: {' '.join(message.split())}")
     sys.exit(exit_code)

@@ -148,3 +148,10 @@ def test_durations():
 def test_an_ambiguous_period_is_refused(text):
     with pytest.raises(ValueError, match="; use "):
         times.parse_interval(text)
+
+
+@pytest.mark.parametrize("variable", ["TF_CLI_ARGS", "TF_CLI_ARGS_plan"])
+def test_an_error_never_reads_as_changes(kl, monkeypatch, variable):
+    assert kl("plan", "-changed", "-no-such-option").exit_code == 2
+    monkeypatch.setenv(variable, "-no-color -detailed-exitcode=true")
+    assert kl("plan", "-changed", "-no-such-option").exit_code == 1
