@@ -126,6 +126,24 @@ def test_kl_apply_uses_the_outputs_that_it_has_recorded(known, outputs, expected
     assert masked(known) == expected
 
 
+def locked_run(database, document, **arguments):
+    named = "".join(f", {name} => %s" for name in arguments)
+    begin = "select kl.begin_scoped_apply('app', %s, 'full-trunk-fallback', '', 'ann', 'ann@ci-1'"
+    rows(database, f"{begin}{named})", uuid.uuid4(), *arguments.values())
+    rows(database, "select kl.lock_state('app', %s)", json.dumps(lock_info("lock")))
+    put(database, "app", document, source="http_backend", lock_id="lock")
+
+
+def test_a_fallback_without_reads_keeps_what_is_known(known):
+    locked_run(known, app(2, engine="postgres", new="other"), p_resources_planned=1)
+    assert masked(known) == set()
+
+
+def test_malformed_reads_fail_no_write(known):
+    locked_run(known, app(2, a=SECRET), p_info='{"reads": ["db"]}')
+    assert masked(known) == {"a"}
+
+
 def test_a_run_without_a_lock_vouches_for_no_write(known):
     """Its kl may have been killed long ago."""
     begin = (

@@ -143,8 +143,6 @@ returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
-declare
-    v_reads jsonb;
 begin
     if not exists (select from kl_internal.upstreams as u where u.state_id = p_version.state_id)
     then
@@ -166,38 +164,51 @@ begin
             cross join lateral kl_internal.object_of(k.state_id, k.id) as o
             where k.state_id = p_version.state_id
         );
-    elsif exists (select from kl_internal.knowing_run(p_version)) then
-        insert into kl_internal.known_objects (state_id, id)
-        select p_version.state_id, unnest(p_opened);
-        -- A whole apply has named only its outputs. Its stored data sources show the upstreams.
-        select jsonb_agg(b.block || jsonb_build_object('instances', (
-            select jsonb_object_agg(c.address, c.reads_state)
-            from kl_internal.computed_resources as c
-            where c.state_id = p_version.state_id and c.type = 'terraform_remote_state'
-                and kl_internal.path_address(c.config_path) = b.block ->> 'block'
-                and c.reads_state is not null
-        )))
-        into v_reads
-        from kl_internal.knowing_run(p_version) as a
-        cross join lateral jsonb_array_elements(a.info::jsonb -> 'reads') as b (block);
-        if v_reads is not null then
-            perform kl_internal.add_used_outputs(p_version.state_id, v_reads);
-        end if;
+    elsif (kl_internal.writing_run(p_version)).has_reads then
+        perform kl_internal.record_applied_objects(kl_internal.writing_run(p_version), p_opened);
     end if;
 end;
 $$;
 
--- The run of kl apply that wrote a version, if kl has recorded its outputs. Without a lock or a
--- slice of its own, the write may be another Terraform's.
-create or replace function kl_internal.knowing_run(p_version kl_internal.state_versions)
-returns setof kl_internal.apply_runs
+-- A whole apply has named only its outputs. Its stored data sources show the upstreams.
+create or replace function kl_internal.record_applied_objects(
+    p_run    kl_internal.apply_runs,
+    p_opened bigint[]
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    insert into kl_internal.known_objects (state_id, id) select p_run.state_id, unnest(p_opened);
+    perform kl_internal.add_used_outputs(p_run.state_id, jsonb_agg(b.block || jsonb_build_object(
+        'instances', (
+            select jsonb_object_agg(c.address, c.reads_state)
+            from kl_internal.computed_resources as c
+            where c.state_id = p_run.state_id and c.type = 'terraform_remote_state'
+                and kl_internal.path_address(c.config_path) = b.block ->> 'block'
+                and c.reads_state is not null
+        )
+    )))
+    from jsonb_array_elements(p_run.info::jsonb -> 'reads') as b (block)
+    having count(*) > 0;
+exception
+    when data_exception then  -- malformed reads must not fail the write; its objects stay unknown
+        return;
+end;
+$$;
+
+-- The run of kl apply that wrote a version, or null. Without a lock or a slice of its own, the
+-- write may be another Terraform's.
+create or replace function kl_internal.writing_run(p_version kl_internal.state_versions)
+returns kl_internal.apply_runs
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select a.*
     from kl_internal.apply_runs as a
     where a.state_id = p_version.state_id and a.slice is not null and a.id::text = p_version.run_id
-        and a.has_reads and (a.lane = 'native-slice' or a.who is not null);
+        and (a.lane = 'native-slice' or a.who is not null);
 $$;
 
 -- Any other client may use any output in all that it can write, also where no value has
@@ -215,7 +226,10 @@ declare
     v_ids bigint[];
 begin
     if not exists (select from kl_internal.known_objects as k where k.state_id = p_version.state_id)
-        or exists (select from kl_internal.knowing_run(p_version))
+        or (  -- kl has read the configuration, or has made the plan
+            select a.has_reads or a.resources_planned is not null
+            from kl_internal.writing_run(p_version) as a
+        )
     then
         return null;
     end if;
