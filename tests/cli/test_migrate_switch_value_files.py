@@ -77,17 +77,21 @@ def test_the_variable_file_of_a_distant_root_module(repository):
     [
         ("config/prod.tfvars", "", True),
         ("config/backend/prod.tfvars", "", True),
+        ("config/backend/prod.tfvars", 'container_name = "web"', True),
         ("config/app/prod.tfvars", "", True),
+        ("envs/prod/app.tfvars", "", True),
         ("config/legacy/app/prod.tfvars", "", False),
         ("backend/prod.tfvars", 'bucket = "sw"', False),
     ],
 )
 def test_whose_an_outside_variable_file_is(repository, path, text, is_used):
     repository.imported("app@prod", "env:/prod/app")
-    write({"stacks/app/b.tf": backend("app") + SIZE, "legacy/app/b.tf": backend("old")})
-    write({"modules/config/m.tf": "", path: f"size = 2\n{text}"})
+    more = 'variable "container_name" {}\nmodule "m" { source = "../../modules/config" }'
+    write({"stacks/app/b.tf": backend("app") + SIZE + more, path: f"size = 2\n{text}"})
+    write({f"{other}/m.tf": "" for other in ("modules/config", "legacy/app", "boot/envs/prod")})
     repository.switch()
     assert variable_files() == {"stacks/app:prod": [f"../../{path}"] if is_used else None}
+    assert (f'uses them: ["../../{path}"]' in read(".kl.toml")) == ("legacy" in path)
 
 
 def test_the_variable_file_of_another_environment(repository):

@@ -109,28 +109,12 @@ class OldRoot:
 
     def settings(self, claim: Claim) -> tuple[list[str], dict[str, str]]:
         """Return the variable files and the variables that evidently belong to a state."""
-        module, value_files = self.checkout.module(""), self.backend.files
-        declared = {key.removeprefix("var.") for key in module.keys("var")}
-        workspace = claim.match.workspace
-        names = [claim.environment, workspace if self.has_workspaces else ""]
-        known = {name for each in self.claims for name in (each.environment, each.match.workspace)}
-        others: list[str | Path] = [*known - {*names, workspace}]
-        paths = []
-        if claim.file and any(names):
-            others.append(claim.file)
-            # The `region` of a backend is not the root module's, unless nothing else sets that.
-            required = [e for e in declared if "default" not in arguments(module, f"var.{e}")]
-            if value_files.fills_gap(claim.file, self.directory, required):
-                paths.append(claim.file)
-        for name in filter(None, names):
-            paths += value_files.variable_files(self.directory, name, declared, others)
-        files = [Path(os.path.relpath(path, self.directory)).as_posix() for path in paths]
-        variables = {}
+        variables, has_variable = {}, "var.workspace" in self.checkout.module("")
         if self._uses_workspace:
-            variables[self.variable] = workspace
-        elif self.has_workspaces and "workspace" in declared and not self._sets_workspace:
-            variables["workspace"] = workspace
-        return list(dict.fromkeys(files)), variables
+            variables[self.variable] = claim.match.workspace
+        elif self.has_workspaces and has_variable and not self._sets_workspace:
+            variables["workspace"] = claim.match.workspace
+        return self._relative(self._variable_files(claim)[0]), variables
 
     def rewrite(self, project_file: Path) -> None:
         """Add the edits, except those of `workspace_files`."""
@@ -164,6 +148,31 @@ class OldRoot:
             files.module_of(e) in (None, self.directory) for e in files.setting("workspace")
         )
         return in_file or "default" in arguments(self.checkout.module(""), "var.workspace")
+
+    def _variable_files(self, claim: Claim) -> tuple[list[Path], list[Path]]:
+        """Return the variable files of a state, and those that may be another root module's."""
+        module, value_files = self.checkout.module(""), self.backend.files
+        declared = {key.removeprefix("var.") for key in module.keys("var")}
+        workspace = claim.match.workspace
+        names = [claim.environment, workspace if self.has_workspaces else ""]
+        known = {name for each in self.claims for name in (each.environment, each.match.workspace)}
+        others: list[str | Path] = [*known - {*names, workspace}]
+        paths, doubtful = [], []
+        if claim.file and any(names):
+            others.append(claim.file)
+            # The `region` of a backend is not the root module's, unless nothing else sets that.
+            required = [e for e in declared if "default" not in arguments(module, f"var.{e}")]
+            if value_files.fills_gap(claim.file, self.directory, required):
+                paths.append(claim.file)
+        for name in filter(None, names):
+            sure, unsure = value_files.variable_files(self.directory, name, declared, others)
+            paths += sure
+            doubtful += unsure
+        return paths, doubtful
+
+    def _relative(self, paths: Sequence[Path]) -> list[str]:
+        names = (Path(os.path.relpath(path, self.directory)).as_posix() for path in paths)
+        return list(dict.fromkeys(names))
 
     def _require_readable(self) -> None:
         module = self.checkout.module("")
@@ -246,6 +255,8 @@ class OldRoot:
             values["var_files"] = var_files
         lines = ["[[root]]", *(f"{key} = {_toml(value)}" for key, value in values.items())]
         lines += [f"variables = {{ {key} = {_toml(value)} }}" for key, value in variables.items()]
+        if doubtful := self._relative(self._variable_files(claim)[1]):
+            lines.append(f"# Add to var_files if this root module uses them: {_toml(doubtful)}")
         if claim.match.origin in self.empty_origins:
             lines = [f"# {e}" for e in ("This state is empty. An apply would create it.", *lines)]
         return "\n".join([*lines, ""])

@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
 from pathlib import Path
 
 from cli.configuration.checkout import Checkout, Directories
@@ -46,6 +47,12 @@ class Layout:
             for place in sorted(places)
             if configuration_files(place)
         }
+
+    @cached_property
+    def called(self) -> set[Path]:
+        """Return the directories of the child modules."""
+        checkouts = self.checkouts.values()
+        return {each.module(name).path for each in checkouts for name in each.modules[1:]}
 
     def is_inside(self, path: Path) -> bool:
         """Return whether the switch may change a path."""

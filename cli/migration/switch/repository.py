@@ -114,7 +114,7 @@ class Switch:
     def _find_roots(self, backend_config: Sequence[str]) -> list[OldRoot]:
         """Return the directories with an old backend, and note the states of the others."""
         layout, found = self._layout, []
-        roots = [path for path, checkout in layout.checkouts.items() if checkout.backend()]
+        roots = layout.checkouts.keys() - layout.called
         value_files = ValueFiles(layout.paths, layout.checkouts, roots, self._imports)
         for directory, checkout in layout.checkouts.items():
             kind, written = checkout.backend() or ("local", {})
@@ -256,8 +256,7 @@ class Switch:
         return path.name == STATE_FILE and owner is not None and path.is_relative_to(owner)
 
     def _find_readers(self) -> list[RemoteStateBlock]:
-        checkouts = self._layout.checkouts.values()
-        called = {each.module(name).path for each in checkouts for name in each.modules[1:]}
+        checkouts, called = self._layout.checkouts.values(), self._layout.called
         only_called = called - set(self._owners.values())
         records: dict[tuple[Path | None, Node], list[Mapping[str, Any]]] = defaultdict(list)
         for row in self._imports.reads:

@@ -26,7 +26,7 @@ _GENERIC: Final = re.compile(
 class ValueFiles:
     """All such files of a repository.
 
-    modules: the directories with configuration files. roots: those that have a backend block.
+    modules: the directories with configuration files. roots: those that no module calls.
     """
 
     def __init__(
@@ -90,13 +90,13 @@ class ValueFiles:
 
     def variable_files(
         self, directory: Path, name: str, declared: Collection[str], others: Collection[str | Path]
-    ) -> list[Path]:
-        """Return the variable files of an environment or workspace, outermost first.
+    ) -> tuple[list[Path], list[Path]]:
+        """Return the variable files of an environment, outermost first, and the doubtful ones.
 
         declared: the root module's variables. others: the names of its other environments, and
-        its backend file. Two files that are equally near count as none.
+        its backend file. Two files that are equally near are doubtful.
         """
-        levels = defaultdict(list)
+        levels, doubtful = defaultdict(list), []
         for path in self._usable(directory):
             stem, is_own = path.name.partition(".tfvars")[0], path.is_relative_to(directory)
             is_named = name in (environment_of(path), stem)
@@ -105,9 +105,15 @@ class ValueFiles:
             marks = {path, stem, *path.parts[nearness(path, directory) :]}
             if not is_named or not marks.isdisjoint(others):
                 continue
-            if is_own or (self._sets_any(path, declared) and self._is_for(path, directory, name)):
+            if not is_own and not self._holds_variables(path, declared):
+                continue
+            owners = [] if is_own else self._other_roots(path, directory, name)
+            if not owners:
                 levels[nearness(path, directory)].append(path)
-        return [paths[0] for _, paths in sorted(levels.items()) if len(paths) == 1]
+            elif all(owner.parent != directory.parent for owner in owners):
+                doubtful.append(path)
+        doubtful += (path for paths in levels.values() if len(paths) > 1 for path in paths)
+        return [paths[0] for _, paths in sorted(levels.items()) if len(paths) == 1], doubtful
 
     def fills_gap(self, path: Path, directory: Path, required: Collection[str]) -> bool:
         """Return whether a variable file sets a variable that no automatic file sets."""
@@ -115,16 +121,19 @@ class ValueFiles:
         given = {name for each in automatic for name, _ in self._read(each).entries}
         return path.name.endswith(_VARIABLES) and self._sets_any(path, {*required} - given)
 
-    def _is_for(self, path: Path, directory: Path, name: str) -> bool:
-        """Return whether an outside file may be for a root. config/db/… is for stacks/db."""
-        if self.is_backend_file(path) and self._sets_any(path, {*chain(*BUCKETS.values())}):
-            return False
+    def _holds_variables(self, path: Path, declared: Collection[str]) -> bool:
+        """A backend file may set `region`, too."""
+        buckets = {*chain(*BUCKETS.values())} - {*declared}
+        is_for_backend = self.is_backend_file(path) and self._sets_any(path, buckets)
+        return self._sets_any(path, declared) and not is_for_backend
+
+    def _other_roots(self, path: Path, directory: Path, name: str) -> list[Path]:
+        """Return the root modules that a path names better, as config/db/ names stacks/db."""
         depth = nearness(path, directory)
-        words = set(path.parts[depth:])
-        foreign = words - {name, *directory.parts[depth:]}
-        siblings = (each for each in self._modules if each.parent == directory.parent)
-        named = (each for each in (*self._roots, *siblings) if each.name in words)
-        return all(foreign.isdisjoint(each.parts[depth:]) for each in named)
+        words = set(path.parts[depth:]) - {name}
+        foreign = words - set(directory.parts[depth:])
+        named = (root for root in self._roots if root.name in words)
+        return [root for root in named if foreign.intersection(root.parts[depth:])]
 
     def _usable(self, directory: Path) -> Iterable[Path]:
         """Yield the variable files, except those of other modules and the automatic ones."""
