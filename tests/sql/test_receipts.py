@@ -1,9 +1,12 @@
 """Receipts match the current objects, and stay private and bounded."""
 
+import json
+
 import psycopg
 import pytest
 
 from tests.support.documents import instance, resource, state
+from tests.support.writing import put
 
 RECEIPTS = [
     {"address": "t.a", "digest": "own", "reads": ["t.a "]},
@@ -94,3 +97,21 @@ def test_a_repeated_narrowing_discards_the_plan(backend):
     backend.server.call("create_slice", **place, writes=["t.a", "t.b"], permanent=False)
     results = [backend.server.call("narrow_slice", **place, writes=["t.b"], reads=[]) for _ in "12"]
     assert results == [True, False]
+
+
+@pytest.mark.slow
+def test_the_receipts_of_a_second_large_state_take_linear_work(newest_cluster):
+    """The statistics then know only the first state."""
+    reads = """
+        select sum(pg_stat_get_xact_tuples_returned(i.indexrelid))
+        from pg_index as i where i.indrelid = 'kl_internal.receipts'::regclass
+    """
+    with newest_cluster.clone() as database, database.connect("postgres") as conn:
+        for name, size in (("a", 5_000), ("b", 10_000)):
+            put(database, name, state(1, resource("a")))
+            conn.execute("analyze")
+            receipts = [{"address": f"a.r{n}", "digest": str(n), "reads": []} for n in range(size)]
+            with conn.transaction():
+                conn.execute("select kl.record_receipts(%s, 1, %s)", [name, json.dumps(receipts)])
+                [(rows,)] = conn.execute(reads)
+            assert rows < 10 * size

@@ -99,21 +99,18 @@ begin
     end if;
 
     delete from kl_internal.receipts as r where r.state_id = v_state_id and r.expires_at <= now();
+    -- One pass: for a state that the statistics lack, each lookup would read all its receipts.
     delete from kl_internal.receipts as r
     where r.state_id = v_state_id and r.inputs = any (array(
         select o.inputs
-        from (select distinct g.address from json_to_recordset(p_receipts) as g (address text)) as g
-        cross join lateral (
-            select o.inputs, o.expires_at
-            from (
-                select o.inputs, o.expires_at
-                from kl_internal.receipts as o
-                where o.state_id = v_state_id and md5(o.address) = md5(g.address)
-                offset 0
-            ) as o
-            order by o.expires_at desc
-            offset 16
-        ) as o
+        from (
+            select o.inputs, row_number() over (partition by o.address order by o.expires_at desc)
+            from kl_internal.receipts as o
+            where o.state_id = v_state_id and (o.address in (
+                select g.address from json_to_recordset(p_receipts) as g (address text)
+            )) is true  -- keeps the lookup hashed
+        ) as o (inputs, no)
+        where o.no > 16
     ));
     return true;
 end;
