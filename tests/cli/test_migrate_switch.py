@@ -121,8 +121,9 @@ def test_root_modules_that_are_left(repository, files, reason):
 
 
 def test_partial_backends(repository):
-    repository.imported("net")
-    write({"net/b.tf": 'terraform {\n  backend "s3" {}\n}', "net/s3.hcl": 'key = "net.tfstate"'})
+    key = f"{repository.prefix}.tfstate"
+    repository.imported("net", key)
+    write({"net/b.tf": 'terraform {\n  backend "s3" {}\n}', "net/s3.hcl": f'key = "{key}"'})
     assert "has no file other.hcl" in repository.switch(".", "-backend-config=other.hcl")["net"]
     assert repository.switch(".", "-backend-config=bucket=sw", "-backend-config=s3.hcl") == {}
     assert f'"{repository.url}/net"' in read("net/b.tf")

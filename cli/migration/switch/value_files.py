@@ -38,6 +38,9 @@ class ValueFiles:
     ) -> None:
         self._modules, self._roots, self._imports = modules, roots, imports
         self._paths = sorted(filter(is_value_file, paths))
+        self._variable_files = {
+            path: self.module_of(path) for path in self._paths if path.name.endswith(_VARIABLES)
+        }
         self._bodies: dict[Path, hcl.Body] = {}
         self._setting: dict[str, dict[Path, str]] = {}
 
@@ -137,11 +140,10 @@ class ValueFiles:
 
     def _usable(self, directory: Path) -> Iterable[Path]:
         """Yield the variable files, except those of other modules and the automatic ones."""
-        for path in self._paths:
-            if path.name.endswith(_VARIABLES) and not _is_automatic(path, directory):
-                module = self.module_of(path)
-                if module is None or directory.is_relative_to(module):
-                    yield path
+        for path, module in self._variable_files.items():
+            is_above = module is None or directory.is_relative_to(module)
+            if is_above and not _is_automatic(path, directory):
+                yield path
 
     def _sets_any(self, path: Path, variables: Collection[str]) -> bool:
         return any(name in variables for name, _ in self._read(path).entries)

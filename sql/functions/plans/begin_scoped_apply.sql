@@ -48,8 +48,8 @@ comment on function kl.begin_scoped_apply(
 
 p_slice: the slice in Terraform''s backend address. p_who: the Who of Terraform''s lock, or null if
 Terraform does not lock. That lock and its versions then belong to this run. p_blocks: the blocks
-that the plan changes. p_info.reads: blocks as for kl.record_state_reads, if Terraform will store all
-data sources. They count for masking once the run writes.
+that the plan changes. p_info.reads: blocks as for kl.record_state_reads, if Terraform will store
+all data sources. They count for masking once the run writes.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL309.';
 
 create or replace function kl.continue_scoped_apply(p_state text, p_apply_id uuid, p_slice text)
