@@ -215,7 +215,8 @@ def test_kills_at_any_moment(kl: Terraform, backend: Backend, victims: str) -> N
         assert backend.server.call("verify_state", state=backend.name) == []
 
 
-@pytest.mark.parametrize("outage", ["short", pytest.param("long", marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("outage", ["short", "long"])
 def test_the_server_is_away(newest_cluster: Cluster, folder: Folders, outage: str) -> None:
     """Terraform waits for the server, up to a point."""
     with newest_cluster.clone() as database, ExitStack() as stack:

@@ -308,6 +308,7 @@ def compare_randomly(folder, service, monkeypatch, capfd):
     return compare
 
 
+@pytest.mark.slow
 @pytest.mark.opentofu
 def test_random_edits(compare_randomly):
     compare_randomly(17, 3)

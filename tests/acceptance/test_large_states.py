@@ -21,7 +21,7 @@ def backend(newest_cluster):
 @pytest.mark.parametrize(
     "instances",
     [
-        pytest.param(1_000, marks=pytest.mark.opentofu),
+        pytest.param(1_000, marks=[pytest.mark.opentofu, pytest.mark.slow]),
         pytest.param(int(os.environ.get("KL_TEST_OBJECTS", "100000")), marks=pytest.mark.slow),
     ],
 )

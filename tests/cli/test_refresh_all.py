@@ -48,6 +48,7 @@ def chat() -> Iterator[tuple[str, list[str]]]:
         server.shutdown()
 
 
+@pytest.mark.slow
 def test_all_states_that_were_not_refreshed_lately(
     kl: Kl,
     database: Database,

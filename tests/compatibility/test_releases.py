@@ -143,6 +143,7 @@ def test_commands_keep_their_fields(copy, commit, kl, monkeypatch):
     assert {line: problem for line, problem in problems.items() if problem != []} == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", [each for each in RELEASES if each != FORMAT_1])
 def test_a_backup_restores(newest_cluster, release, tmp_path):
     file = tmp_path / "backup"

@@ -11,7 +11,7 @@ from pyengine.errors import KilolockError
 from pyengine.install import tree
 from tests.support.releases import FORMAT_1, FORMAT_2, RELEASES, rows
 
-pytestmark = pytest.mark.thorough
+pytestmark = pytest.mark.slow
 
 VIEWS_ON_EVERYTHING = """
     select format('create view public.v_%s as select * from kl.%1$I', c.relname)
@@ -68,7 +68,6 @@ def test_a_direct_grant_survives(cluster, old_database):
         assert rows(conn, KEPT) == []
 
 
-@pytest.mark.slow
 def test_a_view_follows_several_releases(database):
     def function(more, columns, values):
         return (

@@ -12,7 +12,7 @@ from tests.support.clusters import Cluster, Database
 from tests.support.pages import PAGES, blocks
 from tests.support.service import serving
 
-pytestmark = pytest.mark.thorough
+pytestmark = pytest.mark.slow
 
 ROLES = {("kl_owner", False), ("kl_server", False), ("kl_analyst", False), ("kl_secrets", False)}
 

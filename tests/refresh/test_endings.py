@@ -15,6 +15,8 @@ from tests.support.refreshing import SCHEMA, Refreshing, changes, error, thing, 
 from tests.support.waiting import wait_for
 from tests.support.writing import put
 
+pytestmark = pytest.mark.slow
+
 OTHER = 'provider["registry.terraform.io/acme/other"]'
 
 

@@ -14,6 +14,8 @@ import pytest
 from tests.support.documents import Json
 from tests.support.refreshing import PROVIDER, Refreshing
 
+pytestmark = pytest.mark.slow
+
 CASES = Path(__file__).parents[1] / "cases"
 # We are stricter than Terraform: an answer without a state does not mean that the object is gone.
 ERRORS = {"new_state_field_absent"}

@@ -22,6 +22,8 @@ from tests.support.documents import encoded, state
 from tests.support.service import running_server, serving
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.slow
+
 Run = Callable[..., tuple[int, str, str]]
 
 
@@ -162,7 +164,6 @@ def test_psql_makes_no_database(run: Run, tmp_path: Path) -> None:
     assert not (tmp_path / "data").exists()
 
 
-@pytest.mark.slow
 def test_the_embedded_database_is_shared_and_stops_with_the_last_server(run: Run) -> None:
     with short_folder() as folder:
         data = str(folder / "data")
@@ -179,7 +180,6 @@ def test_the_embedded_database_is_shared_and_stops_with_the_last_server(run: Run
         assert not (folder / "data" / "pgdata" / "postmaster.pid").exists()
 
 
-@pytest.mark.slow
 def test_an_embedded_database_that_dies_is_started_again() -> None:
     with short_folder() as folder, serving(KL_DATA_DIR=str(folder / "data")) as (_, url):
         state_url = f"{url}/v1/states/kept"
@@ -207,7 +207,6 @@ def test_a_full_disk_is_named(migrated: Database) -> None:
         assert (answer.status_code, answer.json()["error"]) == (507, "disk_full")
 
 
-@pytest.mark.slow
 def test_a_server_waits_for_an_administrator(
     newest_cluster: Cluster, capfd: pytest.CaptureFixture[str]
 ) -> None:

@@ -19,6 +19,8 @@ from tests.support.service import running_server
 from tests.support.waiting import wait_for
 from tests.support.writing import put
 
+pytestmark = pytest.mark.slow
+
 Doctor = Callable[..., dict[str, list[dict[str, str]]]]
 
 
@@ -174,7 +176,6 @@ def test_a_check_that_fails_is_critical(doctor: Doctor, migrated: Database) -> N
     assert doctor(KL_DATABASE_URL=url)["database"][0]["status"] == "critical"
 
 
-@pytest.mark.slow
 def test_a_server_that_cannot_archive_or_clean_up(doctor: Doctor) -> None:
     settings = {
         "autovacuum": "off",

@@ -12,6 +12,8 @@ from tests.support.documents import instance, resource, state
 from tests.support.readers import marks, pages, query_results
 from tests.support.service import running_server
 
+pytestmark = pytest.mark.slow
+
 MASK = "(sensitive value)"
 _ATTRIBUTES = "select r.attributes from kl.resources as r where r.state_name = %(name)s"
 
@@ -48,15 +50,12 @@ def nested(value, levels=900):
     "value",
     [
         pytest.param(nested, id="deep"),
-        pytest.param(
-            lambda n: f'"\\u0000{"<" * 4_200_000}{n}"', id="large", marks=pytest.mark.slow
-        ),
+        pytest.param(lambda n: f'"\\u0000{"<" * 4_200_000}{n}"', id="large"),
         pytest.param(lambda n: f'"{n * 500_000}"', id="long"),
         pytest.param(lambda n: json.dumps(nested(n, 4000)), id="deep in a string"),
         pytest.param(
             lambda n: "[" + ",".join([f'{{"a":{n}}}'] * 10_000) + "]",
             id="wide",
-            marks=pytest.mark.slow,
         ),
     ],
 )
@@ -77,9 +76,7 @@ def test_every_reader_copes(server, backend, value):
     assert diff.returncode == 0
 
 
-@pytest.mark.parametrize(
-    "megabytes", [5, *(pytest.param(size, marks=pytest.mark.slow) for size in (50, 280))]
-)
+@pytest.mark.parametrize("megabytes", [5, 50, 280])
 def test_a_large_attribute_is_abbreviated(server, backend, megabytes):
     size = megabytes * 1_000_000
     backend.post(document(1, f'"{"x" * (size - 2)}"')).raise_for_status()

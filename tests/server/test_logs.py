@@ -13,6 +13,8 @@ from tests.support.documents import BUILTIN, encoded, instance, resource, state
 from tests.support.guarded import Guarded
 from tests.support.service import Server, running_server
 
+pytestmark = pytest.mark.slow
+
 PLANTED: Final = "planted-by-test-logs"  # other tests write to the same log
 
 

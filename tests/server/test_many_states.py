@@ -13,6 +13,8 @@ from tests.support.readers import marks
 from tests.support.service import running_server
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.slow
+
 STATES = 104
 REMOTE = "data.terraform_remote_state.network"
 
@@ -277,7 +279,6 @@ def test_blast_radius_refuses_an_encrypted_state(service, backend):
     assert response.json()["error"] == "unsupported_capability"
 
 
-@pytest.mark.slow
 def test_readers_in_another_database(newest_cluster):
     with (
         newest_cluster.clone() as main,

@@ -27,6 +27,8 @@ from tests.support.engine import begin, delta
 from tests.support.readers import marks, pages, query_results
 from tests.support.service import running_server
 
+pytestmark = pytest.mark.slow
+
 _PLANTED = re.compile(r"planted-(pw|token)-(id-\d+)-")
 _KEY = re.compile(r"shared-key-\w+-\d+-")
 _WRITES = []
@@ -283,7 +285,7 @@ class Estate:
 
 @pytest.mark.parametrize(
     ("seed", "rounds"),
-    [(0, 1), *(pytest.param(seed, 2, marks=pytest.mark.slow) for seed in range(1, 4))],
+    [(0, 1), *((seed, 2) for seed in range(1, 4))],
 )
 def test_no_sequence_of_writes_shows_a_secret(newest_cluster, capfd, seed, rounds):
     with (

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+import pytest
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import (
@@ -21,6 +22,8 @@ from hypothesis.stateful import (
 from tests.support.documents import Json, instance, lock_info, resource, state
 from tests.support.engine import PREFIX, Run, begin, delta
 from tests.support.service import Backend, Server
+
+pytestmark = pytest.mark.slow
 
 A, B, X, Y = ADDRESSES = (
     "terraform_data.a",

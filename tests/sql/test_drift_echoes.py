@@ -7,6 +7,8 @@ import pytest
 from tests.support.documents import instance, resource, state
 from tests.support.writing import put
 
+pytestmark = pytest.mark.slow
+
 ANYWHERE, OFFICE, VPN = "0.0.0.0/0", "10.0.0.0/8", "192.168.0.0/16"
 SCHEMA = {
     "attributes": [
