@@ -1,4 +1,4 @@
-"""Which outputs of another state mask a reader, and how an administrator corrects that."""
+"""Which outputs of another state mask a reader."""
 
 import base64
 import json
@@ -6,10 +6,10 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import quote
 
-import psycopg
 import pytest
 
 from tests.support.documents import instance, lock_info, output, remote_state, resource, state
+from tests.support.masked_readers import SECRET, app, db, masked, rows
 from tests.support.readers import marks
 from tests.support.service import running_server
 from tests.support.together import write_together
@@ -18,7 +18,6 @@ from tests.support.writing import put
 
 pytestmark = pytest.mark.slow
 
-SECRET, MASK = "made-up-Passw0rd", "(sensitive value)"
 BLOCK = "data.terraform_remote_state.upstream"
 
 
@@ -26,33 +25,6 @@ BLOCK = "data.terraform_remote_state.upstream"
 def database(newest_cluster):
     with newest_cluster.clone() as clone:
         yield clone
-
-
-def rows(database, query, *values, role="postgres"):
-    with database.connect(role) as conn:
-        return conn.execute(query, values).fetchall()
-
-
-def db(serial=1, *resources, **values):
-    outputs = {name: output(value, sensitive=True) for name, value in values.items()}
-    return state(serial, *resources, outputs=outputs | {"host": output("db.internal")})
-
-
-def app(serial=1, upstream="db", outputs=None, **values):
-    blocks = [resource(name, instance({"x": value})) for name, value in values.items()]
-    return state(serial, remote_state(upstream), *blocks, outputs=outputs or {})
-
-
-def masked(database, name="app"):
-    """Return the resources that are masked in any version, and check the cache."""
-    assert rows(database, "select v.* from kl.states, kl.verify_state(state) as v") == []
-    query = "select name from kl.{} where state_name = %s and attributes ->> 'x' = %s"
-    history, current = (
-        {found for (found,) in rows(database, query.format(view), name, MASK, role="kl_query")}
-        for view in ("resource_history", "resources")
-    )
-    assert current <= history
-    return history
 
 
 def reads(*outputs, known=True):
@@ -369,59 +341,3 @@ def test_a_masked_address_hides_no_reader(database, marked):
     consumers = "select state_name from kl.output_consumers('prod/postgres')"
     assert rows(database, consumers, role="kl_query") == [("app",)]
     assert rows(database, "select * from kl.external_state_reads()") == []
-
-
-ORIGINS = (
-    "select config_address, attribute, upstream, output from kl.sensitive_marks"
-    " where state_name = %s order by 1, 2, 4"
-)
-
-
-def test_an_administrator_removes_a_mark(database):
-    put(database, "db", db(user="postgres", password=SECRET))
-    put(database, "app", app(a="postgres", b="postgres", url=f"postgres:{SECRET}"))
-    assert rows(database, ORIGINS, "db") == [
-        ("output.password", "", None, None),
-        ("output.user", "", None, None),
-    ]
-    assert rows(database, ORIGINS, "app") == [
-        ("terraform_data.a", "x", "db", "user"),
-        ("terraform_data.b", "x", "db", "user"),
-        ("terraform_data.url", "x", "db", "password"),
-        ("terraform_data.url", "x", "db", "user"),
-    ]
-    one = "select * from kl.remove_marks('app', 'db', 'user', 'terraform_data.a', 'x')"
-    assert rows(database, one) == [("terraform_data.a", "x")]
-    assert masked(database) == {"b", "url"}
-    rows(database, "select kl.remove_marks('app', 'db', 'user')")
-    assert masked(database) == {"url"}
-    events = "select detail -> 'marks' from kl.events where kind = 'remove_marks' order by event_id"
-    assert rows(database, events) == [(1,), (2,)]
-
-    put(database, "db", db(2, user="another-user"))
-    put(database, "app", app(2, a="postgres 18", b="another-user"))
-    assert masked(database) == {"b", "url"}
-
-
-def test_an_output_without_its_mark_passes_nothing_on(database):
-    put(database, "db", db(user="postgres"))
-    put(database, "app", app(outputs={"engine": output("postgres")}))
-    rows(database, "select kl.remove_marks('app', 'db', 'user')")
-    put(database, "third", app(upstream="app", a="postgres"))
-    assert masked(database, "third") == set()
-
-
-def test_a_mark_keeps_its_origin_in_a_move(database):
-    put(database, "db", db(user="postgres"))
-    put(database, "app", app(a="postgres"))
-    moves = json.dumps([{"address": "terraform_data.a", "to": "terraform_data.b"}])
-    rows(database, "select kl.move_resources('app', %s, null, true)", moves)
-    rows(database, "select kl.remove_marks('app', 'db', 'user')")
-    assert masked(database) == set()
-
-
-@pytest.mark.parametrize("origin", [None, ""])
-def test_a_mark_of_terraform_stays(database, origin):
-    put(database, "db", db(user="postgres"))
-    with pytest.raises(psycopg.Error, match="no such mark"):
-        rows(database, "select kl.remove_marks('db', %s, %s)", origin, origin)
