@@ -170,7 +170,8 @@ begin
 end;
 $$;
 
--- A whole apply has named only its outputs. Its stored data sources show the upstreams.
+-- Record the objects that a run of kl apply wrote as known. A run without a scope has the outputs
+-- that it uses in info.reads; the stored data sources show which upstreams those belong to.
 create or replace function kl_internal.record_applied_objects(
     p_run    kl_internal.apply_runs,
     p_opened bigint[]
@@ -211,8 +212,8 @@ as $$
         and (a.lane = 'native-slice' or a.who is not null);
 $$;
 
--- Any other client may use any output in all that it can write, also where no value has
--- changed. Returns the objects that are no longer known, or null.
+-- A client other than kl apply may use any output in any object that it can write, even in one
+-- whose value has not changed. Returns the objects that are no longer known, or null.
 create or replace function kl_internal.forget_known_objects(
     p_version kl_internal.state_versions,
     p_scopes  kl_internal.paths
