@@ -12,6 +12,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from pyengine import db
 from pyengine.db import Caller, Database
 from pyengine.errors import KilolockError
+from pyengine.state_url import environment_prefix
 
 T = TypeVar("T")
 Work = Callable[[Database, Caller], Awaitable[T]]
@@ -33,7 +34,7 @@ class Places:
         """Run `work` in the database that has a state. Without one, look for its apply run."""
         if state is None:
             return await self._run_for_apply(caller, work)
-        environment = _environment(state)
+        environment = environment_prefix(state)
         if environment not in self._placed:
             try:
                 return await work(self.main, caller)
@@ -123,8 +124,3 @@ class Places:
             )
         await self._others[conninfo].open_later()
         return self._others[conninfo]
-
-
-def _environment(state: str) -> str:
-    """Return the part of a state's name that identifies its environment."""
-    return "/".join(state.split("/")[:2]) if state.startswith("ws_") else ""

@@ -54,8 +54,7 @@ class StateUrl:
     @property
     def environment(self) -> str:
         """Return the prefix of the state name that selects an environment, or ""."""
-        found = re.match(r"ws_[^/]+/env_[^/]+/", self.state)
-        return found[0] if found else ""
+        return environment_prefix(self.state)
 
     def overlaps(self, other: "StateUrl") -> bool:
         """Return whether two URLs name the same state or slice, or a whole state and its slice."""
@@ -64,7 +63,18 @@ class StateUrl:
         )
 
     def __str__(self) -> str:
-        return f"{self.state}?slice={self.slice}" if self.slice else self.state
+        return name_with_slice(self.state, self.slice)
+
+
+def environment_prefix(state: str) -> str:
+    """Return the prefix ws_.../env_.../ of a state's name, or "" in the default environment."""
+    found = re.match(r"ws_[^/]+/env_[^/]+/", state)
+    return found[0] if found else ""
+
+
+def name_with_slice(state: str, slice_name: str | None) -> str:
+    """Return a state and its slice, if any, as messages and listings show them."""
+    return f"{state}?slice={slice_name}" if slice_name else state
 
 
 def split(url: str) -> tuple[str, str]:

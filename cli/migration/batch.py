@@ -13,9 +13,9 @@ from cli.migration.store import Entry, Store, has_state_content, split_name
 from cli.migration.transfer import Transfer, TransferResult, read_statuses
 from cli.output import escaped
 from pyengine.errors import KilolockError
+from pyengine.state_url import environment_prefix
 
 _IN_FLIGHT: Final = 4
-_ENVIRONMENT: Final = re.compile(r"ws_[^/]+/env_[^/]+/")
 # Every other state would fail in the same way.
 _FATAL: Final = ("unauthenticated", "server_unavailable", "server_too_old", "unexpected_answer")
 
@@ -71,7 +71,7 @@ class Batch:
         below = (name for name in states if name.startswith(prefix))
         names = defaultdict(list)
         for name, status in (await read_statuses(client, below)).items():
-            if not _ENVIRONMENT.match(short := name.removeprefix(prefix)):
+            if not environment_prefix(short := name.removeprefix(prefix)):
                 names[status.origin].append(short)
         found = ((entry, names[self.store.location(entry.key)]) for entry in entries)
         return [

@@ -33,6 +33,7 @@ from cli.terraform.plan_file import Plan, read_plan
 from cli.terraform.prior_state import PriorState
 from pyengine.errors import KilolockError
 from pyengine.settings import split_state_url
+from pyengine.state_url import name_with_slice
 
 _MOST_READERS: Final = 20
 # A first plan, or a token that sees no other state.
@@ -141,8 +142,8 @@ def reader_notices(root: RootModule, plan: Plan) -> list[str]:
         return [f"cannot list the states that read the changed outputs: {exc.message}"]
     affected: dict[str, dict[str, bool]] = {}  # for each output, whether it is certainly read
     for row in consumers:
-        name = row.get("state", row["state_name"])  # an older server has only the latter
-        name += f"?slice={row['slice']}" if row.get("slice") else ""
+        state = row.get("state", row["state_name"])  # an older server has only the latter
+        name = name_with_slice(state, row.get("slice"))
         outputs = row.get("outputs")
         for output in changed.keys() & (changed if outputs is None else outputs):
             found = affected.setdefault(name, {})

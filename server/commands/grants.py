@@ -8,6 +8,7 @@ from typing import Any, Final
 import click
 
 from pyengine import times
+from pyengine.state_url import name_with_slice
 from server.commands.options import Command
 
 GRANTS_HEADING: Final = "GRANTS (ENVIRONMENT, PERMISSIONS, STATES)"
@@ -114,6 +115,6 @@ def describe_grants(grants: Sequence[Mapping[str, Any]]) -> str:
     """Return the grants of a token or rule for a listing."""
     return "  +  ".join(
         f"{grant['environment'] or 'all environments'}  {','.join(grant['permissions'])}"
-        f"  {grant['state_prefix'] or '*'}{'?slice=' + grant['slice'] if grant['slice'] else ''}"
+        f"  {name_with_slice(grant['state_prefix'] or '*', grant['slice'])}"
         for grant in grants
     )

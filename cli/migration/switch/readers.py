@@ -22,6 +22,7 @@ from cli.migration.switch.imports import Imports
 from cli.migration.switch.left import Cause, LeftError
 from cli.migration.switch.sources import ARGUMENTS, BUCKETS, KEYS, SourceState
 from pyengine.quoting import quoted
+from pyengine.state_url import names_state
 
 _OWN_ARGUMENT: Final = (
     rb"\.terraform_remote_state\.%s(?:\[(?:[^][]|\[[^]]*\])*\]|\.[*\d]+)?"
@@ -135,12 +136,12 @@ class RemoteStateBlock:
             url = config.get("address") if isinstance(config, dict) else None
             is_other = any(row["backend"] == "http" for row in rows)
             if isinstance(url, str):
-                is_other = "/v1/states/" not in url
+                is_other = not names_state(url)
             if not isinstance(backend, str) or backend in ARGUMENTS:
                 self.problem = "its backend is an expression"
             elif backend != "http":
                 self.problem = f"its backend is {backend}, which kl does not rewrite"
-            elif is_other and "/v1/states/" not in given.get("config", ""):
+            elif is_other and not names_state(given.get("config", "")):
                 self.problem = "its backend is an http server other than Kilolock"
 
     def _is_unused_default(self, source: SourceState, given: Mapping[str, str]) -> bool:

@@ -25,7 +25,7 @@ from cli.migration.switch.sources import ARGUMENTS, SourceState
 from cli.migration.switch.value_files import ValueFiles
 from pyengine.module_directory import configuration_files
 from pyengine.settings.project_file import PROJECT_FILE, find_project_file
-from pyengine.state_url import StateUrl
+from pyengine.state_url import StateUrl, names_state
 
 _BLOCK: Final = ": data.terraform_remote_state."
 _UNSURE: Final = "; kl cannot tell whether it reads a switched state"
@@ -130,7 +130,7 @@ class Switch:
                 declared = layout.declared[directory]
                 found.append(OldRoot(checkout, backend, self._files, declared, []))
                 self._imports.buckets[kind].add(tuple(backend.source.buckets))
-            elif kind == "http" and (not isinstance(address, str) or "/v1/states/" in address):
+            elif kind == "http" and (not isinstance(address, str) or names_state(address)):
                 self._note_states(directory, address)
             else:
                 reason = f"its backend is {kind or 'invalid'}; kl rewrites {', '.join(ARGUMENTS)}"

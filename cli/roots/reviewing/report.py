@@ -17,6 +17,7 @@ from cli.roots.reviewing.review_file import Review
 from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping.survey import Survey
 from pyengine.errors import EXIT_FAILED
+from pyengine.state_url import name_with_slice
 from pyengine.wording import count
 
 NamedOutcomes = Mapping[str, RootOutcome]  # in order
@@ -184,7 +185,7 @@ def print_list(rows: Sequence[Mapping[str, Any]]) -> None:
         [
             (
                 row["name"],
-                f"{row['state']}?slice={row['slice']}" if row["slice"] else row["state"],
+                row["state"] and name_with_slice(row["state"], row["slice"]),
                 shorten(row["after"] if row["order_known"] else [*row["after"], "(unknown)"], 4)
                 or None,
                 row["action"],
