@@ -18,7 +18,7 @@ from pyengine.errors import KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.provider.errors import Diagnostic
 from pyengine.refresh.providers import RequiredProvider, Session
-from pyengine.refresh.result import Block, Message, Options, Progress, Result, Root
+from pyengine.refresh.result import Message, Options, Progress, ProviderBlock, Result, Root
 from pyengine.refresh.run import refresh
 from pyengine.settings import load
 from pyengine.state_url import StateUrl
@@ -65,7 +65,7 @@ def refresh_root_module(
             blocks = evaluate_blocks(module, providers, flags)
         root = Root(directory, blocks, find_ignore_changes(module.configuration))
     except KilolockError as exc:  # stored configurations and providers without arguments still work
-        root = Root(directory, dict.fromkeys(providers, Block(problem=exc.message)), None)
+        root = Root(directory, dict.fromkeys(providers, ProviderBlock(problem=exc.message)), None)
         notice = Diagnostic("warning", f"ignore_changes was not read: {exc.message}")
         warnings.append(Message("", None, "configuration_unreadable", str(notice), (notice,)))
     search = SearchPath.from_environment(search_path, directory=directory)

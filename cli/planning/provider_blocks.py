@@ -38,7 +38,7 @@ from pyengine.provider.address import REGISTRIES, parse_config_address, parse_so
 from pyengine.provider.discovery import SearchPath
 from pyengine.provider.lockfile import read_lock_file
 from pyengine.refresh.providers import Providers, RequiredProvider, Session
-from pyengine.refresh.result import Block
+from pyengine.refresh.result import ProviderBlock
 
 Json = Any
 Steps = tuple[str | int, ...]  # to a value, such as ("assume_role", 0, "external_id")
@@ -52,32 +52,34 @@ _VARIABLE: Final = re.compile(r"\$\{\s*var\s*\.\s*([\w-]+)\s*\}")
 
 def evaluate_blocks(
     root: RootModule, providers: Sequence[str], flags: Sequence[str]
-) -> dict[str, Block]:
+) -> dict[str, ProviderBlock]:
     """Return the arguments for some provider addresses of a state, secrets included.
 
     flags: variables for Terraform. Raises KilolockError if the configuration cannot be read.
     """
     configuration = _readable(root)
-    found: dict[str, Block] = {}
+    found: dict[str, ProviderBlock] = {}
     nodes: dict[str, Node] = {}
     for provider in providers:
-        found[provider] = Block(problem="the configuration has no such provider block")
+        found[provider] = ProviderBlock(problem="the configuration has no such provider block")
         address = ProviderAddress.parse(provider)
         with suppress(KeyError):
             items = configuration.providers.blocks_of_state(address) if address else []
             blocks = [node for node in items if node.kind == "provider"]
             if len(blocks) > 1:
-                found[provider] = Block(problem=f"both {' and '.join(map(show, blocks))} match")
+                found[provider] = ProviderBlock(
+                    problem=f"both {' and '.join(map(show, blocks))} match"
+                )
             elif blocks:
                 nodes[provider] = blocks[0]
             elif address:  # Terraform gives a default provider without a block no arguments
-                found[provider] = Block(b"{}")
+                found[provider] = ProviderBlock(b"{}")
     for each in _evaluate(root, sorted(set(nodes.values())), flags):
         config = None if each.problem else msgspec.json.encode(each.values)
         for provider, node in nodes.items():
             key = parse_config_address(provider).key
             if node == each.node and (each.key == key or (each.problem and not each.key)):
-                found[provider] = Block(config, each.problem, each.defaults)
+                found[provider] = ProviderBlock(config, each.problem, each.defaults)
     return found
 
 

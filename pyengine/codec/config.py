@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgpack
 
-from pyengine.codec.schema import Attribute, Block, NestedBlock, object_type, read_schema
+from pyengine.codec.schema import Attribute, NestedBlock, SchemaBlock, object_type, read_schema
 from pyengine.codec.text import CodecError, read_json
 from pyengine.wording import count
 
@@ -54,7 +54,7 @@ class _Arguments:
         self._environ = environ
         self.secrets: list[str] = []
 
-    def block(self, block: Block, value: Any, path: str) -> dict[str, Any]:
+    def block(self, block: SchemaBlock, value: Any, path: str) -> dict[str, Any]:
         if not isinstance(value, dict):
             raise CodecError("an object is required", path)
         attributes = {item.name: item for item in block.attributes}
@@ -85,7 +85,7 @@ class _Arguments:
                 self.secrets.append(path.removeprefix("."))
         if attribute.nested_type is None or value is None:
             return value
-        inner = Block(attribute.nested_type.attributes)
+        inner = SchemaBlock(attribute.nested_type.attributes)
         return self._nested(attribute.nested_type.nesting, inner, value, path)
 
     def _variable(self, name: str, attribute: Attribute, path: str) -> Any:
@@ -115,7 +115,7 @@ class _Arguments:
                 raise CodecError(f"expected at most {count(most, 'block')}, not {given}", path)
         return None if value is None else self._nested(nested.nesting, nested.block, value, path)
 
-    def _nested(self, nesting: str, block: Block, value: Any, path: str) -> Any:
+    def _nested(self, nesting: str, block: SchemaBlock, value: Any, path: str) -> Any:
         match nesting, value:
             case (("SINGLE" | "GROUP"), _):
                 return self.block(block, value, path)

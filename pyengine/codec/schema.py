@@ -44,11 +44,15 @@ class NestedType(Struct):
     attributes: list[Attribute] = []
 
 
-class Block(Struct):
+class SchemaBlock(Struct):
     """Attributes and nested blocks; in a value they are fields of one object."""
 
     attributes: list[Attribute] = []
     block_types: list["NestedBlock"] = []
+
+
+# The earlier name is public.
+Block = SchemaBlock
 
 
 class NestedBlock(Struct, omit_defaults=True):
@@ -56,7 +60,7 @@ class NestedBlock(Struct, omit_defaults=True):
 
     type_name: str
     nesting: str
-    block: Block
+    block: SchemaBlock
     min_items: int = 0
     max_items: int = 0
 
@@ -65,7 +69,7 @@ class Schema(Struct):
     """The schema of a provider's configuration, of a resource type, or of its identity."""
 
     version: int
-    block: Block
+    block: SchemaBlock
 
 
 def read_schema(text: bytes | str) -> Schema:
@@ -76,7 +80,7 @@ def read_schema(text: bytes | str) -> Schema:
         raise CodecError(f"invalid schema: {exc}") from exc
 
 
-def object_type(block: Block) -> ObjectType:
+def object_type(block: SchemaBlock) -> ObjectType:
     """Return the type of the values that a block describes."""
     return _TypeReader().object(block.attributes, block.block_types)
 

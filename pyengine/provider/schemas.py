@@ -7,7 +7,7 @@ import msgspec
 from google.protobuf.message import DecodeError
 from msgspec import Raw, Struct
 
-from pyengine.codec.schema import Attribute, Block, NestedBlock, NestedType, Schema
+from pyengine.codec.schema import Attribute, NestedBlock, NestedType, Schema, SchemaBlock
 from pyengine.provider.errors import ProviderError
 from pyengine.provider.proto import tfplugin_pb2 as tfplugin
 
@@ -43,11 +43,11 @@ def identity_schema_json(schema: Any) -> bytes:
     attributes = [
         Attribute(item.name, Raw(item.type), optional=True) for item in schema.identity_attributes
     ]
-    return msgspec.json.encode(Schema(schema.version, Block(attributes)))
+    return msgspec.json.encode(Schema(schema.version, SchemaBlock(attributes)))
 
 
-def _block(block: Any, protocol: int) -> Block:
-    return Block(
+def _block(block: Any, protocol: int) -> SchemaBlock:
+    return SchemaBlock(
         [_attribute(item, protocol) for item in block.attributes],
         [
             NestedBlock(

@@ -19,7 +19,7 @@ from pyengine.provider.client import Provider
 from pyengine.provider.discovery import FoundProvider, SearchPath
 from pyengine.provider.errors import Diagnostic, ProviderError
 from pyengine.refresh.reading import ResourceType
-from pyengine.refresh.result import Block, Root
+from pyengine.refresh.result import ProviderBlock, Root
 
 T = TypeVar("T")
 
@@ -31,7 +31,9 @@ _NEXT_STEP: Final = (
     "run kl refresh in a root module whose backend is this state, or store the provider's"
     " arguments from there: kl provider configure -from ."
 )
-_UNEVALUATED: Final = Block(problem="the state changed while provider blocks were evaluated")
+_UNEVALUATED: Final = ProviderBlock(
+    problem="the state changed while provider blocks were evaluated"
+)
 # Cached with the provider's schema. GetMetadata reports it too, but after that call the AWS
 # provider fails reads with "Invalid Provider Server Combination".
 _CALL_OPTIONAL: Final = "get_provider_schema_optional"
@@ -294,7 +296,7 @@ class Providers:
         return Schemas(Raw(schemas.provider), needed)
 
 
-def _compare(accepted: ProviderConfig, stored: bytes, block: Block) -> dict[str, str]:
+def _compare(accepted: ProviderConfig, stored: bytes, block: ProviderBlock) -> dict[str, str]:
     """Return the notices about an encoded stored configuration that differs from its block."""
     unchecked = "the stored configuration was used, and not compared with the provider block"
     if block.config is None:
@@ -311,7 +313,7 @@ def _compare(accepted: ProviderConfig, stored: bytes, block: Block) -> dict[str,
     return {"provider_config_differs": notice} | _defaults(block) if names else {}
 
 
-def _defaults(block: Block) -> dict[str, str]:
+def _defaults(block: ProviderBlock) -> dict[str, str]:
     names = ", ".join(block.defaults)
     notice = f"the provider block used the default of {names}; to override, add -var or -var-file"
     return {"variable_defaults": notice} if names else {}

@@ -32,7 +32,7 @@ class Options(Struct, frozen=True):
     skip_relative_paths: bool = False
 
 
-class Block(Struct, frozen=True):
+class ProviderBlock(Struct, frozen=True):
     """The arguments of a provider block as JSON, or the reason why they are unknown.
 
     defaults: the variables that the block reads and that took their default values.
@@ -43,6 +43,10 @@ class Block(Struct, frozen=True):
     defaults: Sequence[str] = ()
 
 
+# The earlier name is public.
+Block = ProviderBlock
+
+
 class Root(Struct, frozen=True):
     """The inputs that a refresh takes from the root module of its state.
 
@@ -51,7 +55,7 @@ class Root(Struct, frozen=True):
     """
 
     directory: Path
-    blocks: Mapping[str, Block]
+    blocks: Mapping[str, ProviderBlock]
     ignore_changes: Mapping[str, Sequence[str]] | None
 
 

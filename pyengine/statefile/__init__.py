@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 from msgspec import Raw, Struct
 
-from pyengine.statefile._objects import ABSENT, Block, Instance, Objects, Row, block_address
+from pyengine.statefile._objects import ABSENT, Instance, Objects, ResourceBlock, Row, block_address
 from pyengine.statefile._text import (
     PLACEHOLDER,
     compact,
@@ -24,11 +24,15 @@ __all__ = [
     "Head",
     "Instance",
     "Objects",
+    "ResourceBlock",
     "Row",
     "block_address",
     "compact",
     "split",
 ]
+
+# The earlier name is public.
+Block = ResourceBlock
 
 _TOO_DEEP: Final = "the document is nested too deeply; 900 levels are supported"
 _resources = msgspec.json.Decoder(list[Raw] | None).decode

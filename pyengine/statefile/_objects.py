@@ -49,7 +49,7 @@ class Instance(Struct, forbid_unknown_fields=True, omit_defaults=True):
     skip_destroy: Raw = ABSENT
 
 
-class Block(Struct, forbid_unknown_fields=True):
+class ResourceBlock(Struct, forbid_unknown_fields=True):
     """The part of a resource that all its instances share."""
 
     mode: str
@@ -106,7 +106,7 @@ class Objects:
     def add_outputs(self, outputs: dict[str, Raw]) -> None:
         """Add outputs. They are objects as well, so they share history, conflicts and digests."""
         for name, output in outputs.items():
-            block = Block("output", "", name)
+            block = ResourceBlock("output", "", name)
             digest = self._keep_block(block, b"", block_address(block))
             if bytes(split_object(output).get("sensitive", ABSENT)) == b"true":
                 self._keep_marks(block_address(block), b"[[]]")  # the whole value
@@ -122,7 +122,7 @@ class Objects:
                 raise invalid(f"{row.address} is in the document twice", address=row.address)
             seen.remove((row.address, row.deposed))
 
-    def _keep_block(self, block: Block, extra: bytes, config_address: str) -> str:
+    def _keep_block(self, block: ResourceBlock, extra: bytes, config_address: str) -> str:
         values = block.mode, block.type, block.name, block.module or None, block.provider
         if self._has_placeholders and any(
             PLACEHOLDER.decode() in (value or "") for value in values
@@ -157,7 +157,7 @@ class Objects:
         self.rows.append(Row(digest, block, lists, address, key, deposed, provider, body))
 
 
-def block_address(block: Block) -> str:
+def block_address(block: ResourceBlock) -> str:
     """Return the address of a resource or an output, with the keys of its modules."""
     if block.mode == "output":
         return f"output.{block.name}"
@@ -168,15 +168,17 @@ def block_address(block: Block) -> str:
     return f"resource.{address}" if address.startswith("output.") else address
 
 
-def _read_block(text: Raw) -> tuple[Block, bytes]:
-    """Return a resource, and its fields that Block does not declare."""
+def _read_block(text: Raw) -> tuple[ResourceBlock, bytes]:
+    """Return a resource, and its fields that ResourceBlock does not declare."""
     extra = b""
     try:
         block = _block(text)
     except msgspec.ValidationError:
         fields = split_object(text)
         fields.pop("each", None)  # Terraform ignores it
-        known = {name: fields.pop(name) for name in Block.__struct_fields__ if name in fields}
+        known = {
+            name: fields.pop(name) for name in ResourceBlock.__struct_fields__ if name in fields
+        }
         block, extra = _block(encode(known)), restore(encode(fields)) if fields else b""
     if block.mode not in ("managed", "data"):
         raise invalid(f"{block.type}.{block.name}: invalid mode {block.mode!r}")
@@ -218,7 +220,7 @@ def _read_instance(text: Raw) -> tuple[Instance, bytes]:
 
 
 _instance = msgspec.json.Decoder(Instance).decode
-_block = msgspec.json.Decoder(Block).decode
+_block = msgspec.json.Decoder(ResourceBlock).decode
 
 
 def _present(text: Raw) -> bytes:
