@@ -190,7 +190,8 @@ def _print_list(
     from cli.roots.reviewing import report
     from cli.roots.skipping.survey import Survey
 
-    rows = report.describe(repository, Order(repository), Survey(repository, changed=changed))
+    order = Order(repository)
+    rows = report.describe(repository, order, Survey(repository, order, changed=changed))
     is_json = terraform_flags.is_on(flags, "-json") or format_of(ctx) == "json"
     (print_json if is_json else report.print_list)(rows)
     cycles = {tuple(sorted([row["name"], *row["cycle"]])) for row in rows if row["cycle"]}

@@ -33,7 +33,8 @@ def run_repository(
     decisions = Decisions(repository, request, options)
     jobs = Jobs(options.confirm or (lambda: False), sys.stdout.buffer)
     run_roots(
-        repository,
+        decisions.order.roots,
+        decisions.survey.errors,
         decisions.decide,
         decisions.outcomes,
         jobs,
@@ -41,7 +42,7 @@ def run_repository(
         fail_fast=options.fail_fast,
         on_end=decisions.reconsider,
     )
-    outcomes = {root: decisions.outcomes[root] for root in repository.roots}
+    outcomes = {root: decisions.outcomes[root] for root in decisions.order.roots}
     warnings = add_warnings(repository, outcomes)
     if options.out:
         review_of(repository, outcomes, digests, changed=not request.full).write(options.out)

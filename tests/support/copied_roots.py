@@ -10,6 +10,7 @@ from pathlib import Path
 
 from cli.client import call_server
 from cli.configuration.addresses import show
+from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.finding.servers import Servers
 from cli.roots.skipping.receipts import Basis, digests_of
@@ -17,12 +18,12 @@ from cli.roots.skipping.survey import Survey
 
 
 def record_empty_plans(repository, names):
-    survey = Survey(repository, changed=True)
+    survey = Survey(repository, Order(repository), changed=True)
     for root in repository.roots:
         if root.name not in names:
             continue
         head = repository.heads[root]
-        digests = digests_of(root, repository, survey.inputs[root], head)
+        digests = digests_of(root, repository, survey.inputs[root], head, survey.upstream)
         receipts = [
             {"address": f"root::{number}", "digest": digest, "reads": []}
             for number, digest in enumerate([*digests.steps, digests.skips[Basis.EXACT]])

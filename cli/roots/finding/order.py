@@ -18,8 +18,9 @@ _Graph = Mapping[DiscoveredRoot, list[DiscoveredRoot]]
 
 
 class Order:
-    """Sorts the repository's roots. A root whose `after` is invalid gets an error.
+    """The order of the repository's roots, which `learn` refines during a run.
 
+    roots: sorted. errors: the repository's, and those of an invalid `after`.
     reads: from each root's files, and from Terraform during this run. recorded: the server's
     records of reads that the files do not show. edges: the roots that it reads or names in `after`.
     follows: the roots that must end first. cycles: for each root, all roots of its cycle of reads,
@@ -28,9 +29,11 @@ class Order:
 
     def __init__(self, repository: Repository) -> None:
         self._repository = repository
+        self.roots = list(repository.roots)
         self.reads = {root: list(root.reads) for root in repository.roots}
         self.recorded = _read_records(repository)
-        self._after = _declared_order(repository)
+        self._after, invalid = _declared_order(repository)
+        self.errors = repository.errors | invalid
         self._sort()
 
     def learn(self, root: DiscoveredRoot, urls: Iterable[tuple[Node, str]]) -> None:
@@ -55,7 +58,7 @@ class Order:
         return {*self.follows[root], *by_files, *root.reached_by(self.sources)} - {root}
 
     def _sort(self) -> None:
-        roots = self._repository.roots
+        roots = self.roots
         edges = {root: [w for _, w in self.sources(root)] + self._after[root] for root in roots}
         self.edges, self.cycles = edges, _find_cycles(edges)
         self.follows: dict[DiscoveredRoot, list[DiscoveredRoot]] = {}
@@ -70,7 +73,7 @@ class Order:
             depth[root] = max((depth[other] + 1 for other in self.follows[root]), default=0)
             if self.is_unknown(root) or not self.late.isdisjoint(self.follows[root]):
                 self.late.add(root)
-        roots.sort(key=lambda root: (root in self.late, depth[root]))
+        self.roots = sorted(roots, key=lambda root: (root in self.late, depth[root]))
 
 
 def _find_cycles(edges: _Graph) -> dict[DiscoveredRoot, tuple[DiscoveredRoot, ...]]:
@@ -105,8 +108,9 @@ def _read_records(repository: Repository) -> dict[DiscoveredRoot, list[StateRead
     return dict(found)
 
 
-def _declared_order(repository: Repository) -> _Graph:
-    """Return the selected roots that `after` names for each root."""
+def _declared_order(repository: Repository) -> tuple[_Graph, dict[DiscoveredRoot, str]]:
+    """Return the selected roots that `after` names for each root, and the errors in `after`."""
+    errors = {}
     after: dict[DiscoveredRoot, list[DiscoveredRoot]] = {root: [] for root in repository.roots}
     for root in repository.roots:
         for path in root.after:
@@ -114,18 +118,16 @@ def _declared_order(repository: Repository) -> _Graph:
                 path.is_relative_to(repository.top) or not _exists(path)
             ):
                 name = os.path.relpath(path, repository.top)
-                repository.errors[root] = (
-                    f'"after" in .kl.toml names {name}, which has no root module'
-                )
+                errors[root] = f'"after" in .kl.toml names {name}, which has no root module'
         # The order also holds across a root that is not selected.
         after[root] = [each for each in repository.declared_before(root, after) if each in after]
     for root, cycle in _find_cycles(after).items():
         if len(cycle) > 1:
             after[root] = []
-            repository.errors[root] = (
+            errors[root] = (
                 f'"after" in .kl.toml forms a cycle of {name_roots(cycle)}; remove an entry'
             )
-    return after
+    return after, errors
 
 
 def _exists(path: Path) -> bool:

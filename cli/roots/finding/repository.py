@@ -2,12 +2,13 @@
 
 import os
 from collections import defaultdict
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from functools import cached_property
 from pathlib import Path, PurePosixPath
-from typing import Any
+from types import MappingProxyType
+from typing import Any, Final
 
 from cli.client import call_server
 from cli.configuration.checkout import Checkout
@@ -20,12 +21,15 @@ from pyengine.errors import KilolockError
 from pyengine.settings.trust import same_server
 from pyengine.state_url import StateUrl
 
+# The states that roots read. None: the token cannot see one.
+Upstream = Mapping[StateUrl, StateHead | None]
+
 
 class Repository:
     """`roots` has the selected ones among those `discovered`. A root in `errors` is never planned.
 
-    heads: the state of each root. upstream: the outputs of each state that a root reads, where the
-    token may see them. warnings: about uncovered directories and lost states.
+    heads: the state of each root. upstream: the result of `read_upstream` for all roots. warnings:
+    about uncovered directories and lost states. None of these changes once the roots are found.
     """
 
     def __init__(
@@ -45,7 +49,7 @@ class Repository:
         self.top, self.started_in, self.servers = top, started_in, servers
         self._flags, self.only, self.exclude = flags, list(only), list(exclude)
         found = Discovery(top, flags, scratch)
-        self.discovered = found.roots
+        self.discovered: Final = tuple(found.roots)
         if not found.roots:
             others = "".join(f"; {line}" for line in _uncovered(found.uncovered, most=3))
             if others:
@@ -56,26 +60,26 @@ class Repository:
         names = [root.name for root in found.roots]
         _require_matches("-only", only, names)
         _require_matches("-exclude", exclude, [*names, *found.uncovered])
-        self.roots = [root for root in found.roots if self.selects(root.name)]
+        self.roots: Final = tuple(root for root in found.roots if self.selects(root.name))
         if not self.roots:
             raise KilolockError("invalid_request", "-only and -exclude leave no root module")
-        self.errors = {root: root.error for root in self.roots if root.error}
-        self.heads: dict[DiscoveredRoot, StateHead] = {}
-        self.upstream: dict[StateUrl, StateHead] = {}
+        self._errors = {root: root.error for root in self.roots if root.error}
+        self.errors: Final = MappingProxyType(self._errors)
         self._names: dict[tuple[str, str], str] = {}  # as the server calls each state
         self._on_server: dict[str, DiscoveredRoot] = {}
-        self._read_heads()
+        self.heads: Final = MappingProxyType(self._read_heads())
         self._by_state: dict[str, list[DiscoveredRoot]] = defaultdict(list)
         for root, address in own_states(self.discovered):
             self._by_state[self.canonical(address).state].append(root)
         self._selected = set(self.roots)
         self._refuse_shared_states()
-        self.read_upstream(self.heads)
-        self.warnings = _uncovered(
-            {n: why for n, why in found.uncovered.items() if self.selects(n)}
-        )
+        self.upstream: Final = MappingProxyType(self.read_upstream(self.heads))
+        for address, head in self.upstream.items():
+            if head:
+                self._names[address.server, address.state] = head.name
         self.id, recorded = servers.siblings(self.heads)
-        self.warnings += self._lost(recorded)
+        uncovered = {name: why for name, why in found.uncovered.items() if self.selects(name)}
+        self.warnings: Final = (*_uncovered(uncovered), *self._lost(recorded))
 
     def selects(self, name: str) -> bool:
         """Return whether -only and -exclude select a root or a directory."""
@@ -154,8 +158,8 @@ class Repository:
                 found.append(root)
         return found
 
-    def _read_digests(self, roots: Iterable[DiscoveredRoot]) -> dict[StateUrl, StateHead | None]:
-        """Return the states that these roots read. None: the token cannot see one."""
+    def read_upstream(self, roots: Iterable[DiscoveredRoot]) -> Upstream:
+        """Return the current output digests of the states that these roots read."""
         wanted: dict[StateUrl, Wanted] = {}
         for root in roots:
             direct = [read.address for read in root.reads if read.address]
@@ -171,14 +175,6 @@ class Repository:
         is_own = reader.address and reader.address.server == address.server
         return reader if is_own else self._on_server.get(address.server)
 
-    def read_upstream(self, roots: Iterable[DiscoveredRoot]) -> None:
-        """Fill `upstream` with the output digests of the states that these roots read."""
-        for address, head in self._read_digests(roots).items():
-            self.upstream.pop(address, None)
-            if head:
-                self.upstream[address] = head
-                self._names[address.server, address.state] = head.name
-
     def read_outputs(self, reader: DiscoveredRoot, address: StateUrl) -> dict[str, Any]:
         """Return the stored outputs of a state, or none if it is missing or on another server."""
         root = self._client_for(reader, address)
@@ -193,30 +189,25 @@ class Repository:
             return {}
         return dict(found)
 
-    def unchanged_head(self, root: DiscoveredRoot) -> StateHead | None:
-        """Return a root's state, unless it or an upstream state changed since it was read."""
-        (head,) = self.servers.heads(own_states([root]), outputs=False)
-        if not isinstance(head, StateHead) or head.digest != self.heads[root].digest:
-            return None
-        now = self._read_digests([root])
-        return head if all(now[each] == self.upstream.get(each) for each in now) else None
-
-    def _read_heads(self) -> None:
-        named = self.servers.named
+    def _read_heads(self) -> dict[DiscoveredRoot, StateHead]:
+        named, found = self.servers.named, {}
         for root in self.roots:
             if named and root not in self.errors and not same_server(root.url, named):
-                self.errors[root] = "its backend is not on the server in KL_STATE_URL or -state-url"
+                self._errors[root] = (
+                    "its backend is not on the server in KL_STATE_URL or -state-url"
+                )
         wanted = own_states(root for root in self.roots if root not in self.errors)
         heads = self.servers.heads(wanted, outputs=False)
         for (root, address), head in zip(wanted, heads, strict=True):
             self._on_server.setdefault(address.server, root)
             if isinstance(head, StateHead):
-                self.heads[root] = head
+                found[root] = head
                 self._names[address.server, address.state] = head.name
             elif head.code == "forbidden":  # with outputs:read, Terraform would see no resources
-                self.errors[root] = f"the token lacks state:read for {address}: {head.message}"
+                self._errors[root] = f"the token lacks state:read for {address}: {head.message}"
             else:
-                self.errors[root] = head.message
+                self._errors[root] = head.message
+        return found
 
     def _refuse_shared_states(self) -> None:
         for roots in self._by_state.values():
@@ -225,7 +216,7 @@ class Repository:
             for root, own in addresses.items():
                 others = [o.name for o in addresses if o is not root and own.overlaps(addresses[o])]
                 if others:
-                    self.errors[root] = (
+                    self._errors[root] = (
                         f"it shares the state {own.state} with {shorten(others)}; give each root"
                         " module its own state or slice"
                     )

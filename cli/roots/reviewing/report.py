@@ -73,7 +73,7 @@ def notes(
 ) -> list[str]:
     """Return the hints that follow the table. command: this one, with another selection."""
     warned = defaultdict(list)  # a root without changes has no section for its notices
-    for root in (root for root in repository.roots if not outcomes[root].changes):
+    for root in (root for root in order.roots if not outcomes[root].changes):
         for notice in outcomes[root].notices:
             warned[notice].append(root.name)
     found = [f"{shorten(names)}: {notice}" for notice, names in warned.items()]
@@ -86,9 +86,7 @@ def notes(
             f" {command(only)}; then apply again"
         )
     found += repository.warnings
-    if unknown := [
-        r.name for r in repository.roots if order.is_unknown(r) and r not in repository.errors
-    ]:
+    if unknown := [r.name for r in order.roots if order.is_unknown(r) and r not in survey.errors]:
         found.append(
             f"the order is unknown for {shorten(unknown)}: kl cannot determine which states their"
             " terraform_remote_state blocks read"
@@ -148,9 +146,9 @@ def describe(repository: Repository, order: Order, survey: Survey) -> list[dict[
     """Return the rows of `-list`. A root can run after all roots of lower levels."""
     found: dict[DiscoveredRoot, dict[str, Any]] = {}
     known = 0  # the number of levels with roots whose order is known
-    for root in repository.roots:
+    for root in order.roots:
         follows, reason = order.follows[root], survey.reasons[root]
-        action = "error" if root in repository.errors else "plan" if reason else "skip"
+        action = "error" if root in survey.errors else "plan" if reason else "skip"
         active = [other.name for other in follows if found[other]["action"] != "skip"]
         active += [other.name for other in order.cycles[root] if survey.reasons[other]]
         setting = survey.setting_of(root)
@@ -171,7 +169,7 @@ def describe(repository: Repository, order: Order, survey: Survey) -> list[dict[
             "order_known": not root.has_unknown_reads,
             "cycle": [other.name for other in order.cycles[root] if other is not root],
             "action": action,
-            "reason": repository.errors.get(root)
+            "reason": survey.errors.get(root)
             or reason
             or (f"unchanged, by {setting}" if setting else "unchanged"),
         }

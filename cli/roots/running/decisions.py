@@ -28,7 +28,7 @@ class Decisions:
         self.repository, self._request, self._options = repository, request, options
         self._is_apply = request.command == "apply"
         self.order = Order(repository)
-        self.survey = Survey(repository, changed=not request.full)
+        self.survey = Survey(repository, self.order, changed=not request.full)
         self.outcomes: dict[DiscoveredRoot, RootOutcome] = {}
         self._first_outcomes: dict[DiscoveredRoot, RootOutcome] = {}
         # By name, the roots whose imports must be known before a root runs again.
@@ -67,7 +67,7 @@ class Decisions:
     def _is_ready(self, root: DiscoveredRoot) -> bool:
         if self._awaited.get(root):
             return False
-        order, roots = self.order, self.repository.roots
+        order, roots = self.order, self.order.roots
         before = list(order.follows[root])
         if root in order.late:
             before += roots[: len(roots) - len(order.late)]

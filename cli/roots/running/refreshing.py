@@ -39,7 +39,15 @@ def refresh_roots(
             return RootOutcome(Status.SKIPPED)
         return lambda _: refresh(root)
 
-    run_roots(repository, decide, outcomes, jobs, most_jobs=most_jobs, fail_fast=options.fail_fast)
+    run_roots(
+        repository.roots,
+        repository.errors,
+        decide,
+        outcomes,
+        jobs,
+        most_jobs=most_jobs,
+        fail_fast=options.fail_fast,
+    )
     return {
         root: outcomes[root].refreshed or outcomes[root].detail
         for root in repository.roots

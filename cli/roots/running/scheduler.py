@@ -1,8 +1,7 @@
 """Run the root modules of a repository, several at a time."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 
-from cli.roots.finding.repository import Repository
 from cli.roots.outcome import Outcomes, RootOutcome, Status
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.jobs import Jobs, Work
@@ -12,7 +11,8 @@ Decide = Callable[[DiscoveredRoot], RootOutcome | Work | None]
 
 
 def run_roots(
-    repository: Repository,
+    roots: Sequence[DiscoveredRoot],
+    errors: Mapping[DiscoveredRoot, str],
     decide: Decide,
     outcomes: dict[DiscoveredRoot, RootOutcome],
     jobs: Jobs,
@@ -21,19 +21,21 @@ def run_roots(
     fail_fast: bool,
     on_end: Callable[[DiscoveredRoot], None] = lambda _: None,
 ) -> None:
-    """Fill `outcomes`, in the order in which roots end. on_end: may remove one to run it again."""
-    roots = repository.roots
+    """Fill `outcomes`, in the order in which roots end. on_end: may remove one to run it again.
+
+    errors: why a root fails without running.
+    """
 
     def end(root: DiscoveredRoot, outcome: RootOutcome) -> None:
         outcomes[root] = outcome
         on_end(root)
 
     def start(root: DiscoveredRoot) -> None:
-        error = repository.errors.get(root)
+        error = errors.get(root)
         step = RootOutcome(Status.FAILED, error) if error else decide(root)
         if isinstance(step, RootOutcome):
             end(root, step)
-        elif step and (jobs.is_interrupted or (fail_fast and _has_failed(repository, outcomes))):
+        elif step and (jobs.is_interrupted or (fail_fast and _has_failed(roots, errors, outcomes))):
             cause = "kl was interrupted" if jobs.is_interrupted else "stopped by -fail-fast"
             end(root, RootOutcome(Status.NOT_RUN, cause))
         elif step:
@@ -49,8 +51,10 @@ def run_roots(
                 end(root, outcome)
 
 
-def _has_failed(repository: Repository, outcomes: Outcomes) -> bool:
-    return any(root in repository.errors for root in repository.roots) or any(
+def _has_failed(
+    roots: Sequence[DiscoveredRoot], errors: Mapping[DiscoveredRoot, str], outcomes: Outcomes
+) -> bool:
+    return any(root in errors for root in roots) or any(
         outcome.status.is_failure for outcome in outcomes.values()
     )
 

@@ -227,7 +227,9 @@ class RootTask:
     ) -> None:
         before, obstacle = self.survey.inputs[self.root], None
         try:
-            version_no, found = receipts_for(self.root, self.repository, module, before, last.plan)
+            version_no, found = receipts_for(
+                self.root, self.repository, module, before, self.survey.upstream, last.plan
+            )
         except NoReceiptError as exc:
             obstacle, outcome.could_skip = str(exc), exc.needs_setting
         else:

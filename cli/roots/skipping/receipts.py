@@ -6,10 +6,11 @@ from typing import Final
 
 from cli.configuration.addresses import show
 from cli.configuration.evaluation import UNKNOWN
+from cli.configuration.state_reads import StateRead
 from cli.planning.root_module import RootModule
 from cli.planning.state_reads import planned_urls
-from cli.roots.finding.repository import Repository
-from cli.roots.finding.servers import StateHead, recorded_path
+from cli.roots.finding.repository import Repository, Upstream
+from cli.roots.finding.servers import StateHead, own_states, recorded_path
 from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping.inputs import Inputs, find_hidden_input, hash_values, read_inputs
 from cli.terraform.plan_file import Plan
@@ -44,24 +45,20 @@ class Digests:
 
 
 def digests_of(
-    root: DiscoveredRoot, repository: Repository, inputs: Inputs, head: StateHead
+    root: DiscoveredRoot,
+    repository: Repository,
+    inputs: Inputs,
+    head: StateHead,
+    upstream: Upstream,
 ) -> Digests:
     """Return the digests of the receipts that the root's settings accept."""
-    upstream = [(read, repository.upstream[read.address]) for read in root.reads if read.address]
-    outputs = [
-        sorted(
-            (name, digest)
-            for name, digest in (state.outputs or {}).items()
-            if read.outputs is None or name in read.outputs
-        )
-        for read, state in upstream
-    ]
+    outputs = [_used_outputs(read, upstream[read.address]) for read in root.reads if read.address]
     place = recorded_path(root.directory, repository.top)
     steps = [hash_values(place, inputs.digest, inputs.lock_file)]
     for more in (head.digest, outputs):
         steps.append(hash_values(steps[-1], more))
     # A data source may look up an upstream object, whoever has changed it.
-    heads = map(repository.upstream.get, repository.looked_up_by(root))
+    heads = map(upstream.get, repository.looked_up_by(root))
     versions = [state and state.version_no for state in heads]
     settings = repository.servers.settings(root)
     facts: dict[Basis, object] = {Basis.EXACT: None}
@@ -75,9 +72,17 @@ def digests_of(
     return Digests([step.hex() for step in steps], skips)
 
 
-def find_unusable_state(root: DiscoveredRoot, repository: Repository) -> str | None:
+def _used_outputs(read: StateRead, state: StateHead | None) -> list[tuple[str, str]]:
+    assert state is not None  # find_unusable_state has checked
+    return sorted(
+        (name, digest)
+        for name, digest in (state.outputs or {}).items()
+        if read.outputs is None or name in read.outputs
+    )
+
+
+def find_unusable_state(root: DiscoveredRoot, head: StateHead, upstream: Upstream) -> str | None:
     """Return why no receipt can stand for a root's own state, or for one that it reads."""
-    head = repository.heads[root]
     if not head.version_no:
         return "its state does not exist yet, or was deleted (see kl list -deleted)"
     if not head.digest:  # the server does not say which of the two applies
@@ -90,7 +95,7 @@ def find_unusable_state(root: DiscoveredRoot, repository: Repository) -> str | N
             return f"kl cannot evaluate the state address in {show(read.node)}"
         if read.address is None:
             return f"{show(read.node)} reads the state of another backend"
-        other = repository.upstream.get(read.address)
+        other = upstream.get(read.address)
         if other is None or other.outputs is None or not other.version_no:
             return f"it reads the state {read.address}, which does not exist or cannot be read"
     return None
@@ -105,11 +110,16 @@ class NoReceiptError(Exception):
 
 
 def receipts_for(
-    root: DiscoveredRoot, repository: Repository, module: RootModule, before: Inputs, plan: Plan
+    root: DiscoveredRoot,
+    repository: Repository,
+    module: RootModule,
+    before: Inputs,
+    upstream: Upstream,
+    plan: Plan,
 ) -> tuple[int, list[dict[str, object]]]:
     """Return the state's version, and the receipts of an empty plan. Raises NoReceiptError.
 
-    before: the inputs as the survey read them, before `init`.
+    before, upstream: the inputs and states as the survey read them, before `init`.
     """
     checkout = repository.read_again(root)
     after, whole = (
@@ -119,7 +129,7 @@ def receipts_for(
     if obstacle := (
         after.obstacle
         or whole.obstacle
-        or find_unusable_state(root, repository)
+        or find_unusable_state(root, repository.heads[root], upstream)
         or find_hidden_input(checkout, after, module, whole, plan)
     ):
         raise NoReceiptError(obstacle)
@@ -127,7 +137,7 @@ def receipts_for(
         raise NoReceiptError(f"{module.binary.name} read a state that kl did not expect")
     if reason := whole.find_reason(module.settings):
         raise NoReceiptError(reason, needs_setting=True)
-    head = repository.unchanged_head(root)
+    head = _unchanged_head(root, repository, upstream)
     if after.digest != before.digest or head is None:
         raise NoReceiptError("a file or a state changed during the plan")
     bases = {after.lock_file: _basis(whole, has_doubt=bool(whole.doubt))}
@@ -137,13 +147,24 @@ def receipts_for(
         bases[before.lock_file] = _basis(whole, has_doubt=bool(whole.doubt) or floats)
     receipts: list[dict[str, object]] = []
     for lock_file, basis in bases.items():
-        found = digests_of(root, repository, replace(after, lock_file=lock_file), head)
+        found = digests_of(root, repository, replace(after, lock_file=lock_file), head, upstream)
         if basis in found.skips:
             receipts += [
                 {"address": f"root:{module.state.slice_name}:{n}", "digest": digest, "reads": []}
                 for n, digest in enumerate([*found.steps, found.skips[basis]])
             ]
     return head.version_no, receipts
+
+
+def _unchanged_head(
+    root: DiscoveredRoot, repository: Repository, upstream: Upstream
+) -> StateHead | None:
+    """Return a root's state, unless it or an upstream state changed since it was read."""
+    (head,) = repository.servers.heads(own_states([root]), outputs=False)
+    if not isinstance(head, StateHead) or head.digest != repository.heads[root].digest:
+        return None
+    now = repository.read_upstream([root])
+    return head if all(now[each] == upstream.get(each) for each in now) else None
 
 
 def _basis(inputs: Inputs, *, has_doubt: bool) -> Basis:

@@ -5,6 +5,7 @@ from itertools import takewhile
 
 from cli.configuration.checkout import Checkout
 from cli.planning.request import FULL_BY_CHOICE
+from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping.inputs import Inputs, read_inputs
@@ -14,22 +15,26 @@ from pyengine.errors import KilolockError
 
 
 class Survey:
-    """reasons: why each root must be planned, or None. bases: for the roots without a reason."""
+    """reasons: why each root must be planned, or None. bases: for the roots without a reason.
 
-    def __init__(self, repository: Repository, *, changed: bool) -> None:
-        """A root whose inputs cannot be read gets an error."""
+    errors: the order's, and those of unreadable inputs; such a root is never planned. upstream: the
+    states that the roots read, as they were last seen.
+    """
+
+    def __init__(self, repository: Repository, order: Order, *, changed: bool) -> None:
         self._repository = repository
+        self.errors, self.upstream = dict(order.errors), dict(repository.upstream)
         self.inputs: dict[DiscoveredRoot, Inputs] = {}
         self.reasons: dict[DiscoveredRoot, str | None] = dict.fromkeys(
             repository.roots, FULL_BY_CHOICE
         )
         self.bases: dict[DiscoveredRoot, Basis] = {}
-        for root in repository.roots if changed else ():
-            if root.checkout and root not in repository.errors:
+        for root in order.roots if changed else ():
+            if root.checkout and root not in self.errors:
                 try:
                     self.inputs[root] = self._read(root, root.checkout)
                 except (KilolockError, OSError) as exc:
-                    repository.errors[root] = str(exc)
+                    self.errors[root] = str(exc)
         self._judge(list(self.inputs))
 
     def setting_of(self, root: DiscoveredRoot) -> str | None:
@@ -47,7 +52,7 @@ class Survey:
                 self.inputs[root] = self._read(root, self._repository.read_again(root))
             except (KilolockError, OSError) as exc:
                 self.inputs[root] = Inputs(str(exc))
-            self._repository.read_upstream([root])
+            self.upstream.update(self._repository.read_upstream([root]))
             self._judge([root])
 
     def _read(self, root: DiscoveredRoot, checkout: Checkout) -> Inputs:
@@ -61,9 +66,10 @@ class Survey:
             inputs = self.inputs[root]
             self.bases.pop(root, None)
             reason = inputs.find_reason(repository.servers.settings(root))
-            self.reasons[root] = reason or find_unusable_state(root, repository)
+            head = repository.heads[root]
+            self.reasons[root] = reason or find_unusable_state(root, head, self.upstream)
             if not self.reasons[root]:
-                digests[root] = digests_of(root, repository, inputs, repository.heads[root])
+                digests[root] = digests_of(root, repository, inputs, head, self.upstream)
         matched = repository.servers.match(
             {root: [*own.steps, *own.skips.values()] for root, own in digests.items()}
         )
