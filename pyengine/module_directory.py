@@ -8,15 +8,26 @@ from pathlib import Path
 from typing import Any, Final
 
 CONFIGURATION: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
+_TESTS: Final = tuple(
+    f".{binary}{kind}.{syntax}"
+    for binary in ("tf", "tofu")
+    for kind in ("test", "mock", "query")
+    for syntax in ("hcl", "json")
+)
 _OVERRIDE: Final = re.compile(r"(?:.*_)?override\.(?:tf|tofu)(?:\.json)?")
 
 
-def configuration_files(directory: Path, *, tofu: bool | None = None) -> list[Path]:
+def configuration_files(
+    directory: Path, *, tofu: bool | None = None, tests: bool = False
+) -> list[Path]:
     """Return the files that a binary reads, in its order. For OpenTofu, a.tofu hides a.tf.
 
-    tofu: None lists every file that either binary could read.
+    tofu: None lists every file that either binary could read. tests: also list the files of
+    `terraform test` and `terraform query`.
     """
-    endings = CONFIGURATION[:2] if tofu is False else CONFIGURATION
+    endings: tuple[str, ...] = CONFIGURATION[:2] if tofu is False else CONFIGURATION
+    if tests:
+        endings += _TESTS
     names = {
         entry.name
         for entry in os.scandir(directory)

@@ -2,10 +2,8 @@
 
 import hashlib
 import os
-import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
 
 import msgspec
 
@@ -13,11 +11,7 @@ from cli.configuration.checkout import Checkout
 from cli.configuration.data_files import repository_of
 from cli.configuration.named_files import content_digest
 from cli.configuration.tree import configuration_directories
-
-# The files of either binary. `init` also reads test files, here and in the directory `tests`.
-_READ_BY_A_BINARY: Final = re.compile(
-    r"[^.].*\.(?:tf|tofu)(?:\.json|(?:test|mock|query)\.(?:hcl|json))?"
-)
+from pyengine.module_directory import configuration_files
 
 
 def files_digest(checkout: Checkout) -> bytes:
@@ -38,6 +32,6 @@ def files_digest(checkout: Checkout) -> bytes:
 
 
 def _files_in(directory: Path, parsed: dict[str, bytes]) -> Iterator[tuple[bytes, bytes | None]]:
-    for name in sorted(os.listdir(directory)) if directory.is_dir() else ():  # noqa: PTH208
-        if _READ_BY_A_BINARY.fullmatch(name):
-            yield os.fsencode(name), parsed.get(name) or content_digest(directory / name)
+    """Yield the files of either binary. `init` also reads test files, here and in `tests`."""
+    for path in sorted(configuration_files(directory, tests=True)) if directory.is_dir() else ():
+        yield os.fsencode(path.name), parsed.get(path.name) or content_digest(path)
