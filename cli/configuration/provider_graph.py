@@ -132,7 +132,7 @@ class ProviderGraph:
     def _local_names(self, module: str, source: str) -> list[str]:
         """Return the names that a module has for a provider."""
         keys = self._configuration.module(module).keys("required")
-        names = [*(key.partition(".")[2] for key in keys), source.rpartition("/")[2]]
+        names = [*(key.partition(".")[2] for key in keys), default_name(source)]
         return [name for name in dict.fromkeys(names) if self.source(module, name) == source]
 
     def blocks_of_state(self, address: ProviderAddress) -> list[Node]:
@@ -147,6 +147,14 @@ class ProviderGraph:
         if (address.alias or address.module) and all(node.kind != "provider" for node in nodes):
             raise KeyError(address)
         return nodes
+
+
+def default_name(source: str) -> str:
+    """Return a provider's local name in a module that does not declare one."""
+    try:
+        return parse_source(source).type
+    except ProviderError:  # Terraform reports it
+        return source
 
 
 def without_default_host(source: str) -> str:

@@ -80,7 +80,10 @@ class RequiredProvider(Struct, frozen=True):
     @property
     def is_builtin(self) -> bool:
         """Return whether this is the built-in provider, whose objects exist only in the state."""
-        return 'provider["terraform.io/builtin/' in self.provider
+        try:
+            return parse_config_address(self.provider).source.is_builtin
+        except ProviderError:  # reported when the provider is started
+            return False
 
 
 class ReadyProvider(Struct, frozen=True):

@@ -9,6 +9,7 @@ from cli.configuration.addresses import Node, show
 from cli.configuration.checkout import LOCAL_SOURCE, Checkout
 from cli.configuration.evaluation import Values
 from cli.configuration.graph import Configuration
+from cli.configuration.provider_graph import without_default_host
 from cli.configuration.variables import Variables
 from cli.planning import git
 
@@ -24,9 +25,8 @@ def find_unpinned(
     configuration: Configuration, variables: Variables, locked: Iterable[str]
 ) -> str | None:
     """Describe the first one. locked: the providers in the lock file."""
-    for source in sorted(configuration.providers.installable):
-        if not any(f"/{each}".endswith(f"/{source}") for each in locked):
-            return f"the provider {source} is not in .terraform.lock.hcl"
+    if missing := configuration.providers.installable - set(map(without_default_host, locked)):
+        return f"the provider {min(missing)} is not in .terraform.lock.hcl"
     for module, source, version in downloads(configuration, variables):
         if not (_EXACT.fullmatch(version) if version else _is_fixed(configuration, source)):
             return f"{show(Node(module))} is not pinned to a full version or a commit"

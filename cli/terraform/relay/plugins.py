@@ -9,7 +9,7 @@ from typing import Final
 
 from cli.configuration.addresses import Node
 from cli.configuration.graph import Configuration
-from cli.configuration.provider_graph import without_default_host
+from cli.configuration.provider_graph import default_name, without_default_host
 from cli.terraform.binary import TerraformBinary
 from pyengine.errors import KilolockError
 from pyengine.provider.address import parse_source
@@ -116,4 +116,4 @@ def _constraints(configuration: Configuration, source: str) -> Iterable[str]:
 def _may_mean(configuration: Configuration, node: Node, source: str) -> bool:
     """An override can replace an entry of `required_providers` with one that has no source."""
     name = node.key.split(".")[1]
-    return configuration.providers.source_of(node) == source or source.endswith(f"/{name}")
+    return configuration.providers.source_of(node) == source or default_name(source) == name
