@@ -1,6 +1,7 @@
 """Write strings, and the templates of JSON files, as quoted strings of the native syntax."""
 
 import re
+from collections.abc import Iterator
 from typing import Final
 
 # HCL has no \b and \f, so JSON's escapes do not fit.
@@ -24,11 +25,18 @@ def quoted(text: str) -> str:
 def quoted_template(text: str) -> str:
     """Return a template in quotes. Only text outside its interpolations takes escapes."""
     pieces, position = [], 0
-    while opening := _OPENING.search(text, position):
-        pieces.append(text[position : opening.start()].translate(_ESCAPES))
-        position = _end_of_code(text, opening.end())
-        pieces.append(text[opening.start() : position])
+    for start, end in interpolations(text):
+        pieces += [text[position:start].translate(_ESCAPES), text[start:end]]
+        position = end
     return f'"{"".join(pieces)}{text[position:].translate(_ESCAPES)}"'
+
+
+def interpolations(template: str) -> Iterator[tuple[int, int]]:
+    """Yield where each interpolation and directive of a template starts and ends."""
+    position = 0
+    while opening := _OPENING.search(template, position):
+        position = _end_of_code(template, opening.end())
+        yield opening.start(), position
 
 
 def _end_of_code(text: str, position: int) -> int:

@@ -6,6 +6,7 @@ from typing import Final
 
 from cli.configuration.items import Reference
 from pyengine import module_directory
+from pyengine.quoting import interpolations
 
 CONFIGURATION: Final = module_directory.CONFIGURATION
 # In a path pattern: any text, and the directory of the module.
@@ -46,8 +47,6 @@ _NAME_OR_STRING: Final = re.compile(
     rb'(?<![\w-])([\w-]++)"?\s*([=:])'
     rb'|(?=("(?:[^"\\$\n]|\$(?!\{)|\$\{\s*path\.\w+\s*\}){1,1024}+"|path\.(?:module|root)\b(?!\s*\})))'
 )
-_OPENING: Final = re.compile(rb"[$%]\{")
-_BRACE: Final = re.compile(rb"[{}\n]")
 _GLOB: Final = re.compile(r"\*+/?|\?|\[.*\]|\{.*\}")
 _PROVIDER_FUNCTION: Final = re.compile(rb"provider\s*::\s*([\w-]+)\s*::(?:\s*([\w-]+)\s*::)?")
 
@@ -124,17 +123,9 @@ def may_name_configuration(pattern: str) -> bool:
 
 
 def template_code(text: bytes) -> bytes:
-    """Return the interpolations and directives of a template, each up to the end of its line."""
-    pieces, position = [], 0
-    while start := _OPENING.search(text, position):
-        depth, position = 0, len(text)
-        for brace in _BRACE.finditer(text, start.start()):
-            depth += {b"{": 1, b"}": -1}.get(brace[0], 0)
-            if depth <= 0 and brace[0] == b"\n":
-                position = brace.end()
-                break
-        pieces.append(text[start.start() : position])
-    return b"".join(pieces)
+    """Return the interpolations and directives of a template."""
+    spans = interpolations(text.decode("latin-1"))  # one character for each byte
+    return b"\n".join(text[start:end] for start, end in spans)
 
 
 def provider_functions(text: bytes) -> list[str]:

@@ -101,6 +101,18 @@ def test_a_file_without_resources_means_its_readers(terraform):
         assert saved_plan(terraform, "saved").pending() == {f"terraform_data.by_{n}" for n in names}
 
 
+def test_a_file_that_a_template_reads_after_a_brace_in_a_string(terraform):
+    template = '$${HOME#"} ${join("}", [\n  file("part.txt"),\n])}'
+    (terraform.folder / "a.tpl").write_text(template)
+    applied(
+        terraform,
+        'R "reader" { input = templatefile("a.tpl", {}) }\nR "other" { input = {{1=>2}} }\n'
+        "-- part.txt --\n{{1=>2}}",
+    )
+    run(terraform, "plan -out=saved -f part.txt")
+    assert saved_plan(terraform, "saved").pending() == {"terraform_data.reader"}
+
+
 def test_a_deleted_file_gives_its_targets(terraform, backend):
     applied(
         terraform,
