@@ -11,7 +11,8 @@ from pyengine.module_directory import configuration_files, data_directory, init_
 from pyengine.state_url import names_state
 from pyengine.textfile import decode_leniently
 
-_BLOCK: Final = re.compile(r'\b(?:backend|cloud)\b"?\s*(?:["{:/]|\w+\s*[{/])')
+# Matches every file with a backend or a cloud block, and some others.
+BACKEND_HINT: Final = re.compile(rb'\b(?:backend|cloud)\b"?\s*(?:["{:/]|\w+\s*[{/])')
 _CONNECTION: Final = {
     "server_ca": "client_ca_certificate_pem",
     "client_certificate": "client_certificate_pem",
@@ -73,7 +74,7 @@ def read_backend(sources: Mapping[str, bytes]) -> tuple[str, hcl.Body] | None:
     """
     for name, source in reversed([*sources.items()]):  # the last override wins
         text = decode_leniently(source)
-        if "terraform" not in text or not _BLOCK.search(text):
+        if "terraform" not in text or not BACKEND_HINT.search(text.encode()):
             continue  # parsing every file would slow down each command
         try:
             file = hcl.parse(text, name, recover=True)

@@ -8,7 +8,6 @@ from typing import Final
 
 from pyengine.module_directory import configuration_files
 
-BACKEND: Final = re.compile(rb'\b(?:backend|cloud)\b"?\s*(?:["{:/]|http\b)')
 PROVIDER: Final = re.compile(rb'(?m)^\s*"?provider"?\s*(?:"[\w-]+"\s*\{|:\s*[{[])')
 LOCAL_CALL: Final = re.compile(rb'\bsource"?\s*[=:]\s*"(\.\.?/[^"\0]*)"')
 

@@ -100,6 +100,7 @@ def test_other_repositories(repository):
     [
         ({"m.tf.json": '{"locals": {"a": "terraform.workspace"}}'}, "m.tf.json:1 uses"),
         ({"b_override.tf": backend("net.tfstate")}, "several backend blocks"),
+        ({"b.tofu": backend("net.tfstate"), "b.tf": "terraform {\ncloud {}\n}"}, "several backend"),
         ({"b.tf": backend("other.tfstate")}, "imported from s3://sw/other.tfstate"),
         ({"b.tf": backend("half.tfstate")}, "has not finished"),
         ({"b.tf": backend("${var.key}")}, "no constant key"),

@@ -90,6 +90,7 @@ def test_directories_that_are_not_covered_are_named(tmp_path):
             "shared/main.tf": 'variable "x" {}',
             "modules/unused/main.tf": 'variable "x" {}',
             "old/main.tf": 'terraform {\nbackend "s3" {}\n}',
+            "bare/main.tf": "terraform {\nbackend gcs {}\n}",
             "moved/main.tf": BACKEND,
             "moved/override.tf": "terraform {\ncloud {}\n}",
             "gitlab/main.tf": BACKEND.replace("/v1/states/", "/api/v4/"),
@@ -100,6 +101,7 @@ def test_directories_that_are_not_covered_are_named(tmp_path):
     )
     assert {root.name: root.address.state for root in found.roots} == {"app": "app", "json": "json"}
     assert found.uncovered == {
+        "bare": "backend gcs",
         "gitlab": "an http backend that is not Kilolock",
         "local": "no backend",
         "moved": "backend cloud",

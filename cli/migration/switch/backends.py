@@ -18,14 +18,14 @@ from cli.migration.switch import workspaces
 from cli.migration.switch.files import ConfigurationFile, Files, TextFile, backend_lines
 from cli.migration.switch.left import Cause, LeftError
 from cli.migration.switch.matching import Claim, OldBackend
-from pyengine.module_directory import configuration_files
+from pyengine.backend_block import read_backend
+from pyengine.module_directory import configuration_files, data_directory
 from pyengine.settings.project_file import DeclaredRoot
 from pyengine.settings.values import invalid
 from pyengine.textfile import decode_leniently
 
 _ROOT_NAME: Final = re.compile(r"(?a)(?!\.+$)[\w.-]+")
 _BLOCK: Final = "terraform.backend"
-_BACKEND: Final = re.compile(rb'\bbackend"?\s*(?:"?\w+"?\s*\{|:\s*[{[])')
 _VARIABLE: Final = """variable "{}" {{
   description = "The former Terraform workspace. It must match the state; see .kl.toml."
   type        = string
@@ -178,8 +178,8 @@ class OldRoot:
         module = self.checkout.module("")
         if bad := next((file.name for file in module.files if file.bad_line), None):
             raise LeftError(f"{bad} has a syntax error, or is not UTF-8")
-        unread = [p for p in configuration_files(self.directory) if p.name not in module.sources]
-        if len(module.items(_BLOCK)) > 1 or any(_BACKEND.search(p.read_bytes()) for p in unread):
+        paths = (p for p in configuration_files(self.directory) if p.name not in module.sources)
+        if len(module.items(_BLOCK)) > 1 or read_backend({p.name: p.read_bytes() for p in paths}):
             raise LeftError("it has several backend blocks, as in an override file")
 
     def _require_current(self) -> None:
@@ -203,7 +203,7 @@ class OldRoot:
         if self.backend.written.get("workspace_key_prefix") and not self.has_workspaces:
             reason = "no workspace was imported; if it has none, remove its workspace_key_prefix"
             raise LeftError(reason, Cause.NOT_IMPORTED)
-        record = self.directory / ".terraform" / "environment"
+        record = data_directory(self.directory) / "environment"
         selected = decode_leniently(record.read_bytes()).strip() if record.is_file() else ""
         if selected not in ("", "default", *(claim.match.workspace for claim in self.claims)):
             raise LeftError(

@@ -10,7 +10,6 @@ from cli.configuration.checkout import Checkout, Directories
 from cli.configuration.declarations import by_directory, read_tables, variable_flags
 from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.tree import (
-    BACKEND,
     LOCAL_CALL,
     PROVIDER,
     configuration_directories,
@@ -18,6 +17,7 @@ from cli.configuration.tree import (
 )
 from cli.roots.root import DiscoveredRoot
 from cli.terraform.backend import ADDRESSES
+from pyengine.backend_block import BACKEND_HINT
 from pyengine.settings.project_file import PROJECT_FILE, DeclaredRoot
 from pyengine.state_url import StateUrl, lock_address, names_state
 
@@ -61,7 +61,7 @@ class Discovery:
                 self._add(_declared_root(name, table, tables), table)
         elif "terragrunt.hcl" in files:
             self.uncovered[name] = "a Terragrunt unit"
-        elif BACKEND.search(text):
+        elif BACKEND_HINT.search(text):
             self._add(DiscoveredRoot(name, directory), None)
         elif text and (PROVIDER.search(text) or "modules" not in name.split("/")):
             self.uncovered[name] = "no backend"
@@ -112,7 +112,7 @@ def _declared_root(name: str, table: DeclaredRoot, tables: list[DeclaredRoot]) -
 def _find_unreadable_backend(checkout: Checkout) -> str | None:
     own = checkout.module("")
     for file in own.files:
-        if file.bad_line and BACKEND.search(own.sources[file.name]):
+        if file.bad_line and BACKEND_HINT.search(own.sources[file.name]):
             return f"{file.name}:{file.bad_line} cannot be read, so its backend is unknown"
     return None
 
