@@ -36,7 +36,7 @@ class RemoteStateBlock:
 
     fixed: for each use, the arguments that no input can change. read: the states that it reads,
     by the records or the files. unplaced: the instances for which neither tells. problem: why
-    its backend cannot be rewritten.
+    its backend cannot be rewritten. has_computed_backend: its backend is an expression.
     """
 
     file: ConfigurationFile
@@ -44,6 +44,7 @@ class RemoteStateBlock:
     imports: Imports
     is_overridden: bool = False
     problem: str = ""
+    has_computed_backend: bool = False
     has_records: bool = False
     fixed: list[SourceState] = field(default_factory=list)
     read: list[SourceState] = field(default_factory=list)
@@ -139,6 +140,7 @@ class RemoteStateBlock:
                 is_other = not names_state(url)
             if not isinstance(backend, str) or backend in ARGUMENTS:
                 self.problem = "its backend is an expression"
+                self.has_computed_backend = True
             elif backend != "http":
                 self.problem = f"its backend is {backend}, which kl does not rewrite"
             elif is_other and not names_state(given.get("config", "")):

@@ -234,7 +234,7 @@ class Switch:
     def _may_be_stale(self, reader: RemoteStateBlock) -> bool:
         if reader.possible_origins & self._switched:
             return True
-        if "expression" in reader.problem or any(e.backend == "local" for e in reader.unplaced):
+        if reader.has_computed_backend or any(e.backend == "local" for e in reader.unplaced):
             return self._has_hidden_state or bool(self._switched)
         origins = reader.possible_origins
         if origins and origins <= self._imports.names.keys():
