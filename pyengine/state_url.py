@@ -95,6 +95,12 @@ def split(url: str) -> tuple[str, str]:
     return f"{parts.scheme}://{parts.netloc}{path}", unquote(name)
 
 
+def shown_server(url: str) -> str:
+    """Return the server as it is written, without its login. Raises KilolockError."""
+    parts = urlsplit(split(url)[0])
+    return parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
+
+
 def escaped_name(url: str) -> str:
     """Return the name of the state as the URL spells it, or "". Raises KilolockError, ValueError.
 

@@ -1,17 +1,15 @@
 """kl find: find the state that contains a resource, and the resources that use it."""
 
-import re
 from itertools import groupby
 from typing import Any, Final
 
 import click
 
 from cli.client import call
+from cli.configuration.addresses import node_of
 from cli.options import TEXT, Command, format_of, shared_options
 from cli.output import print_json, print_notice, print_table
 from pyengine.errors import KilolockError
-
-_DATA: Final = re.compile(r"""(?:module\.[^.[]+(?:\[(?:\d+|"(?:[^"\\]|\\.)*")])?\.)*data\.""")
 
 
 @click.command(cls=Command)
@@ -41,7 +39,8 @@ def find(ctx: click.Context, text: str, *, partial: bool) -> None:
             " cached their provider schemas"
         )
     found.sort(key=lambda row: (row["state"], row["path"]))
-    _add_users(ctx, [row for row in found if row["exact"] and not _DATA.match(row["address"])])
+    exact = (row for row in found if row["exact"])
+    _add_users(ctx, [row for row in exact if node_of(row["address"]).kind != "data"])
     if format_of(ctx) == "json":
         print_json(found)
         return

@@ -6,7 +6,6 @@ from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
-from urllib.parse import urlsplit
 
 import click
 
@@ -19,8 +18,8 @@ from cli.migration.transfer import TransferResult
 from cli.options import TEXT, F, Group, format_of, settings_of, shared_options
 from cli.output import escaped, print_json, print_notice
 from pyengine.errors import EXIT_FAILED, KilolockError
-from pyengine.settings import split_state_url
 from pyengine.settings.values import invalid
+from pyengine.state_url import shown_server
 from pyengine.wording import count
 
 _OPTIONS: Final = (
@@ -254,8 +253,7 @@ def _server(ctx: click.Context) -> str | None:
     settings = settings_of(ctx)
     if settings.transport != "http" or not settings.state_url:
         return None
-    parts = urlsplit(split_state_url(settings.state_url)[0])
-    return parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
+    return shown_server(settings.state_url)
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (migrate,)

@@ -1,20 +1,18 @@
 """Commands that remove data permanently: prune, scrub."""
 
-import re
 import sys
 from typing import Any, Final
 
 import click
 
 from cli.client import call
+from cli.configuration.addresses import node_of
 from cli.options import Command, Time, format_of, shared_options
 from cli.output import cell, print_json, print_table
 from cli.state_options import explicit_state, explicit_state_argument
 from pyengine import textfile
 from pyengine.errors import EXIT_FAILED
 from pyengine.wording import count
-
-_DATA_SOURCE: Final = re.compile(r"(?:module\.[^.\[]+(?:\[[^]]*\])?\.)*data\.")
 
 
 @click.command(cls=Command)
@@ -117,7 +115,7 @@ def scrub(ctx: click.Context, name: str | None, option_names: tuple[str, ...], *
     current = [place for place in left if place["place"] == "objects" and place["to_no"] is None]
     if current:
         click.echo("the current version contains the string; change the value with Terraform first")
-    if any(_DATA_SOURCE.match(place["address"] or "") for place in current):
+    if any(node_of(place["address"] or "").kind == "data" for place in current):
         click.echo(
             "a data source can keep the old value after that; to store it again, run kl apply in"
             " its root module, without -changed, -f, -target or -recursive"

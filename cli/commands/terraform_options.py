@@ -3,14 +3,16 @@
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, cast
+from urllib.parse import urlsplit
 
 import click
 
 from cli.options import Command, F, actor_option, settings_of
 from cli.terraform.binary import TerraformBinary, find_binary
 from pyengine.errors import KilolockError
-from pyengine.settings import Settings, load, split_state_url
-from pyengine.state_url import StateUrl
+from pyengine.settings import Settings, load
+from pyengine.settings.trust import same_server
+from pyengine.state_url import StateUrl, shown_server
 
 if TYPE_CHECKING:
     from cli.planning.root_module import RootModule
@@ -121,22 +123,18 @@ def refuse_other_state(ctx: click.Context) -> None:
     if not (setting and named.state_url):
         return
     given = StateUrl.read(named.state_url)
+    # The scheme does not count, since http may redirect to https.
+    url = urlsplit(named.state_url)._replace(scheme=urlsplit(backend).scheme).geturl()
     if (
-        _host(named.state_url) != _host(backend)
+        not same_server(url, backend)
         or given.state not in ("", own.state)
         or given.slice not in ("", own.slice)
     ):
-        server = split_state_url(backend)[0].rpartition("@")[2]
         raise KilolockError(
             "invalid_configuration",
             f"{setting} contradicts this directory's backend, which is the state {own.state} on"
-            f" {server}; remove {setting}, or change the backend",
+            f" {shown_server(backend)}; remove {setting}, or change the backend",
         )
-
-
-def _host(url: str) -> str:
-    """Return the server without its login and its scheme, since http may redirect to https."""
-    return split_state_url(url)[0].rpartition("@")[2].split("//")[-1]
 
 
 def _backend_settings(ctx: click.Context) -> Settings:

@@ -308,6 +308,13 @@ def test_another_state_url_is_refused(terraform, backend):
     assert backend.get().status_code == 404
 
 
+def test_another_spelling_of_the_backends_server_is_accepted(terraform, backend):
+    write_version(terraform, 'R "a" {}', 1)
+    terraform.point_at(backend.address.replace("127.0.0.1", "localhost"))
+    spelled = backend.address.replace("127.0.0.1", "LOCALHOST")
+    assert "1 to add" in run(terraform, f"-state-url {spelled} plan -f main.tf").out
+
+
 @pytest.mark.slow
 def test_a_deleted_state_in_another_database_is_not_made_again(newest_cluster, folder):
     with (

@@ -89,7 +89,7 @@ def test_scrub_reads_the_text_from_standard_input(
 
 @pytest.mark.parametrize("mode", ["data", "managed"])
 def test_scrub_says_how_to_store_a_data_source_again(admin, service, name, monkeypatch, mode):
-    kept = resource("a", instance({"id": "rotated"}), mode=mode, module="module.data")
+    kept = resource("a", instance({"id": "rotated"}), mode=mode, module='module.data["a]b"]')
     put(service.database, name, state(3, kept))
     monkeypatch.setattr("sys.stdin", io.StringIO("rotated"))
     text = "\n".join(admin("scrub", name).lines)
