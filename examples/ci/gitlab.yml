@@ -74,7 +74,7 @@ deploy:
     - git diff --stat --exit-code HEAD FETCH_HEAD # an outdated job would undo later merges
     - exec kl apply -recursive -lock-timeout=10m review.json
 
-nightly:
+refresh:
   extends: .kl
   rules:
     - if: $CI_PIPELINE_SOURCE == "schedule"
@@ -82,5 +82,10 @@ nightly:
   variables:
     RULE: gitlab-nightly
   script:
-    - kl refresh -recursive -lock-timeout=10m
+    - exec kl refresh -recursive -lock-timeout=10m
+
+verify:
+  extends: refresh
+  needs: [refresh]
+  script:
     - exec kl plan -recursive -changed -verify -lock-timeout=10m

@@ -1,6 +1,7 @@
 """A team moves in, runs the example workflows under the rules of docs/ci.md, and moves out."""
 
 import json
+import re
 import shutil
 import subprocess
 from datetime import datetime
@@ -199,3 +200,10 @@ def _parsed(document):
     return json.loads(
         document, object_pairs_hook=lambda pairs: dict(p for p in pairs if p != default)
     )
+
+
+@pytest.mark.parametrize("platform", ["github", "gitlab"])
+def test_a_workflow_starts_each_kl_that_writes_with_exec(platform):
+    text = (ROOT / f"examples/ci/{platform}.yml").read_text()
+    writers = re.findall(r"(\S+) +kl (?:apply|refresh|plan .*-verify)", text)
+    assert writers == ["exec"] * 3

@@ -18,7 +18,7 @@ from tests.support.terraform import environment
 _GITLAB_JOBS = {  # with the source of their pipeline
     "pull_request": ("plan", "merge_request_event"),
     "push": ("review", "push"),
-    "schedule": ("nightly", "schedule"),
+    "schedule": ("verify", "schedule"),
 }
 
 
@@ -99,11 +99,16 @@ class Repository:
         return done
 
     def gitlab(self, event, commit, ref="refs/heads/main"):
-        """Run the first job of the pipeline. The result can start the child's manual job."""
+        """Run the jobs of the pipeline. The result can start the child's manual job."""
         jobs, clone = self._workflow("gitlab"), self._clone(commit)
         name, source = _GITLAB_JOBS[event]
         claims = {"project_id": "20", "ref_path": ref, "ref_protected": "true", "sha": commit}
-        done = self._gitlab_job(_extended(jobs, name), clone, claims | {"pipeline_source": source})
+        first = claims | {"pipeline_source": source}
+        for needed in jobs[name].get("needs", ()):
+            done = self._gitlab_job(_extended(jobs, needed), self._clone(commit), first)
+            if done.exit_code:
+                return done
+        done = self._gitlab_job(_extended(jobs, name), clone, first)
         if done.exit_code or event != "push":
             return done
         (generated,) = jobs["deploy"]["trigger"]["include"]
