@@ -16,6 +16,7 @@ from cli.configuration.addresses import Node
 from cli.configuration.cut import Cut
 from cli.configuration.items import FallbackError
 from cli.output import print_notice, print_output
+from cli.planning.remote_state import bookkeeping
 from cli.planning.request import FULL_BY_CHOICE
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Progress, Round, plan_cut, plan_directory
@@ -76,7 +77,8 @@ class Planner:
             self.root.print_locks()  # the plan may have to wait for them
         last = self._round(strategy, is_again=False)
         while strategy.revise(last):
-            self.root.runs.end(last.run)
+            with bookkeeping("delete the slice of the previous round"):
+                self.root.runs.end(last.run)
             last = self._round(strategy, is_again=True)
         return last
 

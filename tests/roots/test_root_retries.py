@@ -123,3 +123,29 @@ def test_an_apply_outlives_a_refused_connection(repository, front, scope):
         done = kl.finish()
     assert done.exit_code == 0, done.out
     assert "cannot" not in done.out
+
+
+def test_records_that_cannot_be_stored_fail_no_root(repository, front):
+    failed = set()
+
+    def bookkeeping(path):
+        name = path.removeprefix("/v1/call/")
+        if name.startswith("record_") or name == "delete_slice":
+            failed.add(name)
+        return name in failed
+
+    front.fails = bookkeeping
+    others = "".join(f'R "other{number}" {{}}\n' for number in range(9))  # so that a scope is small
+    repository.root("a", 'output "x" { value = 1 }')
+    repository.root(
+        "b", 'READ(a)\nR "b" { input = O.a.x }\nR "c" { input = T.b.output }\n' + others
+    )
+    done = repository.apply(TF_HTTP_RETRY_MAX="0")
+    assert done.results == {"a": "applied", "b": "applied"}
+    assert "cannot record the directory of this root module" in done.out + done.err
+    assert "2 roots: 2 unchanged" in repository.apply(TF_HTTP_RETRY_MAX="0").out
+    repository.edit("a/main.tf", "1", "2")
+    done = repository.apply(TF_HTTP_RETRY_MAX="0")
+    assert done.table["b"] == ("applied", "2 to update")
+    assert "cannot delete the slice of the previous round" in done.out
+    assert {"record_root", "record_state_reads", "record_receipts", "delete_slice"} <= failed

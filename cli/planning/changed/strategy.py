@@ -19,6 +19,7 @@ from cli.planning.changed.reasons import PlanCause, Reason
 from cli.planning.changed.receipts import Receipts, find_full_plan_reason
 from cli.planning.dependents import find_impacts
 from cli.planning.orphans import Orphans
+from cli.planning.remote_state import bookkeeping
 from cli.planning.request import FULL_BY_CHOICE, Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
@@ -202,7 +203,8 @@ class ChangedScope:
         unsettled = self.root.statements.connected(change.node for change in last.plan.changes)
         unsettled.update(self._affected(receipts, last), last.rebound)
         planned = last.cut.keep if last.cut else receipts.digests.keys()
-        receipts.record(planned - unsettled, last.plan.state, self.outline.version_no)
+        with bookkeeping("store the receipts of this plan"):
+            receipts.record(planned - unsettled, last.plan.state, self.outline.version_no)
 
     def has_state_changed(self) -> bool:
         """Return whether the state was written since the last round."""
