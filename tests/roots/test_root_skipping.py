@@ -93,6 +93,9 @@ def test_roots_that_are_never_skipped(repository):
     assert "data.local_file.a is always planned" in reasons["file"]
     assert "another backend" in reasons["foreign"]
     assert "hashicorp/random is not in .terraform.lock.hcl" in reasons["unlocked"]
+    other = 'provider "example.com/hashicorp/random" { version = "1.0.0" }'
+    repository.write("unlocked/.terraform.lock.hcl", other)
+    assert repository.listed("-changed")["unlocked"]["reason"] == reasons["unlocked"]
 
 
 def test_only_pinned_and_self_contained_modules_allow_a_skip(repository):
@@ -241,6 +244,37 @@ def test_skip_unedited_and_what_verify_finds(repository):
     repository.plan("-only floating")
     assert "init failed" in repository.plan("-verify -only floating", 1).table["floating"][1]
     assert repository.listed("-changed")["floating"]["action"] == "plan"
+
+
+def test_every_input_ends_a_skip_by_skip_unedited(repository, service):
+    install_providers(repository.terraform, "null", "archive")
+    repository.root("net", 'output "v" { value = "one" }')
+    repository.root(
+        "app",
+        'READ(net)\nvariable "v" { default = 1 }\ndata "null_data_source" "a" {}\n'
+        'R "a" { input = [O.net.v, var.v] }',
+    )
+    archive = 'type = "zip"\nsource_file = "main.tf"\noutput_path = "a.zip"'
+    repository.root("zip", f'data "archive_file" "a" {{\n{archive}\n}}\nR "a" {{}}')
+    repository.write(".kl.toml", "skip_unedited = true")
+    repository.settle()
+
+    def reason(flags="", root="app"):
+        return repository.listed(f"-changed -only {root} {flags}")[root]["reason"]
+
+    assert reason() == "unchanged, by skip_unedited"
+    assert "data.archive_file.a is always planned" in reason(root="zip")
+    assert "input changed" in reason("-var=v=2")
+    repository.edit("app/main.tf", "= 1", "= 2")
+    assert "input changed" in reason()
+    repository.edit("app/main.tf", "= 2", "= 1")
+    repository.edit("net/main.tf", "one", "two")
+    repository.apply("-only net")
+    assert reason() == "an output that it reads changed"
+    backend = service.backend(f"{repository.prefix}/app")
+    document = backend.get().json()
+    assert backend.post(document | {"serial": document["serial"] + 1, "resources": []}).is_success
+    assert reason() == "its state changed"
 
 
 def test_a_reader_with_data_sources_is_planned_if_its_upstream_root_changes(repository):

@@ -1,6 +1,8 @@
 """kl with the user's wrapper, variable files, arguments for init, and plugin cache."""
 
+import json
 import os
+import re
 import subprocess
 from pathlib import Path
 
@@ -53,6 +55,15 @@ def test_an_errored_plan_fails_without_a_message_or_an_exit_code(repository):
     repository.root("a", f'R "a" {{\n{fails}\n}}')
     _wrap(repository, "RUN 2>/dev/null; true")
     assert repository.plan(code=1).table == {"a": ("failed", "the plan failed")}
+
+
+def test_a_reported_error_stores_no_receipt(repository):
+    repository.root("a", NODES)
+    repository.apply()
+    repository.write("a/terraform.tfvars", "n = 1\nzone = eu west")
+    for _ in range(2):
+        assert repository.plan(code=1).results == {"a": "failed"}
+    assert repository.listed("-changed")["a"]["action"] == "plan"
 
 
 def test_a_variable_file_that_terraform_cannot_read(repository, service):
@@ -142,5 +153,23 @@ def test_an_encrypted_plan_has_previews(repository):
     repository.root("net", 'R "a" {}\noutput "v" { value = { id = T.a.id, name = "main" } }')
     repository.root("app", 'READ(net)\nR "a" { for_each = toset([O.net.v.name]) }')
     done = repository.plan(TF_ENCRYPTION=encryption)
+    assert "show" in done.runs["net"]
+    assert done.table["app"] == ("changes", "1 to create (preview after net)")
+
+
+@pytest.mark.opentofu
+def test_a_release_from_the_future_has_previews(repository, tmp_path):
+    real = Path(repository.terraform.program[0])
+    version = json.loads(repository.terraform("version", "-json"))["terraform_version"]
+    unseen = re.sub(r"^1\.\d\d", "1.99", version)
+    copy = tmp_path / "unseen" / real.name
+    copy.parent.mkdir()
+    copy.write_bytes(real.read_bytes().replace(version.encode(), unseen.encode()))
+    copy.chmod(0o755)
+    _binary(repository).write_text(_binary(repository).read_text().replace(str(real), str(copy)))
+    repository.root("net", 'R "a" {}\noutput "v" { value = { id = T.a.id, z = toset(["a"]) } }')
+    repository.root("app", 'READ(net)\nR "a" { for_each = O.net.v.z }')
+    done = repository.plan()
+    copy.unlink()
     assert "show" in done.runs["net"]
     assert done.table["app"] == ("changes", "1 to create (preview after net)")
