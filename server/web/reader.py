@@ -42,15 +42,18 @@ class Reader:
         self._conn = conn
         self._request = request
         self._is_placed = is_placed
-        self._is_limited = False
+        self._seconds: float | None = None
         self.query_runner: QueryDoor = request.app.ctx.readers.door
 
-    async def rows(self, query: str, **values: object) -> list[Any]:
-        """Return the rows of a query. Each has its columns as attributes. Raises `query_busy`."""
-        seconds = self._request.app.ctx.settings.query_seconds
-        if not self._is_limited:
-            await db.apply_settings(self._conn, {"statement_timeout": f"{seconds}s"})
-            self._is_limited = True
+    async def rows(self, query: str, share: float = 1, /, **values: object) -> list[Any]:
+        """Return the rows of a query. Each has its columns as attributes. Raises `query_busy`.
+
+        share: the fraction of KL_QUERY_SECONDS that the query may take.
+        """
+        seconds = share * self._request.app.ctx.settings.query_seconds
+        if seconds != self._seconds:
+            await db.apply_settings(self._conn, {"statement_timeout": f"{seconds:g}s"})
+            self._seconds = seconds
         cursor = self._conn.cursor(row_factory=namedtuple_row)
         set_json_loads(load_json, cursor)
         try:
@@ -58,12 +61,12 @@ class Reader:
         except QueryCanceled as exc:
             raise KilolockError(
                 "query_busy",
-                f"a query took longer than {seconds} s; try again, or raise KL_QUERY_SECONDS",
+                f"a query took longer than {seconds:g} s; try again, or raise KL_QUERY_SECONDS",
             ) from exc
         return await cursor.fetchall()
 
     async def rows_everywhere(
-        self, query: str, *, complete: bool = False, **values: object
+        self, query: str, share: float = 1, /, *, complete: bool = False, **values: object
     ) -> list[Any]:
         """Run a query about other states. Only the main database's views include all databases.
 
@@ -73,7 +76,7 @@ class Reader:
             main: db.Database = self._request.app.ctx.readers.places.main
             try:
                 return await main.run(
-                    lambda conn: Reader(conn, self._request).rows(query, **values),
+                    lambda conn: Reader(conn, self._request).rows(query, share, **values),
                     caller_of(self._request),
                     read_only=True,
                 )
@@ -81,7 +84,7 @@ class Reader:
                 # The outage of a third database must not take this state's pages down.
                 if complete or exc.code != "database_unavailable":
                     raise
-        return await self.rows(query, **values)
+        return await self.rows(query, share, **values)
 
     async def row(self, query: str, **values: object) -> Any:  # noqa: ANN401 - any columns
         """Return the only row of a query."""

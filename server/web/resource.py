@@ -25,6 +25,8 @@ _USERS: Final = """
     group by u.relation, u.state_name, u.address
     order by u.state_name, u.address
 """
+# The search reads every object that is not indexed yet, and the page is useful without its result.
+_USERS_TIMEOUT_SHARE: Final = 0.2
 _LISTED: Final = 7
 _PLAIN_KEY: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*")
 
@@ -76,11 +78,11 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
 
 
 async def _users(reader: Reader, state: str, address: str) -> list[Any] | None:
-    """Return the users in other states, or None if a large import is not indexed yet."""
+    """Return the users in other states, or None if the search takes too long."""
     try:
         async with reader.attempt():
             return await reader.rows_everywhere(
-                _USERS, complete=False, state=state, address=address
+                _USERS, _USERS_TIMEOUT_SHARE, complete=False, state=state, address=address
             )
     except KilolockError as exc:
         if exc.code != "query_busy":

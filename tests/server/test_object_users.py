@@ -12,6 +12,14 @@ from tests.support.service import running_server
 from tests.support.waiting import wait_for
 
 NEAR, FAR = (str(uuid.uuid5(uuid.NAMESPACE_URL, name)) for name in ("near", "far"))
+_REPORT_TIMEOUT = """
+    create or replace function kl.object_users(
+        p_state text, p_addresses text[] default null, p_same_state boolean default false
+    )
+    returns table (used_address text, relation text, state_name text, address text, attribute text)
+    language sql
+    as $$ select '', 'uses', current_setting('statement_timeout'), 'terraform_data.a', 'id' $$
+"""
 
 
 def document(own, used=None):
@@ -23,15 +31,24 @@ def page(server, name):
     return server.client.get("/ui/resource", params=arguments).raise_for_status().text
 
 
-def test_the_page_of_a_resource_lists_users_and_other_managers(service):
-    owner, user, twin = (service.backend() for _ in range(3))
-    owner.post(document(NEAR)).raise_for_status()
-    assert "Users in other states" not in page(service, owner.name)
-    user.post(document("user", NEAR)).raise_for_status()
-    twin.post(document(NEAR)).raise_for_status()
-    before, _, after = page(service, owner.name).partition("Users in other states")
+def test_the_page_of_a_resource_lists_users_and_other_managers(database):
+    with running_server(database) as server:  # large uploads of other tests would slow the search
+        owner, user, twin = (server.backend() for _ in range(3))
+        owner.post(document(NEAR)).raise_for_status()
+        assert "Users in other states" not in page(server, owner.name)
+        user.post(document("user", NEAR)).raise_for_status()
+        twin.post(document(NEAR)).raise_for_status()
+        before, _, after = page(server, owner.name).partition("Users in other states")
     assert f"<b>{twin.name}</b> also manages this object" in before
     assert f">{user.name}</span>" in after
+
+
+@pytest.mark.slow
+def test_the_search_gets_a_fifth_of_the_timeout(database):
+    with running_server(database, KL_QUERY_SECONDS="35") as server:
+        server.backend("s").post(document(NEAR)).raise_for_status()
+        server.superuser.execute(_REPORT_TIMEOUT)
+        assert ">7s</span>" in page(server, "s")
 
 
 @pytest.mark.slow
