@@ -97,8 +97,8 @@ def split(url: str) -> tuple[str, str]:
 
 def shown_server(url: str) -> str:
     """Return the server as it is written, without its login. Raises KilolockError."""
-    parts = urlsplit(split(url)[0])
-    return parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
+    scheme, _, rest = split(url)[0].partition("://")
+    return f"{scheme}://{rest.rpartition('@')[2]}"  # a password may have an unescaped slash
 
 
 def escaped_name(url: str) -> str:

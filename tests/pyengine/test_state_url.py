@@ -4,7 +4,7 @@ import pytest
 
 from pyengine.errors import KilolockError
 from pyengine.settings import split_state_url
-from pyengine.state_url import StateUrl, state_path, with_slice
+from pyengine.state_url import StateUrl, shown_server, state_path, with_slice
 
 STATES = "https://h/v1/states/"
 
@@ -53,3 +53,8 @@ def test_a_built_url_names_its_state_and_slice(name):
 @pytest.mark.parametrize("url", [f"{STATES}a/lock?slice=s", "https://h/v1/state-unlock/a?slice=s"])
 def test_lock_addresses(url):
     assert StateUrl.of_lock(url) == StateUrl("https://h:443", "a", "s")
+
+
+@pytest.mark.parametrize("login", ["", "ci:secret@", "ci:/secret@", "ci:12/secret@", "sec/ret@"])
+def test_a_shown_server_has_no_login(login):
+    assert shown_server(f"https://{login}h:8/kl/v1/states/a@b") == "https://h:8/kl"
