@@ -12,7 +12,7 @@ from pyengine.state_url import names_state
 from pyengine.textfile import decode_leniently
 
 # Matches every file with a backend or a cloud block, and some others.
-BACKEND_HINT: Final = re.compile(rb'\b(?:backend|cloud)\b"?\s*(?:["{:/]|\w+\s*[{/])')
+BACKEND_HINT: Final = re.compile(rb'\b(?:backend|cloud)\b"?\s*["{:/]|\bbackend\s+\w+\s*(?:\{|/\*)')
 _CONNECTION: Final = {
     "server_ca": "client_ca_certificate_pem",
     "client_certificate": "client_certificate_pem",

@@ -88,7 +88,7 @@ def test_directories_that_are_not_covered_are_named(tmp_path):
             "app/main.tf": BACKEND + 'module "m" { source = "../shared" }',
             "app/.terraform/modules/x/main.tf": BACKEND,
             "shared/main.tf": 'variable "x" {}',
-            "modules/unused/main.tf": 'variable "x" {}',
+            "modules/unused/main.tf": 'variable "x" { description = "cloud region/backend a/b" }',
             "old/main.tf": 'terraform {\nbackend "s3" {}\n}',
             "bare/main.tf": "terraform {\nbackend gcs {}\n}",
             "moved/main.tf": BACKEND,
