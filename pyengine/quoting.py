@@ -12,7 +12,7 @@ _OPENING: Final = re.compile(r"(?<!\$)\$\{|(?<!%)%\{")
 _IN_STRING: Final = re.compile(rf'\\.|(?P<open>{_OPENING.pattern})|(?P<close>")')
 _IN_CODE: Final = re.compile(
     r'(?P<open>["{])|(?P<close>\})|/\*.*?\*/|(?:#|//)[^\n]*'
-    r"|<<-?(?P<marker>[\w-]+)\r?\n.*?^[ \t]*(?P=marker)\r?$",
+    r"|<<-?(?P<marker>[\w-]+)\r?\n.*?^[ \t]*(?P=marker)[ \t]*\r?$",
     re.DOTALL | re.MULTILINE,
 )
 

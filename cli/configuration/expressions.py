@@ -124,8 +124,8 @@ def may_name_configuration(pattern: str) -> bool:
 
 def template_code(text: bytes) -> bytes:
     """Return the interpolations and directives of a template."""
-    spans = interpolations(text.decode("latin-1"))  # one character for each byte
-    return b"\n".join(text[start:end] for start, end in spans)
+    template = text.decode(errors="replace")
+    return "\n".join(template[start:end] for start, end in interpolations(template)).encode()
 
 
 def provider_functions(text: bytes) -> list[str]:

@@ -102,8 +102,8 @@ def test_a_file_without_resources_means_its_readers(terraform):
 
 
 def test_a_file_that_a_template_reads_after_a_brace_in_a_string(terraform):
-    template = '$${HOME#"} ${join("}", [\n  file("part.txt"),\n])}'
-    (terraform.folder / "a.tpl").write_text(template)
+    template = '$${HOME#"} ${join("}", [<<É\n}\nÉ \n, file("part.txt"),\n])}'
+    (terraform.folder / "a.tpl").write_text(template, encoding="utf-8")
     applied(
         terraform,
         'R "reader" { input = templatefile("a.tpl", {}) }\nR "other" { input = {{1=>2}} }\n'
