@@ -20,7 +20,7 @@ _Graph = Mapping[DiscoveredRoot, list[DiscoveredRoot]]
 class Order:
     """The order of the repository's roots, which `learn` refines during a run.
 
-    roots: sorted. errors: the repository's, and those of an invalid `after`.
+    roots: in running order. errors: the repository's, and those of an invalid `after`.
     reads: from each root's files, and from Terraform during this run. recorded: the server's
     records of reads that the files do not show. edges: the roots that it reads or names in `after`.
     follows: the roots that must end first. cycles: for each root, all roots of its cycle of reads,
@@ -73,7 +73,8 @@ class Order:
             depth[root] = max((depth[other] + 1 for other in self.follows[root]), default=0)
             if self.is_unknown(root) or not self.late.isdisjoint(self.follows[root]):
                 self.late.add(root)
-        self.roots = sorted(roots, key=lambda root: (root in self.late, depth[root]))
+        # In place, because the scheduler holds this list.
+        roots.sort(key=lambda root: (root in self.late, depth[root]))
 
 
 def _find_cycles(edges: _Graph) -> dict[DiscoveredRoot, tuple[DiscoveredRoot, ...]]:
