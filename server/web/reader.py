@@ -42,13 +42,14 @@ class Reader:
         self._conn = conn
         self._request = request
         self._is_placed = is_placed
-        self._seconds: float | None = None
+        self._seconds: float | None = None  # the transaction's statement_timeout
         self.query_runner: QueryDoor = request.app.ctx.readers.door
 
     async def rows(self, query: str, share: float = 1, /, **values: object) -> list[Any]:
         """Return the rows of a query. Each has its columns as attributes. Raises `query_busy`.
 
-        share: the fraction of KL_QUERY_SECONDS that the query may take.
+        share: the fraction of KL_QUERY_SECONDS that the query may take. It is positional, so that
+        a value of the query can have any name.
         """
         seconds = share * self._request.app.ctx.settings.query_seconds
         if seconds != self._seconds:

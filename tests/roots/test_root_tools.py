@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import subprocess
 from pathlib import Path
 
@@ -161,7 +160,7 @@ def test_an_encrypted_plan_has_previews(repository):
 def test_a_release_from_the_future_has_previews(repository, tmp_path):
     real = Path(repository.terraform.program[0])
     version = json.loads(repository.terraform("version", "-json"))["terraform_version"]
-    unseen = re.sub(r"^1\.\d\d", "1.99", version)
+    unseen = "1.99.".ljust(len(version), "9") if len(version) > 5 else "2.0.0"  # the same length
     copy = tmp_path / "unseen" / real.name
     copy.parent.mkdir()
     copy.write_bytes(real.read_bytes().replace(version.encode(), unseen.encode()))
@@ -170,6 +169,7 @@ def test_a_release_from_the_future_has_previews(repository, tmp_path):
     repository.root("net", 'R "a" {}\noutput "v" { value = { id = T.a.id, z = toset(["a"]) } }')
     repository.root("app", 'READ(net)\nR "a" { for_each = O.net.v.z }')
     done = repository.plan()
+    assert unseen in subprocess.check_output([_binary(repository), "version"], text=True)
     copy.unlink()
     assert "show" in done.runs["net"]
     assert done.table["app"] == ("changes", "1 to create (preview after net)")

@@ -178,8 +178,8 @@ class OldRoot:
         module = self.checkout.module("")
         if bad := next((file.name for file in module.files if file.bad_line), None):
             raise LeftError(f"{bad} has a syntax error, or is not UTF-8")
-        paths = (p for p in configuration_files(self.directory) if p.name not in module.sources)
-        if len(module.items(_BLOCK)) > 1 or read_backend({p.name: p.read_bytes() for p in paths}):
+        unread = (p for p in configuration_files(self.directory) if p.name not in module.sources)
+        if len(module.items(_BLOCK)) > 1 or read_backend({p.name: p.read_bytes() for p in unread}):
             raise LeftError("it has several backend blocks, as in an override file")
 
     def _require_current(self) -> None:

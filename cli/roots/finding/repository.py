@@ -26,8 +26,9 @@ Upstream = Mapping[StateUrl, StateHead | None]
 
 
 class Repository:
-    """`roots` has the selected ones among those `discovered`. A root in `errors` is never planned.
+    """`roots` has the selected ones among those `discovered`. A root in `errors` never runs.
 
+    Plans and applies use `Survey.errors`, which includes these.
     heads: the state of each root. upstream: the result of `read_upstream` for all roots. warnings:
     about uncovered directories and lost states. None of these changes once the roots are found.
     """

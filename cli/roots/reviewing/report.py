@@ -183,7 +183,7 @@ def print_list(rows: Sequence[Mapping[str, Any]]) -> None:
         [
             (
                 row["name"],
-                row["state"] and name_with_slice(row["state"], row["slice"]),
+                name_with_slice(row["state"], row["slice"]) if row["state"] else None,
                 shorten(row["after"] if row["order_known"] else [*row["after"], "(unknown)"], 4)
                 or None,
                 row["action"],

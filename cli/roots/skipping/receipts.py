@@ -58,8 +58,8 @@ def digests_of(
     for more in (head.digest, outputs):
         steps.append(hash_values(steps[-1], more))
     # A data source may look up an upstream object, whoever has changed it.
-    heads = map(upstream.get, repository.looked_up_by(root))
-    versions = [state and state.version_no for state in heads]
+    looked_up = map(upstream.get, repository.looked_up_by(root))
+    versions = [state.version_no if state else None for state in looked_up]
     settings = repository.servers.settings(root)
     facts: dict[Basis, object] = {Basis.EXACT: None}
     if settings.assume_unchanged:
