@@ -53,7 +53,7 @@ class PlannedChange:
     updated: the names whose value or sensitivity an update changes. forced_by: the names that
     force a replacement. before: the value of an object that exists. after: the planned value; an
     output's is a pair of its type in JSON and its value. detail: equal in two plans of one binary
-    if they plan the same values.
+    if they plan the same values. untyped: the names whose type could change unseen.
     """
 
     address: str
@@ -67,6 +67,7 @@ class PlannedChange:
     before: Json
     after: Json
     detail: object
+    untyped: frozenset[str] = frozenset()
 
     @cached_property
     def node(self) -> Node:
@@ -92,7 +93,7 @@ class PlannedChange:
     def attributes(self) -> frozenset[str]:
         """Return the names that readers must consider changed, or ALL."""
         is_plain = self.actions == ("update",) and not (self.moved_from or self.is_import)
-        return self.updated if is_plain and self.is_managed else frozenset([ALL])
+        return self.updated | self.untyped if is_plain and self.is_managed else frozenset([ALL])
 
     @property
     def destroys(self) -> bool:
@@ -248,14 +249,14 @@ def read_shown(
         actions, is_import = tuple(change["actions"]), change.get("importing") is not None
         if actions == ("no-op",) and not moved_from and not is_import:
             continue
-        attributes = set()
+        attributes, untyped = set(), set()
         if actions == ("update",) and "mode" in entry:
             marks = set(marked(change["before_sensitive"])) ^ set(marked(change["after_sensitive"]))
             marks.update(marked(change["after_unknown"]))
             attributes = _differing(change["before"], change["after"], repr)
             attributes.update(str(path[0]) if path else ALL for path in marks)
             # The JSON has no types, so a list that becomes a set would look unchanged.
-            attributes |= state.dynamic_attributes(node_of(entry["address"]))
+            untyped = state.dynamic_attributes(node_of(entry["address"]))
         after = change.get("after")
         if "output_type" in entry:
             kind, unknown = entry["output_type"], change.get("after_unknown")
@@ -276,6 +277,7 @@ def read_shown(
                 change.get("before"),
                 after,
                 change | {"replace_paths": None},  # their order is random
+                frozenset(untyped),
             )
         )
     evaluated = {node_of(entry["address"]) for entry in entries}

@@ -65,7 +65,7 @@ def test_both_readers_agree(tmp_path, program):
             plan.evaluated,
             plan.providers,
             (plan.has_changes, plan.is_errored),
-            {c.address: c.forced_by for c in plan.changes},
+            {c.address: (c.forced_by, c.updated) for c in plan.changes},
             {
                 c.address: (c.actions, c.moved_from, c.is_import, c.is_tainted, c.attributes)
                 for c in plan.changes

@@ -8,12 +8,21 @@ from pathlib import Path
 import pytest
 
 from tests.support.network_mirror import network_mirror
+from tests.support.scoped_plans import install_providers
 from tests.support.terraform import programs
 
 pytestmark = pytest.mark.slow
 
 NULL = 'resource "null_resource" "a" {}'
 NODES = 'variable "n" { default = 1 }\nR "a" { count = var.n }'
+ENCRYPTED_PLANS = """
+    key_provider "pbkdf2" "k" {
+      passphrase = "a passphrase for this test"
+      iterations = 200000
+    }
+    method "aes_gcm" "m" { keys = key_provider.pbkdf2.k }
+    plan { method = method.aes_gcm.m }
+"""
 
 
 def _binary(repository):
@@ -140,18 +149,24 @@ def test_the_configured_cache_is_shared_and_never_overwritten(repository):
 
 @pytest.mark.opentofu
 @pytest.mark.parametrize("repository", ["tofu"] if "tofu" in programs() else [], indirect=True)
+def test_the_review_of_an_encrypted_plan_names_only_changed_attributes(repository):
+    install_providers(repository.terraform, "time")
+    variables = 'variable "wait" { default = "1ms" }\n'
+    arguments = "create_duration = var.wait\ntriggers = { key = 1 }"
+    repository.root("a", f'{variables}resource "time_sleep" "a" {{\n{arguments}\n}}')
+    repository.apply(TF_ENCRYPTION=ENCRYPTED_PLANS)
+    done = repository.plan("-var=wait=2ms -out=review.json", TF_ENCRYPTION=ENCRYPTED_PLANS)
+    assert "show" in done.runs["a"]
+    (root,) = json.loads((repository.top / "review.json").read_text())["roots"]
+    assert [change["attributes"] for change in root["changes"]] == [["create_duration"]]
+
+
+@pytest.mark.opentofu
+@pytest.mark.parametrize("repository", ["tofu"] if "tofu" in programs() else [], indirect=True)
 def test_an_encrypted_plan_has_previews(repository):
-    encryption = """
-        key_provider "pbkdf2" "k" {
-          passphrase = "a passphrase for this test"
-          iterations = 200000
-        }
-        method "aes_gcm" "m" { keys = key_provider.pbkdf2.k }
-        plan { method = method.aes_gcm.m }
-    """
     repository.root("net", 'R "a" {}\noutput "v" { value = { id = T.a.id, name = "main" } }')
     repository.root("app", 'READ(net)\nR "a" { for_each = toset([O.net.v.name]) }')
-    done = repository.plan(TF_ENCRYPTION=encryption)
+    done = repository.plan(TF_ENCRYPTION=ENCRYPTED_PLANS)
     assert "show" in done.runs["net"]
     assert done.table["app"] == ("changes", "1 to create (preview after net)")
 
