@@ -182,7 +182,7 @@ def _item(
         for rule in member.members() if member.name == "lifecycle" else ():
             if rule.name == "replace_triggered_by":
                 triggers += rule.references()
-            elif rule.name in ("create_before_destroy", "enabled"):
+            elif rule.name in ("create_before_destroy", "destroy", "enabled"):
                 facts[rule.name] = rule.value.strip("${} ()")
     text = b"\n".join([part.text() for part in parts])
     files: tuple[tuple[str, str], ...] = ()

@@ -23,7 +23,7 @@ from cli.configuration.language import find_unknown
 from cli.configuration.syntax import NativeFile, PathUse
 from pyengine.module_directory import configuration_files
 
-_FORMAT: Final = 6  # of the cache
+_FORMAT: Final = 7  # of the cache
 _ITEMS: Final = msgspec.msgpack.Decoder(list[Item])
 
 

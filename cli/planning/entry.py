@@ -62,10 +62,10 @@ def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
     planned.notices.extend(state_reads.reader_notices(root, last.plan))
     if not request.is_recursive:
         planned.notices.extend(warnings(links))
-    if last.rebound:
+    if last.outdated:
         planned.notices.append(
-            f"the state names another provider configuration for {names(last.rebound)}; kl apply"
-            " stores the new one"
+            "the state may have another destroy setting or another provider configuration for"
+            f" {names(last.outdated)}; kl apply stores the new one"
         )
     if request.will_apply and last.cut and (blocks := last.plan.destroyed):
         root.state.call("record_destroyed", slice=last.run.name, blocks=addresses(blocks))

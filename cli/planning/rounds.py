@@ -61,15 +61,15 @@ class PlanFailedError(Exception):
 class Round:
     """A finished plan.
 
-    output: Terraform's output after its progress lines. rebound: the resources for which the state
-    names another provider configuration, which an apply replaces. cut: in the native lane.
+    output: Terraform's output after its progress lines. outdated: the resources whose stored
+    provider configuration or `destroy` setting an apply replaces. cut: in the native lane.
     """
 
     run: Run
     output: bytes
     has_changes: bool
     plan: Plan
-    rebound: set[Node]
+    outdated: set[Node]
     cut: Cut | None = None
 
     @property
@@ -79,8 +79,8 @@ class Round:
 
     @property
     def needs_apply(self) -> bool:
-        """Return whether an apply would change a resource, an output or a stored provider."""
-        return self.has_changes or bool(self.rebound)
+        """Return whether an apply would change a resource, an output or a stored setting."""
+        return self.has_changes or bool(self.outdated)
 
 
 def plan_directory(
@@ -90,7 +90,7 @@ def plan_directory(
     workplace = Workplace(root, root.runs.new(), flags, relayed=relayed)
     workplace.plan(progress)
     last = workplace.read()
-    return replace(last, rebound=_find_rebound(root, last.plan, root.state.slice_name))
+    return replace(last, outdated=_find_outdated(root, last.plan, root.state.slice_name))
 
 
 def plan_cut(
@@ -118,12 +118,21 @@ def plan_cut(
                 if not (scratch.mirror.synchronize() and scratch.redirected):
                     last = workplace.read()
                     scratch_checks.after_plan(root.configuration, cut, scratch, last.plan)
-                    rebound = _find_rebound(root, last.plan, workplace.run.name)
-                    return replace(last, rebound=rebound, cut=cut)
+                    outdated = _find_outdated(root, last.plan, workplace.run.name)
+                    return replace(last, outdated=outdated, cut=cut)
         raise FallbackError("an external program creates new files in every plan")
 
 
-def _find_rebound(root: RootModule, plan: Plan, slice_name: str) -> set[Node]:
+def _find_outdated(root: RootModule, plan: Plan, slice_name: str) -> set[Node]:
+    """Without its stored `destroy = false`, an object is destroyed once its block is removed."""
+    found = plan.state.with_other_destroy_setting()
+    if found is None:
+        protected = (n for n in root.configuration.objects if root.configuration.fact(n, "destroy"))
+        found = plan.evaluated.intersection(protected)
+    return found | _with_other_provider(root, plan, slice_name)
+
+
+def _with_other_provider(root: RootModule, plan: Plan, slice_name: str) -> set[Node]:
     """Query the server, since the states inside a plan file already name the new providers."""
     try:
         rows = root.state.call("stored_providers", slice=slice_name)

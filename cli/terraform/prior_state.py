@@ -19,6 +19,7 @@ class _Instance(Struct):
     deposed: str = ""
     attributes: Raw = Raw(b"{}")
     sensitive_attributes: list[Any] | None = None
+    skip_destroy: bool = False  # OpenTofu's `lifecycle { destroy = false }`
     provider: str = ""  # OpenTofu has it here if it has a key
     address: str = ""  # set by kl, for a data source
 
@@ -125,6 +126,17 @@ class PriorState:
                 new, old = (_ATTRIBUTES.decode(side[key].attributes) for side in (fresh, stored))
                 found |= {name for name in new | old if new.get(name) != old.get(name)}
         return found
+
+    def with_other_destroy_setting(self) -> set[Node] | None:
+        """Return the blocks whose `destroy` is not the stored one. None: `show -json` omits it."""
+        if not self._has_types:
+            return None
+        return {
+            node
+            for node, instances in self._fresh.items()
+            for key, fresh in instances.items()
+            if fresh.skip_destroy != self._stored.get(node, {}).get(key, fresh).skip_destroy
+        }
 
     def digest(self, node: Node, attribute: str) -> bytes:
         """Return a hash of one attribute, or of ALL, in all instances of a block."""

@@ -1,10 +1,14 @@
 """We read plan files and addresses as the real binary does."""
 
+import json
+
 import pytest
 
 from cli.configuration.addresses import parse_target
 from cli.terraform.plan_file import read_plan, read_shown
+from cli.terraform.prior_state import PriorState
 from pyengine.errors import KilolockError
+from tests.support.documents import instance, resource, state
 from tests.support.scoped_plans import applied
 from tests.support.terraform import OLD_BINARIES, Terraform, programs
 
@@ -96,3 +100,16 @@ def test_targets_are_as_strict_as_terraform(terraform):
                 parse_target(text)
         else:
             assert parse_target(text).text == text
+
+
+def test_a_destroy_setting_that_the_state_lacks():
+    def document(**settings):
+        blocks = (resource(name, instance() | more) for name, more in settings.items())
+        return json.dumps(state(1, *blocks)).encode()
+
+    kept = {"skip_destroy": True}
+    prior = PriorState.from_documents(
+        document(added=kept, removed={}, same=kept, plain={}, moved=kept),
+        document(added={}, removed=kept, same=kept, plain={}),
+    )
+    assert {node.name for node in prior.with_other_destroy_setting()} == {"added", "removed"}

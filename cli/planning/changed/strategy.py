@@ -201,7 +201,7 @@ class ChangedScope:
             print_notice(f"no receipts were stored, because {reason}")
             return
         unsettled = self.root.statements.connected(change.node for change in last.plan.changes)
-        unsettled.update(self._affected(receipts, last), last.rebound)
+        unsettled.update(self._affected(receipts, last), last.outdated)
         planned = last.cut.keep if last.cut else receipts.digests.keys()
         with bookkeeping("store the receipts of this plan"):
             receipts.record(planned - unsettled, last.plan.state, self.outline.version_no)
@@ -234,7 +234,7 @@ class ChangedScope:
         the slice since the plan, which must then be repeated.
         """
         configuration, statements = self.root.configuration, self.root.statements
-        writes = statements.connected([*(c.node for c in last.plan.changes), *last.rebound])
+        writes = statements.connected([*(c.node for c in last.plan.changes), *last.outdated])
         blocks = [node for node in writes if node in configuration and not is_root_output(node)]
         needed = configuration.closure([*blocks, *self.orphans.providers(writes)])
         reads = {node for node in needed if node.is_object}
