@@ -4,7 +4,7 @@ Everything that depends on the directory comes from here, and not from the worki
 process. One process can therefore plan several root modules.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Self
@@ -61,6 +61,19 @@ class RootModule:
     def configuration(self) -> Configuration:
         """Return the configuration as the binary reads it."""
         return Configuration(self.directory, self.binary.data, tofu=self.binary.is_tofu)
+
+    def show_command(self, plan: Path, given: Sequence[str]) -> list[str]:
+        """Return the arguments of `show -json` for a plan that had the flags `given`.
+
+        OpenTofu needs the variables again. Terraform needs them only for `const` variables, and
+        refuses them in the releases that have none.
+        """
+        variables = [flag for flag in given if flag.startswith("-var")]
+        if variables and not self.binary.is_tofu:
+            declared = self.configuration.root("var")
+            if not any(self.configuration.fact(node, "const") for node in declared):
+                variables = []
+        return ["show", "-json", *variables, str(plan)]
 
     @cached_property
     def statements(self) -> Statements:

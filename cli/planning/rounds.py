@@ -242,8 +242,7 @@ class Workplace:
     def show(self) -> bytes:
         """Return the plan as `terraform show -json` describes it."""
         binary = self._root.binary
-        flags = terraform_flags.of_show(self._flags, tofu=binary.is_tofu)
-        args = ["show", *flags, str(self.run.plan)]
+        args = self._root.show_command(self.run.plan, self._flags)
         shown = b""
 
         def attempt(attach: Mapping[str, str]) -> bytes:

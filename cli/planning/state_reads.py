@@ -224,7 +224,7 @@ def _saving_plan(
 def read_plan_file(root: RootModule, path: Path, given: Sequence[str]) -> Plan:
     """Read a saved plan. given: the flags of the command."""
     binary = root.binary
-    shown = ["show", *flags.of_show(given, tofu=binary.is_tofu), str(path)]
+    shown = root.show_command(path, given)
     return read_plan(
         path, lambda: binary.output(shown, variables={"TF_CLI_ARGS": None}), tofu=binary.is_tofu
     )

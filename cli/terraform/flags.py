@@ -79,11 +79,6 @@ def of_apply(flags: Sequence[str], *, variables: bool) -> list[str]:
     return [flag for flag in flags if flag.partition("=")[0] in names]
 
 
-def of_show(flags: Sequence[str], *, tofu: bool) -> list[str]:
-    """Return the flags for `show -json PLAN`. OpenTofu needs variables; Terraform refuses them."""
-    return ["-json", *(flag for flag in flags if tofu and flag.startswith("-var"))]
-
-
 def allows_input(flags: Sequence[str]) -> bool:
     """Return whether Terraform would prompt for a variable."""
     is_off = os.environ.get("TF_INPUT", "").lower() in _FALSE or is_on(flags, "-json")

@@ -188,3 +188,18 @@ def test_a_release_from_the_future_has_previews(repository, tmp_path):
     copy.unlink()
     assert "show" in done.runs["net"]
     assert done.table["app"] == ("changes", "1 to create (preview after net)")
+
+
+@pytest.mark.parametrize(
+    "repository", ["terraform"] if "terraform" in programs() else [], indirect=True
+)
+def test_a_plan_with_a_constant_variable_can_be_shown(repository):
+    repository.write("a/one/main.tf", 'R "a" {}')
+    variable = 'variable "name" {\ntype = string\nconst = true\n}'
+    repository.root("a", variable + '\nmodule "m" { source = "./${var.name}" }')
+    repository.plan("-var=name=one -plan-json=plans")
+    (root,) = json.loads((repository.top / "plans/index.json").read_text())["roots"]
+    (change,) = json.loads((repository.top / "plans" / root["file"]).read_text())[
+        "resource_changes"
+    ]
+    assert change["address"] == "module.m.terraform_data.a"
