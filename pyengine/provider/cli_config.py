@@ -30,7 +30,7 @@ def read_cli_config(environ: Mapping[str, str], home: str) -> CliConfig:
 
     Raises `invalid_configuration`.
     """
-    config = _read_files(environ, home, tofu=True)
+    config = _read_files(environ, home, tofu=None)
     caches = _caches(config, environ)
     mirrors = config.blocks("provider_installation", "filesystem_mirror")
     return CliConfig(
@@ -58,14 +58,20 @@ def _caches(config: hcl.Body, environ: Mapping[str, str]) -> list[str]:
     ]
 
 
-def _read_files(environ: Mapping[str, str], home: str, *, tofu: bool) -> hcl.Body:
-    """Read Terraform's files, and if `tofu` is set also OpenTofu's."""
+def _read_files(environ: Mapping[str, str], home: str, *, tofu: bool | None) -> hcl.Body:
+    """Read the files of Terraform or of OpenTofu. tofu: None reads all that either could use."""
     if named := environ.get("TF_CLI_CONFIG_FILE") or environ.get("TERRAFORM_CONFIG"):
         return _read(Path(named))
     paths, directories = [Path(home, ".terraformrc")], [Path(home, ".terraform.d")]
-    if tofu:
+    if tofu is not False:
+        paths.insert(0, Path(home, ".tofurc"))
+    if tofu is None or (tofu and environ.get("XDG_CONFIG_HOME")):
         xdg = Path(environ.get("XDG_CONFIG_HOME") or f"{home}/.config", "opentofu")
-        paths, directories = [Path(home, ".tofurc"), *paths, xdg / "tofurc"], [*directories, xdg]
+        paths.append(xdg / "tofurc")
+        directories.append(xdg)
+    if tofu:  # it takes only the first that exists
+        paths = list(filter(os.path.exists, paths))[:1]
+        directories = list(filter(os.path.exists, directories))[:1]
     for directory in filter(os.path.isdir, directories):
         paths += filter(_is_about_providers, sorted(directory.glob("*.tfrc*")))
     # The home directory of a container's user may be inaccessible.

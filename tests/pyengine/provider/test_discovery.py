@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from pyengine.provider.address import config_address, parse_source
+from pyengine.provider.cli_config import find_plugin_cache
 from pyengine.provider.discovery import FoundProvider, SearchPath, os_arch
 from pyengine.provider.errors import ProviderError
 from pyengine.provider.lockfile import package_hash
@@ -261,3 +262,16 @@ def test_addresses_of_configurations(source: str, alias: str | None, address: st
 def test_invalid_addresses_of_configurations(address: str) -> None:
     with pytest.raises(ProviderError):
         config_address(address, "east")
+
+
+def test_each_binary_has_its_own_plugin_cache(tmp_path):
+    def cache(tofu):
+        return find_plugin_cache({"XDG_CONFIG_HOME": str(tmp_path)}, str(tmp_path), tofu=tofu)
+
+    (tmp_path / "opentofu").mkdir()
+    (tmp_path / "opentofu/tofurc").write_text('plugin_cache_dir = "/xdg"')
+    assert (cache(tofu=True), cache(tofu=False)) == ("/xdg", None)
+    (tmp_path / ".terraformrc").write_text('plugin_cache_dir = "/terraform"')
+    assert (cache(tofu=True), cache(tofu=False)) == ("/terraform", "/terraform")
+    (tmp_path / ".tofurc").touch()
+    assert (cache(tofu=True), cache(tofu=False)) == (None, "/terraform")
