@@ -81,6 +81,8 @@ def items_of(file: str, block: Element) -> Iterator[Item]:
         yield from (_item(f"local.{local.name}", local) for local in block.members())
     elif kind == "terraform":
         yield from _settings(block)
+    elif kind == "language":
+        yield _item("terraform.language", block)
     elif kind == "module":
         yield from _module_call(f"module.{labels[0]}", block)
     else:

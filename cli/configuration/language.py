@@ -15,11 +15,12 @@ if TYPE_CHECKING:
 LABELS: Final = {
     **dict.fromkeys(("resource", "data", "ephemeral", "action"), 2),
     **dict.fromkeys(("variable", "output", "module", "provider", "check", "provider_meta"), 1),
-    **dict.fromkeys(("locals", "terraform", *STATEMENTS), 0),
+    **dict.fromkeys(("locals", "terraform", "language", *STATEMENTS), 0),
 }
 # The members of other blocks are arguments of a provider or a module, or local values.
 _SETTINGS: Final = {
     "terraform": "required_version required_providers provider_meta backend cloud encryption",
+    "language": "edition compatible_with",
     "variable": "type default description validation sensitive nullable ephemeral const deprecated",
     "output": "value type description sensitive ephemeral depends_on precondition deprecated",
     "check": "data assert",

@@ -129,6 +129,9 @@ class Scratch:
             block = [f'{node.kind} "{node.type}" "{node.name}" {{', *lines, "}"]
             texts.setdefault((node.module, _OVERRIDE), []).extend(block)
         # A module that is cut away still limits which release may write the state.
+        for module in configuration.modules:
+            if module not in self._kept and Node(module, "terraform.language") in configuration:
+                raise FallbackError(f"{show(Node(module))} has a language block")
         limits = {
             version: module
             for module in configuration.modules

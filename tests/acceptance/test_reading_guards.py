@@ -99,6 +99,19 @@ def test_unknown_syntax_in_any_module_is_left_to_terraform(terraform, name, text
         assert not is_native(notices, [f"kl does not know '{name}' at m/new.tf:1"])
 
 
+def test_a_language_block_is_known_and_never_cut(terraform):
+    block = 'language {\ncompatible_with { opentofu = ">= 1.12" }\n}\n'
+    with_receipts(terraform, 'module "m" { source = "./m" }\n-- m/main.tf --\nR "a" {}')
+    terraform.write(block, "m/new.tf")
+    code = terraform.attempt("plan").exit_code  # only OpenTofu 1.12 and later accept it
+    notices = run(terraform, "plan -target=T.idle", code).err
+    assert not is_native(notices, ["module.m has a language block"])
+    (terraform.folder / "m/new.tf").rename(terraform.folder / "new.tf")
+    notices = run(terraform, "plan -target=T.idle", code).err
+    assert "running a scoped plan" in notices
+    assert "planning with -target" not in notices
+
+
 def test_a_wrong_setting_in_a_module_is_an_error(terraform):
     with_receipts(terraform, 'module "m" { source = "./m" }\n-- m/main.tf --\nR "a" {}')
     terraform.write('terraform { required_version = "x" }\n', "m/new.tf")
