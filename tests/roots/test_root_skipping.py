@@ -246,6 +246,22 @@ def test_skip_unedited_and_what_verify_finds(repository):
     assert repository.listed("-changed")["floating"]["action"] == "plan"
 
 
+@pytest.mark.parametrize("is_previewed", [False, True])
+def test_verify_ends_the_skips_of_other_checkouts(repository, is_previewed):
+    repository.root("net", 'output "v" { value = "one" }')
+    module = git_module(repository, 'R "a" { input = 1 }')
+    repository.root("app", f'READ(net)\n{module}\nR "a" {{ input = O.net.v }}')
+    repository.write(".kl.toml", "skip_unedited = true")
+    repository.settle()
+    git_module(repository, 'R "a" { input = 2 }')
+    repository.clean()
+    assert repository.plan().planned == set()
+    if is_previewed:
+        repository.edit("net/main.tf", "one", "two")
+    assert repository.plan("-verify", AWS_REGION="eu-west-3").results["app"] == "changes"
+    assert repository.plan("-only app").table == {"app": ("changes", "1 to update")}
+
+
 def test_every_input_ends_a_skip_by_skip_unedited(repository, service):
     install_providers(repository.terraform, "null", "archive")
     repository.root("net", 'output "v" { value = "one" }')

@@ -102,6 +102,8 @@ class RootPlan:
         print_output(without_secrets(last.output, secrets))
         links = find_links(module, last.plan, read_moves(module.state))
         outcome = outcome_of(module, last, "preview", links)
+        if task.options.verify and outcome.changes:
+            task.end_skipping()
         outcome.detail += f" (preview after {names})"
         outcome.masked_addresses = mask_keys((each.address for each in outcome.changes), secrets)
         if outcome.masked_addresses and task.options.out:

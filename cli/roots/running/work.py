@@ -188,8 +188,11 @@ class RootTask:
         return RootOutcome(Status.FAILED, detail, errors=printed)
 
     def end_skipping(self) -> None:
-        """Drop a receipt that still matches, or the next run would call the root unchanged."""
-        if self.root.address and self.survey.reasons[self.root] is None:
+        """Drop a receipt that still matches, or the next run would call the root unchanged.
+
+        -verify also speaks for other checkouts, whose receipts need not match this one.
+        """
+        if self.root.address and (self.options.verify or self.survey.reasons[self.root] is None):
             settings = self.repository.servers.settings(self.root)
             with bookkeeping("drop the receipt of this root module"):
                 call_server(settings, "drop_receipts", state=self.root.address.state, addresses=[])
@@ -209,8 +212,9 @@ class RootTask:
                     directory=recorded_path(root.directory, self.repository.top),
                     slice=module.state.slice_name,
                 )
-        if self.reason is None and last.needs_apply:
+        if self.options.verify and last.needs_apply:
             self.end_skipping()
+        if self.reason is None and last.needs_apply:
             print_notice("verify: it has changes, although -changed would have skipped it")
             outcome.notices.insert(0, "-changed would have skipped these changes")
             if not self.survey.setting_of(root):
