@@ -226,8 +226,8 @@ def _paths(key: str, parts: Sequence[Element]) -> tuple[str, ...]:
 def _findings(
     text: bytes, files: Iterable[tuple[str, str]], parts: Iterable[Element]
 ) -> Iterator[tuple[str, str]]:
-    if impure := expressions.IMPURE_CALL.search(text):
-        yield "impure", impure[1].decode()
+    if calls := expressions.IMPURE_CALL.findall(text):
+        yield "impure", " ".join("".join(call.decode().split()) for call in calls)
     if expressions.LOCATION.search(text):
         yield "location", ""
     if b"precondition" in text or b"postcondition" in text:

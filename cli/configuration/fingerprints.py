@@ -23,6 +23,7 @@ from cli.configuration.expressions import ANY, FILE_CALL, IMPURE_CALL, LOCATION,
 from cli.configuration.graph import ORDER, Configuration, Edge
 from cli.configuration.items import STATEMENTS, Item
 from cli.configuration.named_files import NamedFiles, content_digest
+from cli.configuration.provider_graph import default_name
 from cli.configuration.statements import Statements
 from cli.configuration.variables import Variables
 
@@ -199,11 +200,17 @@ class Fingerprints:
                 facts.append((os.fsencode(name), self._digest_of(path)))
         return None
 
+    def _may_read_files(self, module: str, function: str) -> bool:
+        if function.startswith("provider::"):
+            source = self._configuration.providers.source(module, function.split("::")[1])
+            return default_name(source) == "local"
+        return function == "templatestring"  # OpenTofu allows file() in its template
+
     def _add_calls(self, node: Node, item: Item, facts: list[object]) -> str | None:
         """Add the files and the location that an item reads. Return why that is not enough."""
-        function = item.fact("impure")
-        if function and (self._surroundings.has_clock or function.startswith("provider::local")):
-            return f"{show(node)} calls {function}()"
+        for function in item.impure_calls:
+            if self._surroundings.has_clock or self._may_read_files(node.module, function):
+                return f"{show(node)} calls {function}()"
         if item.fact("location") is not None:
             facts.append(self._surroundings.location)
         for function, pattern in item.files:

@@ -61,10 +61,15 @@ class Item(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     guesses: tuple[Reference, ...] = ()
     paths: tuple[str, ...] = ()
 
+    @property
+    def impure_calls(self) -> list[str]:
+        """Return the called functions whose result may differ for the same arguments."""
+        return (self.fact("impure") or "").split()
+
     def fact(self, name: str) -> str | None:
         """Return the text of a notable argument, such as "source", or a finding.
 
-        Findings: "impure" (a function), "location" (it depends on the checkout's path), "condition"
+        Findings: "impure" (functions), "location" (it depends on the checkout's path), "condition"
         (it has one), "uncuttable" (the reason), "data" (the data source in a check block),
         "configured" (a provider block has arguments), "providers" (the names that a call passes).
         """

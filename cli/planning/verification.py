@@ -51,7 +51,11 @@ def compare(root: RootModule, last: Round, flags: Sequence[str]) -> tuple[Round,
     configuration = root.configuration
     deferred = last.plan.evaluated | full.plan.evaluated
     # No two plans have the same time.
-    timed = [n for n in configuration.nodes() if configuration.fact(n, "impure") == "plantimestamp"]
+    timed = [
+        node
+        for node in configuration.nodes()
+        if any("plantimestamp" in item.impure_calls for item in configuration.items(node))
+    ]
     read = [
         node
         for node in configuration.nodes("data")

@@ -262,6 +262,21 @@ def test_verify_ends_the_skips_of_other_checkouts(repository, is_previewed):
     assert repository.plan("-only app").table == {"app": ("changes", "1 to update")}
 
 
+@pytest.mark.parametrize(
+    ("call", "reason"),
+    [
+        ('provider::fs::direxists("a")', "calls provider::fs::direxists()"),
+        ('templatestring(file("main.tf"), {})', "calls templatestring()"),
+        ('provider::terraform::encode_expr("a")', "its state does not exist yet"),
+    ],
+)
+def test_functions_that_may_read_files_are_never_skipped(repository, call, reason):
+    required = 'terraform {\nrequired_providers {\nfs = { source = "hashicorp/local" }\n}\n}'
+    repository.root("a", f'{required}\nR "a" {{ input = [timestamp(), {call}] }}')
+    repository.write(".kl.toml", "skip_unedited = true")
+    assert reason in repository.listed("-changed")["a"]["reason"]
+
+
 def test_every_input_ends_a_skip_by_skip_unedited(repository, service):
     install_providers(repository.terraform, "null", "archive")
     repository.root("net", 'output "v" { value = "one" }')

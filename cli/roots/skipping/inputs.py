@@ -147,8 +147,9 @@ def _find_doubt(configuration: Configuration, lookups: set[Node], settings: Sett
     for node in configuration.nodes():
         if node.kind == "ephemeral":
             return f"{show(node)} is ephemeral"
-        if node.kind != "check" and (function := configuration.fact(node, "impure")):
-            return f"{show(node)} calls {function}()"
+        calls = [name for item in configuration.items(node) for name in item.impure_calls]
+        if calls and node.kind != "check":
+            return f"{show(node)} calls {calls[0]}()"
     types = sorted({node.type for node in lookups})
     if unassumed := [name for name in types if not _is_listed(name, settings.assume_unchanged)]:
         return f"it has data sources that are not in assume_unchanged: {shorten(unassumed)}"
