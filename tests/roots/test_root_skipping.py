@@ -294,7 +294,7 @@ def test_every_input_ends_a_skip_by_skip_unedited(repository, service):
         return repository.listed(f"-changed -only {root} {flags}")[root]["reason"]
 
     assert reason() == "unchanged, by skip_unedited"
-    assert "data.archive_file.a is always planned" in reason(root="zip")
+    assert "archive_file.a is always planned: its type reads local files" in reason(root="zip")
     assert "input changed" in reason("-var=v=2")
     repository.edit("app/main.tf", "= 1", "= 2")
     assert "input changed" in reason()

@@ -80,16 +80,17 @@ def read_inputs(
     if obstacle := _find_obstacle(configuration, variables, binary):
         return Inputs(obstacle)
     lookups = find_lookups(configuration)
-    # Everything that a setting could cover counts as settled here, and becomes a doubt below.
-    settled = {
-        node
-        for node in configuration.nodes("data", "ephemeral")
-        if not _is_listed(node.type, settings.always_plan)
-        and not (node in lookups and _is_listed(node.type, _NEVER_ASSUMED))
-    }
+    readers = frozenset(configuration.nodes("data", "ephemeral"))
+    for node in sorted(readers):
+        is_never_assumed = node in lookups and _is_listed(node.type, _NEVER_ASSUMED)
+        if is_never_assumed or _is_listed(node.type, settings.always_plan):
+            return Inputs(
+                f"{show(node)} is always planned: its type reads local files or another backend,"
+                " runs a program, or is in always_plan"
+            )
     surroundings = msgspec.structs.replace(
         surroundings_of(binary, root.address.slice, settings.always_plan, {}),
-        settled=frozenset(settled),
+        settled=readers,  # a setting could cover them, so they become a doubt below
         has_clock=False,
     )
     prints = Fingerprints(configuration, Statements(configuration), variables, surroundings)
