@@ -322,6 +322,9 @@ def test_a_reader_with_data_sources_is_planned_if_its_upstream_root_changes(repo
     table = '[[root]]\ndirectory = "later"\nafter = ["net"]'
     repository.write(".kl.toml", f"skip_unedited = true\n{table}")
     repository.settle()
+    repository.write("net/unused.tf", 'output "unused" { value = 1 }')
+    assert repository.plan().planned == {"net", "direct", "far", "later"}
+    (repository.top / "net/unused.tf").unlink()
     repository.edit("net/main.tf", "input = 1", "input = 2")
     assert repository.plan().planned == {"net", "direct", "far", "later"}
     repository.apply("-only net")

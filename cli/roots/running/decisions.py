@@ -154,9 +154,10 @@ class Decisions:
         if reviewed and reviewed.changes:
             return self.survey.reasons[root] or "its review has changes"
         if self.survey.has_data_sources(root):
-            changing = find_changing(root, self.order, self.outcomes)
-            if names := [each.name for each in changing if self.outcomes[each].changes_objects]:
-                return f"its data sources may see the changes of {shorten(names)}"
+            # Even a new output ends the skip during the apply, so the review must plan the root.
+            upstream = self.order.reaching(root) & self.outcomes.keys()
+            if names := name_roots(each for each in upstream if self.outcomes[each].changes):
+                return f"its data sources may see the changes of {names}"
         return self.survey.reasons[root]
 
     def _preview_sources(
