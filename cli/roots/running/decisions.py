@@ -34,6 +34,7 @@ class Decisions:
         # By name, the roots whose imports must be known before a root runs again.
         self._awaited: dict[DiscoveredRoot, set[str]] = {}
         self._planned_ahead: set[DiscoveredRoot] = set()
+        self._judged_again: set[DiscoveredRoot] = set()
 
     def decide(self, root: DiscoveredRoot) -> RootOutcome | Work | None:
         """Return a root's work, or its outcome if it needs none. None: its turn has not come."""
@@ -148,7 +149,10 @@ class Decisions:
         if self.survey.has_data_sources(root):
             before += self.order.reaching(root)
         ended = map(self.outcomes.get, before)
-        if any(outcome and outcome.status is not Status.SKIPPED for outcome in ended):
+        has_run = any(outcome and outcome.status is not Status.SKIPPED for outcome in ended)
+        # An apply can also write the files of a root that follows it through a skipped one.
+        if has_run or (self._is_apply and not self._judged_again.isdisjoint(before)):
+            self._judged_again.add(root)
             self.survey.judge_again(root)
         reviewed = self._options.review and self._options.review.by_name.get(root.name)
         if reviewed and reviewed.changes:

@@ -2,6 +2,7 @@
 
 import os
 import shlex
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -56,5 +57,6 @@ def open_root(root: DiscoveredRoot, repository: Repository) -> RootModule:
     for_init = [
         flag for flag in repository.flags_of(root) if flag.startswith(("-var", "-no-color"))
     ]
-    initialize(root, binary, for_init, exists=bool(repository.heads[root].version_no))
+    current = replace(root, checkout=repository.read_again(root))  # an apply may have added files
+    initialize(current, binary, for_init, exists=bool(repository.heads[root].version_no))
     return _Module(binary, settings, root, repository.started_in)
