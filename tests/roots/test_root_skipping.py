@@ -56,6 +56,10 @@ def test_every_input_ends_the_skip(repository, service):
     assert "input changed" in reason(AWS_REGION="eu-west-3")
     assert "-upgrade" in reason(TF_CLI_ARGS_init="-upgrade")
     assert reason(TF_VAR_other="2") == "unchanged"
+    repository.write("app/other.hcl", 'address = "STATES/other"')
+    for given in ("other.hcl", "missing.hcl", f"address={repository.address('other')}"):
+        assert "input changed" in reason(TF_CLI_ARGS_init=f"-backend-config={given}"), given
+    assert reason(TF_CLI_ARGS_init="-backend-config=password=address") == "unchanged"
 
     (repository.top / "app/errored.tfstate").touch()
     assert "errored.tfstate" in reason()

@@ -32,8 +32,8 @@ from cli.planning.runs import ERRORED
 from cli.roots.files import files_digest
 from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping import pins
+from cli.terraform import flags
 from cli.terraform.binary import TerraformBinary
-from cli.terraform.flags import init_upgrades
 from cli.terraform.plan_file import Plan
 from pyengine.provider.lockfile import LOCK_FILE, read_lock_file
 from pyengine.settings import Settings
@@ -113,12 +113,26 @@ def read_inputs(
             # Terraform refuses a value for a variable that is not declared.
             sorted(variables.flagged),
             [settings.always_plan, os.environ.get("TF_WORKSPACE")],
+            list(_addresses_for_init(root.directory)),
         ),
         content_digest(root.directory / LOCK_FILE),
         {source: each.version for source, each in locked.items()},
         prints.files,
         frozenset(node.type for node in lookups),
     )
+
+
+def _addresses_for_init(directory: Path) -> Iterator[bytes]:
+    """Yield each -backend-config that may select a state. A password may differ in every run."""
+    for given in flags.values(flags.of_init(), "-backend-config"):
+        if "=" in given:
+            if "address" in given.partition("=")[0]:
+                yield os.fsencode(given)
+        elif (directory / given).is_file():
+            lines = (directory / given).read_bytes().splitlines()
+            yield from (line for line in lines if b"address" in line)
+        else:
+            yield os.fsencode(given)  # init reports the missing file
 
 
 def find_lookups(configuration: Configuration) -> set[Node]:
@@ -134,7 +148,7 @@ def _find_obstacle(
         return configuration.problem
     if configuration.unreadable:
         return f"{configuration.unreadable[0]} cannot be read"
-    if init_upgrades():
+    if flags.init_upgrades():
         return "TF_CLI_ARGS_init has -upgrade"
     if (configuration.directory / ERRORED).exists():
         return f"an apply left an unsaved state in {ERRORED}"
