@@ -118,7 +118,7 @@ def plan_cut(
                 if not (scratch.mirror.synchronize() and scratch.redirected):
                     last = workplace.read()
                     scratch_checks.after_plan(root.configuration, cut, scratch, last.plan)
-                    outdated = _find_outdated(root, last.plan, workplace.run.name)
+                    outdated = _find_outdated(root, last.plan, workplace.run.name) & cut.writes
                     return replace(last, outdated=outdated, cut=cut)
         raise FallbackError("an external program creates new files in every plan")
 

@@ -21,7 +21,7 @@ from cli.terraform.binary import TerraformBinary
 from cli.terraform.prior_state import PriorState
 from pyengine.provider.lockfile import read_lock_file
 
-_RULES: Final = 3  # raise it when the meaning of a receipt changes
+_RULES: Final = 4  # raise it when the meaning of a receipt changes
 _BATCH: Final = 20_000  # digests or addresses in one request
 # Variables through which providers get defaults that show in plans.
 _ENVIRONMENT: Final = re.compile(
