@@ -5,6 +5,7 @@ from contextlib import suppress
 
 from cli.applying import apply_run, saved_plan
 from cli.applying.apply import apply_plan, require_saved
+from cli.configuration.cut import find_encryption
 from cli.output import print_notice
 from cli.planning import git
 from cli.planning.entry import Planned, Prompt, plan_request
@@ -53,7 +54,9 @@ def apply_request(
         end_unapplied("failed", planned.objection)
         raise KilolockError("invalid_request", planned.objection)
     followed = set(planned.moves) - set(planned.links)
-    if not last.needs_apply:
+    # No plan shows that its apply creates the state, or writes it with another key.
+    is_new = request.changed and not planned.version_no
+    if not (last.needs_apply or is_new or find_encryption(root.configuration)):
         settle_moves(root.state, followed, planned.version_no)
         return end_unapplied("committed", None), planned
     if root.binary.interrupts:  # Terraform has finished the plan regardless

@@ -97,6 +97,6 @@ class Checkout(Configuration):
         return os.path.relpath(os.path.realpath(self.directory / joined), self.directory.resolve())
 
     def _read(self, path: Path, cache: Path | None = None) -> ModuleDirectory:
-        if (path, self._tofu) not in self._shared:
-            self._shared[path, self._tofu] = ModuleDirectory(path, cache, tofu=self._tofu)
-        return self._shared[path, self._tofu]
+        if (path, self.is_tofu) not in self._shared:
+            self._shared[path, self.is_tofu] = ModuleDirectory(path, cache, tofu=self.is_tofu)
+        return self._shared[path, self.is_tofu]

@@ -3,6 +3,8 @@
 The **scope** may change. Its **dependencies** are kept, but must not change.
 """
 
+import os
+import re
 from collections.abc import Iterable
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, replace
@@ -205,10 +207,19 @@ def _forced_to_create_first(configuration: Configuration, keep: set[Node]) -> se
     return forced
 
 
+def find_encryption(configuration: Configuration) -> str | None:
+    """Say where OpenTofu has settings for the encryption of the state, if anywhere."""
+    if configuration.is_tofu and re.search(r"\bstate\b", os.environ.get("TF_ENCRYPTION", "")):
+        return "TF_ENCRYPTION encrypts the state"
+    if configuration.fact(Node("", "terraform.encryption"), "state") is not None:
+        return "the configuration encrypts the state"
+    return None
+
+
 def _refuse_unsafe(configuration: Configuration, keep: set[Node], scope: Scope) -> None:
     """Raise FallbackError for a construct that a cut plan could get wrong."""
-    if configuration.fact(Node("", "terraform.encryption"), "state") is not None:
-        raise FallbackError("the configuration encrypts the state")
+    if reason := find_encryption(configuration):
+        raise FallbackError(reason)
     for node in sorted(keep):
         if node.kind == "action":
             raise FallbackError(f"{show(node)} is an action")

@@ -40,7 +40,7 @@ class Configuration:
 
     def __init__(self, directory: Path, data: Path, *, tofu: bool) -> None:
         """Find the modules. data: the directory `.terraform`."""
-        self.directory, self.data, self._tofu = directory, data, tofu
+        self.directory, self.data, self.is_tofu = directory, data, tofu
         modules: list[InstalledModule] = []
         manifest = data / "modules" / "modules.json"
         if manifest.exists():
@@ -69,7 +69,7 @@ class Configuration:
                 path = (self.directory / relative).resolve()
                 name = hashlib.sha256(os.fsencode(relative)).hexdigest()[:16]
                 cache = self.data / "kl" / "cache" / name
-                self._directories[relative] = ModuleDirectory(path, cache, tofu=self._tofu)
+                self._directories[relative] = ModuleDirectory(path, cache, tofu=self.is_tofu)
             self._modules[module] = self._directories[relative]
         return self._modules[module]
 
@@ -197,7 +197,7 @@ class Configuration:
     def _imports(self) -> dict[Node, list[Node]]:
         """Return the import blocks of each resource. Only Terraform makes it wait for them."""
         found: dict[Node, list[Node]] = {}
-        for statement in () if self._tofu else self.nodes("import"):
+        for statement in () if self.is_tofu else self.nodes("import"):
             text = (self.fact(statement, "to") or "").removeprefix("${").removesuffix("}")
             found.setdefault(node_of(text, statement.module), []).append(statement)
         return found

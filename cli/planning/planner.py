@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Final, Protocol
 
 from cli.configuration.addresses import Node
-from cli.configuration.cut import Cut
+from cli.configuration.cut import Cut, find_encryption
 from cli.configuration.items import FallbackError
 from cli.output import print_notice, print_output
 from cli.planning.remote_state import bookkeeping
@@ -127,9 +127,7 @@ def _find_obstacle(root: RootModule) -> str | None:
         return f"the backend address is the slice {root.state.slice_name}"
     if root.state.slice_name == "rest" and (output := _find_foreign_output(root)):
         return f"{output} belongs to another slice"
-    if re.search(r"\bstate\b", os.environ.get("TF_ENCRYPTION", "")) and root.binary.is_tofu:
-        return "TF_ENCRYPTION encrypts the state"
-    return None
+    return find_encryption(root.configuration)
 
 
 def _find_foreign_output(root: RootModule) -> str | None:

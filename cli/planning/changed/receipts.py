@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cli.configuration.addresses import Node, addresses, is_root_output, show
+from cli.configuration.cut import find_encryption
 from cli.configuration.fingerprints import Fingerprint, Fingerprints, Surroundings, with_values
 from cli.configuration.graph import Configuration
 from cli.configuration.provider_graph import without_default_host
@@ -115,6 +116,8 @@ def find_full_plan_reason(
     """Return why receipts cannot be trusted for this configuration."""
     if configuration.unknown:
         return configuration.unknown
+    if encryption := find_encryption(configuration):
+        return encryption
     if variables.unreadable:
         return f"{next(iter(variables.unreadable.values()))} cannot be read"
     has_providers = any(not node.key.startswith("terraform_") for node in configuration.objects)

@@ -35,7 +35,7 @@ def apply_root(task: RootTask, confirm: Confirm, module: RootModule) -> RootOutc
     code, planned = apply_request(module, task.request, no_input, approve, is_attended=is_attended)
     if planned is None:
         return task.failed(module, "the plan failed")
-    if not planned.last.needs_apply:  # it was not offered for approval
+    if not planned.last.needs_apply:  # it may not have been offered for approval
         approve(planned)
     if refusal:
         task.end_skipping()
