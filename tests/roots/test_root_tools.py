@@ -123,6 +123,22 @@ def test_init_follows_its_arguments(repository):
 
 
 @pytest.mark.opentofu
+def test_init_follows_a_link_and_a_computed_source(repository):
+    for name in ("one", "two", "three"):
+        repository.write(f"modules/{name}/main.tf", f'R "a" {{ input = "{name}" }}')
+    link = repository.top / "modules/current"
+    link.symlink_to("one")
+    repository.root("a", 'locals { at = "../modules/current" }\nmodule "m" { source = local.at }')
+    repository.apply()
+    link.unlink()
+    link.symlink_to("two")
+    assert '"one" -> "two"' in repository.plan().out
+    repository.edit("a/main.tf", "current", "three")
+    assert '"one" -> "three"' in repository.plan().out
+    assert "init" not in repository.plan().runs["a"]
+
+
+@pytest.mark.opentofu
 def test_the_configured_cache_is_shared_and_never_overwritten(repository):
     cache = repository.terraform.folder / "plugin-cache"
     with network_mirror(repository.terraform, "null") as (_, downloads):

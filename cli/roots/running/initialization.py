@@ -8,11 +8,13 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from cli.configuration.checkout import Checkout
+from cli.configuration.graph import Configuration
 from cli.configuration.variables import Variables
 from cli.output import print_notice, print_output
 from cli.roots.environment import invalidate_shells
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.plugin_cache import plugin_cache
+from cli.roots.skipping import pins
 from cli.terraform import flags as terraform_flags
 from cli.terraform.backend import RECORD
 from cli.terraform.binary import TerraformBinary
@@ -97,6 +99,7 @@ def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[s
     is_own, anew = root.recorded_backend() is not None, ["-reconfigure", *root.backend_flags]
     if not is_own:
         invalidate_shells(root)
+    _forget_moved_modules(_checkout(root), binary)
     with plugin_cache(_checkout(root), binary) as variables:
         # Without -reconfigure, credentials from an earlier -backend-config stay.
         code, output = _run(binary, [*flags, *([] if is_own else anew)], variables)
@@ -117,6 +120,16 @@ def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[s
             f" {binary.name} providers lock"
         )
     _stamp(root).write_bytes(_describe(root, binary, flags))
+
+
+def _forget_moved_modules(checkout: Checkout, binary: TerraformBinary) -> None:
+    """If a link to a local module has a new target, `init` would keep the old one."""
+    directory = checkout.directory
+    recorded = Configuration(directory, binary.data, tofu=binary.is_tofu).installed
+    for name, module in checkout.installed.items():
+        old = recorded.get(name, module)
+        if module.dir and (directory / old.dir).resolve() != (directory / module.dir).resolve():
+            (binary.data / "modules" / "modules.json").unlink(missing_ok=True)
 
 
 def _stamp(root: DiscoveredRoot) -> Path:
@@ -155,7 +168,8 @@ def _describe(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str
     ]
     files = (root.directory / LOCK_FILE, data / RECORD, data / "modules" / "modules.json")
     installed = sorted(path for path in data.glob("providers/*/*/*/*/*") if path.exists())
-    facts = (binary.release, checkout.modules, settings, sorted(checkout.providers.installable))
+    modules = (checkout.installed, list(pins.downloads(checkout, checkout.variables)))
+    facts = (binary.release, modules, settings, sorted(checkout.providers.installable))
     contents = [_read(path) for path in (*files, *named)]
     return hashlib.sha256(repr((facts, given, variables, contents, installed)).encode()).digest()
 
