@@ -335,3 +335,17 @@ def test_a_reader_with_data_sources_is_planned_if_its_upstream_root_changes(repo
     rows = repository.listed("-changed -exclude net -exclude middle")
     assert [name for name, row in rows.items() if row["action"] == "skip"] == ["other"]
     assert "data sources may depend on" in rows["far"]["reason"]
+
+
+def test_a_reader_with_data_sources_is_planned_with_an_edited_root_of_its_cycle(repository):
+    install_providers(repository.terraform, "null")
+    repository.root("a", 'data "null_data_source" "a" {}\noutput "v" { value = 1 }')
+    repository.root("z", 'output "v" { value = 1 }')
+    repository.write(".kl.toml", "skip_unedited = true")
+    repository.apply()
+    repository.write("a/read.tf", "READ(z)\nlocals { v = O.z.v }")
+    repository.write("z/read.tf", "READ(a)\nlocals { v = O.a.v }")
+    repository.settle()
+    assert repository.plan().planned == set()
+    repository.write("z/unused.tf", 'output "unused" { value = 1 }')
+    assert repository.plan().planned == {"a", "z"}

@@ -162,6 +162,9 @@ class Decisions:
             upstream = self.order.reaching(root) & self.outcomes.keys()
             if names := name_roots(each for each in upstream if self.outcomes[each].changes):
                 return f"its data sources may see the changes of {names}"
+            others = (each for each in self.order.cycles[root] if each is not root)
+            if names := name_roots(each for each in others if self.survey.reasons[each]):
+                return f"its data sources may see changes of {names} in its cycle"
         return self.survey.reasons[root]
 
     def _preview_sources(
