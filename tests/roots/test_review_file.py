@@ -35,6 +35,8 @@ def change(*actions, address="t.a", **more):
         (change(*REPLACE, forced_by=("a",)), change(*REPLACE, forced_by=("b",)), True),
         (change(*CREATE_FIRST), change("delete", deposed="1"), True),
         (change(*CREATE_FIRST), change(*REPLACE), False),
+        (change("forget", "create"), change("update"), True),
+        (change("forget", "create"), change(*CREATE_FIRST), False),
         (change("create"), change(*REPLACE, is_tainted=True), True),
         (change("create"), change(*REPLACE), False),
         (change("create"), change("update"), False),

@@ -180,6 +180,8 @@ def _covers(reviewed: ChangeRecord, change: ChangeRecord) -> bool:
         return set(change.attributes) <= set(reviewed.attributes)
     if change.actions in (reviewed.actions, ("no-op",)):
         return True
+    if set(reviewed.actions) == {"forget", "create"}:  # a replacement with `destroy = false`
+        return change.actions in (("update",), ("create",))
     if reviewed.actions in _REPLACEMENTS:  # but destroying first was not reviewed
         return change.actions in (("update",), ("create",), _CREATE_FIRST)
     return reviewed.actions == ("create",) and change.actions in _REPLACEMENTS and change.is_tainted
