@@ -54,9 +54,8 @@ def apply_request(
         end_unapplied("failed", planned.objection)
         raise KilolockError("invalid_request", planned.objection)
     followed = set(planned.moves) - set(planned.links)
-    # No plan shows that its apply creates the state, or writes it with another key.
-    is_new = request.changed and not planned.version_no
-    if not (last.needs_apply or is_new or find_encryption(root.configuration)):
+    # No plan shows that its apply writes the state with another key.
+    if not (last.needs_apply or find_encryption(root.configuration)):
         settle_moves(root.state, followed, planned.version_no)
         return end_unapplied("committed", None), planned
     if root.binary.interrupts:  # Terraform has finished the plan regardless

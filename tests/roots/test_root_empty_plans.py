@@ -1,4 +1,4 @@
-"""Some applies write the state although their plan is empty."""
+"""An empty plan is applied only to an encrypted state."""
 
 import pytest
 
@@ -20,12 +20,11 @@ ENCRYPTION = """
 """
 
 
-@pytest.mark.opentofu
-def test_a_new_root_without_objects_gets_a_state_for_its_reader(repository):
-    repository.root("net", 'R "a" { count = 0 }\noutput "id" { value = one(T.a[*].id) }')
-    repository.root("app", 'READ(net)\nR "a" { input = try(O.net.id, "none") }')
-    assert repository.plan().table == {"app": ("changes", "1 to create (preview after net)")}
-    assert repository.apply().results == {"app": "applied"}
+def test_an_empty_plan_creates_no_state(repository, service):
+    """The state may still have to be migrated, and an existing one would end that guard."""
+    repository.root("a")
+    repository.apply()
+    assert service.backend(f"{repository.prefix}/a").get().status_code == 404
 
 
 @pytest.mark.opentofu

@@ -195,7 +195,7 @@ class Decisions:
         self, writer: DiscoveredRoot, outcome: RootOutcome, used: set[str] | None
     ) -> bool:
         """Return whether a root's plan creates its state, or changes one of the used outputs."""
-        if outcome.plan and not self.repository.heads[writer].version_no:
+        if outcome.changes and not self.repository.heads[writer].version_no:
             return True
         return any(used is None or name in used for name in outcome.outputs)
 
