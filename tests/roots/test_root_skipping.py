@@ -5,6 +5,7 @@ import subprocess
 import pytest
 
 from tests.support.documents import state
+from tests.support.monorepo import git_module
 from tests.support.scoped_plans import install_providers
 
 pytestmark = pytest.mark.slow
@@ -197,16 +198,6 @@ def test_slices_of_one_state_are_skipped_separately(repository, service):
     repository.settle()
     repository.edit("a/main.tf", "1", "2")
     assert repository.apply().planned == repository.plan().planned == {"a"}
-
-
-def git_module(repository, text):
-    """Commit a module to the branch main of a repository beside this one. Return its call."""
-    source = repository.terraform.folder / "library"
-    repository.write("../library/main.tf", text)
-    git = "git -c user.name=t -c user.email=t@example.com"
-    script = f"git init -qb main; git add . && {git} commit -qm Release"
-    subprocess.run(["/bin/sh", "-c", script], cwd=source, check=True, capture_output=True)
-    return f'module "m" {{ source = "git::file://{source}?ref=main" }}'
 
 
 def test_skip_unedited_and_what_verify_finds(repository):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.monorepo import git_module
 from tests.support.network_mirror import network_mirror
 from tests.support.scoped_plans import install_providers
 from tests.support.terraform import programs
@@ -129,13 +130,22 @@ def test_init_follows_a_link_and_a_computed_source(repository):
     link = repository.top / "modules/current"
     link.symlink_to("one")
     repository.root("a", 'locals { at = "../modules/current" }\nmodule "m" { source = local.at }')
+    floating = git_module(repository, 'R "a" { input = "old" }')
+    repository.write("a/floating.tf", floating.replace('"m"', '"m_floating"'))
     repository.apply()
+    git_module(repository, 'R "a" { input = "new" }')
     link.unlink()
     link.symlink_to("two")
-    assert '"one" -> "two"' in repository.plan().out
+    done = repository.plan()
+    assert '"one" -> "two"' in done.out
+    assert done.table["a"] == ("changes", "1 to update")
     repository.edit("a/main.tf", "current", "three")
-    assert '"one" -> "three"' in repository.plan().out
+    done = repository.plan()
+    assert '"one" -> "three"' in done.out
+    assert done.table["a"] == ("changes", "1 to update")
     assert "init" not in repository.plan().runs["a"]
+    (repository.top / "a/.terraform/modules/modules.json").write_text("")
+    assert '"one" -> "three"' in repository.plan().out
 
 
 @pytest.mark.opentofu

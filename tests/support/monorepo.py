@@ -4,6 +4,7 @@ import json
 import re
 import shlex
 import shutil
+import subprocess
 import sys
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -129,6 +130,16 @@ class Monorepo:
     def plain(self, name, *words):
         """Run Terraform itself in a root that is initialized."""
         return self.terraform(f"-chdir={self.top / name}", *words)
+
+
+def git_module(repository, text):
+    """Commit a module to the branch main of a repository beside this one. Return its call."""
+    source = repository.terraform.folder / "library"
+    repository.write("../library/main.tf", text)
+    git = "git -c user.name=t -c user.email=t@example.com"
+    script = f"git init -qb main; git add . && {git} commit -qm Release"
+    subprocess.run(["/bin/sh", "-c", script], cwd=source, check=True, capture_output=True)
+    return f'module "m" {{ source = "git::file://{source}?ref=main" }}'
 
 
 def summarized(path):
