@@ -14,6 +14,7 @@ from cli.planning.planner import Planner
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import FALLBACK, NATIVE, PlanFailedError
+from cli.terraform.plan_file import Plan
 from pyengine.errors import EXIT_FAILED, KilolockError
 
 
@@ -54,8 +55,7 @@ def apply_request(
         end_unapplied("failed", planned.objection)
         raise KilolockError("invalid_request", planned.objection)
     followed = set(planned.moves) - set(planned.links)
-    # No plan shows that its apply writes the state with another key.
-    if not (last.needs_apply or find_encryption(root.configuration)):
+    if not (last.needs_apply or _has_hidden_write(root, last.plan)):
         settle_moves(root.state, followed, planned.version_no)
         return end_unapplied("committed", None), planned
     if root.binary.interrupts:  # Terraform has finished the plan regardless
@@ -68,3 +68,12 @@ def apply_request(
         return end_unapplied("aborted", "the plan was not approved"), planned
     settle_moves(root.state, followed, planned.version_no)
     return apply_plan(root, last.run, last.run.plan, manifest, request.flags), planned
+
+
+def _has_hidden_write(root: RootModule, plan: Plan) -> bool:
+    """Return whether an empty plan's apply stores its refresh, or may use another key.
+
+    A refresh that has lost all objects of a provider may have read the wrong account.
+    """
+    has_drift = plan.has_drift and not plan.state.lost_providers(set())
+    return has_drift or find_encryption(root.configuration) is not None

@@ -1,7 +1,8 @@
-"""An empty plan is applied only to an encrypted state."""
+"""An empty plan is applied only if it has found drift, or if the state is encrypted."""
 
 import pytest
 
+from tests.support.scoped_plans import install_providers
 from tests.support.terraform import programs
 
 pytestmark = pytest.mark.slow
@@ -39,3 +40,20 @@ def test_a_state_is_encrypted_without_other_changes(repository, service, place):
     assert repository.plan(**variables).planned == {"a"}
     repository.apply(**variables)
     assert "encrypted_data" in service.backend(f"{repository.prefix}/a").get().json()
+
+
+@pytest.mark.opentofu
+@pytest.mark.parametrize(("deleted", "stored"), [("a", ["b"]), ("ab", ["a", "b"])])
+def test_a_refresh_is_stored_unless_it_finds_no_object(repository, service, deleted, stored):
+    install_providers(repository.terraform, "local")
+    repository.root("net")
+    for name in "ab":
+        arguments = f'filename = "{name}.txt"\ncontent = ""'
+        repository.write(f"net/{name}.tf", f'resource "local_file" "{name}" {{\n{arguments}\n}}')
+    repository.apply()
+    for name in deleted:
+        (repository.top / f"net/{name}.tf").unlink()
+        (repository.top / f"net/{name}.txt").unlink()
+    assert "1 root: 1 unchanged" in repository.kl("apply -recursive -auto-approve").out
+    resources = service.backend(f"{repository.prefix}/net").get().json()["resources"]
+    assert [each["name"] for each in resources] == stored
