@@ -139,7 +139,7 @@ def _forget_moved_modules(checkout: Checkout, manifest: Path) -> None:
         return (top / place).resolve() != (top / module.dir).resolve()
 
     with suppress(OSError, ValueError, LookupError, TypeError):  # init repairs or reports the file
-        entries = json.loads(manifest.read_bytes())["Modules"]
+        entries = json.loads(manifest.read_bytes(), parse_float=str)["Modules"]
         moved = tuple(f"{e['Key']}." for e in entries if has_moved(e["Key"], e["Source"], e["Dir"]))
         if moved:
             kept = [entry for entry in entries if not f"{entry['Key']}.".startswith(moved)]
