@@ -11,7 +11,8 @@ from typing import Any, Final
 from cli.configuration.addresses import Node, child, show
 from cli.configuration.directory import ModuleDirectory
 from cli.configuration.evaluation import UNKNOWN, Value, Values
-from cli.configuration.graph import Configuration, InstalledModule
+from cli.configuration.graph import Configuration
+from cli.configuration.installed import InstalledModule
 from cli.configuration.variables import Variables
 from pyengine import hcl
 from pyengine.backend_block import read_backend

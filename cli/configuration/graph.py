@@ -7,11 +7,9 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-import msgspec
-from msgspec import Struct
-
 from cli.configuration.addresses import Node, child, covers, node_of, parent, show
 from cli.configuration.directory import ModuleDirectory
+from cli.configuration.installed import read_installed
 from cli.configuration.items import OBJECTS, Item, Reference
 from cli.configuration.provider_graph import ProviderGraph
 from pyengine.errors import KilolockError
@@ -22,30 +20,13 @@ ALL: Final = "*"
 ORDER: Final = ""  # the edge only orders the two nodes
 
 
-class InstalledModule(Struct, frozen=True, rename="pascal"):
-    """An entry of modules.json, which `terraform init` writes."""
-
-    key: str
-    source: str
-    dir: str
-    version: str = ""
-
-
-class _Installed(Struct, frozen=True, rename="pascal"):
-    modules: list[InstalledModule] = []
-
-
 class Configuration:
     """The configuration in a directory with all its modules. Files are read on first use."""
 
     def __init__(self, directory: Path, data: Path, *, tofu: bool) -> None:
         """Find the modules. data: the directory `.terraform`."""
         self.directory, self.data, self.is_tofu = directory, data, tofu
-        modules: list[InstalledModule] = []
-        manifest = data / "modules" / "modules.json"
-        if manifest.exists():
-            modules = msgspec.json.decode(manifest.read_bytes(), type=_Installed).modules
-        self.installed = {module.key: module for module in modules}
+        self.installed = {module.key: module for module in read_installed(data)}
         self._directories: dict[str, ModuleDirectory] = {}
         self._modules: dict[str, ModuleDirectory] = {}
         self.providers = ProviderGraph(self)

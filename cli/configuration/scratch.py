@@ -17,6 +17,7 @@ from cli.configuration.cut import Cut
 from cli.configuration.data_files import matches
 from cli.configuration.directory import File
 from cli.configuration.graph import Configuration
+from cli.configuration.installed import write_installed
 from cli.configuration.items import FallbackError
 from cli.configuration.json_syntax import JsonFile
 from cli.configuration.mirror import Mirror
@@ -182,5 +183,4 @@ class Scratch:
             if key in self._kept
         ]
         if installed:
-            manifest = msgspec.json.encode({"Modules": installed})
-            (self.data / "modules" / "modules.json").write_bytes(manifest)
+            write_installed(self.data, installed)

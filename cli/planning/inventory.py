@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from cli.configuration.addresses import Node, covers, show
 from cli.configuration.data_files import repository_of
-from cli.configuration.graph import InstalledModule
+from cli.configuration.installed import InstalledModule
 from cli.output import print_notice
 from cli.planning import git
 from cli.planning.remote_state import bookkeeping

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cli.configuration.graph import InstalledModule
+from cli.configuration.installed import InstalledModule
 from cli.planning.inventory import ModuleVersion, describe_module, repository_name
 
 

@@ -2,15 +2,16 @@
 
 import fcntl
 import hashlib
-import json
 import os
 import subprocess
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
-from typing import Final
 
+import msgspec
+
+from cli.configuration.addresses import enclosing
 from cli.configuration.checkout import Checkout
+from cli.configuration.installed import MANIFEST, InstalledModule, read_installed, write_installed
 from cli.configuration.variables import Variables
 from cli.output import print_notice, print_output
 from cli.roots.environment import invalidate_shells
@@ -23,8 +24,6 @@ from cli.terraform.binary import TerraformBinary
 from pyengine.backend_block import initialized_backend
 from pyengine.errors import KilolockError
 from pyengine.provider.lockfile import LOCK_FILE
-
-_MANIFEST: Final = "modules/modules.json"
 
 
 def initialize(
@@ -103,7 +102,7 @@ def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[s
     is_own, anew = root.recorded_backend() is not None, ["-reconfigure", *root.backend_flags]
     if not is_own:
         invalidate_shells(root)
-    _forget_moved_modules(_checkout(root), binary.data / _MANIFEST)
+    _forget_moved_modules(_checkout(root), binary.data)
     with plugin_cache(_checkout(root), binary) as variables:
         # Without -reconfigure, credentials from an earlier -backend-config stay.
         code, output = _run(binary, [*flags, *([] if is_own else anew)], variables)
@@ -126,24 +125,25 @@ def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[s
     _stamp(root).write_bytes(_describe(root, binary, flags))
 
 
-def _forget_moved_modules(checkout: Checkout, manifest: Path) -> None:
+def _forget_moved_modules(checkout: Checkout, data: Path) -> None:
     """If a link to a local module has a new target, `init` would keep the old one.
 
     The other entries stay, or `init` would upgrade every module that is not pinned.
     """
+    try:
+        installed = read_installed(data)
+    except msgspec.DecodeError:  # init repairs or reports the file
+        return
+    moved = {module.key for module in installed if _has_moved(module, checkout)}
+    if moved:
+        write_installed(data, [each for each in installed if moved.isdisjoint(enclosing(each.key))])
 
-    def has_moved(key: str, source: str, place: str) -> bool:
-        module, top = checkout.installed.get(key), checkout.directory
-        if module is None or not module.dir or module.source != source:
-            return False
-        return (top / place).resolve() != (top / module.dir).resolve()
 
-    with suppress(OSError, ValueError, LookupError, TypeError):  # init repairs or reports the file
-        entries = json.loads(manifest.read_bytes(), parse_float=str)["Modules"]
-        moved = tuple(f"{e['Key']}." for e in entries if has_moved(e["Key"], e["Source"], e["Dir"]))
-        if moved:
-            kept = [entry for entry in entries if not f"{entry['Key']}.".startswith(moved)]
-            manifest.write_text(json.dumps({"Modules": kept}), encoding="utf-8")
+def _has_moved(old: InstalledModule, checkout: Checkout) -> bool:
+    new = checkout.installed.get(old.key)
+    if new is None or not new.dir or new.source != old.source:  # init handles these itself
+        return False
+    return (checkout.directory / old.dir).resolve() != (checkout.directory / new.dir).resolve()
 
 
 def _stamp(root: DiscoveredRoot) -> Path:
@@ -180,7 +180,7 @@ def _describe(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str
         for node in checkout.nodes("module", "required", "terraform")
         for item in checkout.items(node)
     ]
-    files = (root.directory / LOCK_FILE, data / RECORD, data / _MANIFEST)
+    files = (root.directory / LOCK_FILE, data / RECORD, data / MANIFEST)
     installed = sorted(path for path in data.glob("providers/*/*/*/*/*") if path.exists())
     modules = (checkout.installed, list(pins.downloads(checkout, checkout.variables)))
     facts = (binary.release, modules, settings, sorted(checkout.providers.installable))
