@@ -227,7 +227,8 @@ def _findings(
     text: bytes, files: Iterable[tuple[str, str]], parts: Iterable[Element]
 ) -> Iterator[tuple[str, str]]:
     if calls := expressions.IMPURE_CALL.findall(text):
-        yield "impure", " ".join("".join(call.decode().split()) for call in calls)
+        names = (re.sub(rb"\s", b"", call) for call in calls)
+        yield "impure", b" ".join(names).decode()
     if expressions.LOCATION.search(text):
         yield "location", ""
     if b"precondition" in text or b"postcondition" in text:

@@ -124,9 +124,9 @@ def plan_cut(
 
 
 def _find_outdated(root: RootModule, plan: Plan, slice_name: str) -> set[Node]:
-    """Without its stored `destroy = false`, an object is destroyed once its block is removed."""
+    """Return the resources whose stored provider or `destroy` setting an apply would replace."""
     found = plan.state.with_other_destroy_setting()
-    if found is None:
+    if found is None:  # an encrypted plan hides the stored setting, so any may be outdated
         protected = (n for n in root.configuration.objects if root.configuration.fact(n, "destroy"))
         found = plan.evaluated.intersection(protected)
     return found | _with_other_provider(root, plan, slice_name)
