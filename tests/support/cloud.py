@@ -46,12 +46,10 @@ def find_mirror(*sources: str) -> Path | None:
 @contextmanager
 def running_cloud() -> Iterator[str]:
     """Run moto's server inside the block; lend its URL."""
-    command = [str(Path(sys.executable).parent / "moto_server"), "-H", "127.0.0.1", "-p", "0"]
+    command = [sys.executable, "-P", str(Path(__file__).with_name("serial_moto.py"))]
     with (
         tempfile.NamedTemporaryFile() as log,
-        subprocess.Popen(
-            [sys.executable, *command], stdout=log, stderr=log, env=environment()
-        ) as process,
+        subprocess.Popen(command, stdout=log, stderr=log, env=environment()) as process,
     ):
         try:
             found = wait_for(
