@@ -2,7 +2,7 @@
 
 import posixpath
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import lru_cache
@@ -62,14 +62,19 @@ class DeclaredRoot:
 
 def find_project_file(cwd: Path) -> Path | None:
     """Return the nearest .kl.toml, from here up to the root of the repository."""
-    path = next((d / PROJECT_FILE for d in (cwd, *cwd.parents) if _ends_search(d)), None)
-    return path if path and path.is_file() else None
+    return next(_find_project_files(cwd), None)
 
 
 def read_project_file(cwd: Path) -> dict[str, Any]:
-    """Return the settings of the nearest .kl.toml."""
-    path = find_project_file(cwd)
-    return {key: value for key, value in _read(path).items() if key != "root"} if path else {}
+    """Return the settings of the nearest .kl.toml, with the `always_plan` of those above it.
+
+    Only that setting adds up, because it alone can never hide a change.
+    """
+    files = [_read(path) for path in _find_project_files(cwd)]
+    settings = {key: value for key, value in files[0].items() if key != "root"} if files else {}
+    if types := [name for file in files for name in file.get("always_plan", ())]:
+        settings["always_plan"] = types
+    return settings
 
 
 def read_declared_roots(path: Path) -> list[DeclaredRoot]:
@@ -79,6 +84,14 @@ def read_declared_roots(path: Path) -> list[DeclaredRoot]:
         _declared_root(path, f"{path}: [[root]] number {number}", table)
         for number, table in enumerate(tables, 1)
     ]
+
+
+def _find_project_files(cwd: Path) -> Iterator[Path]:
+    for directory in (cwd, *cwd.parents):
+        if (directory / PROJECT_FILE).is_file():
+            yield directory / PROJECT_FILE
+        if (directory / ".git").exists():
+            return
 
 
 def _read(path: Path) -> Mapping[str, Any]:
@@ -186,7 +199,3 @@ def _as_argument(value: object) -> str:
     if isinstance(value, list | dict):
         return re.sub(r"([$%])\{", r"\1\1{", _encode(value).decode())
     return str(value).lower() if isinstance(value, bool) else str(value)
-
-
-def _ends_search(directory: Path) -> bool:
-    return (directory / PROJECT_FILE).is_file() or (directory / ".git").exists()

@@ -20,6 +20,18 @@ def test_protocol_and_always_plan(tmp_path):
     assert settings.load(env={"KL_PROTOCOL": "other"}, cwd=tmp_path).protocol == "other"
 
 
+def test_only_always_plan_is_inherited_and_only_within_the_repository(tmp_path):
+    top, inner = tmp_path / "top", tmp_path / "top/apps/web"
+    inner.mkdir(parents=True)
+    (top / ".git").mkdir()
+    (tmp_path / ".kl.toml").write_text('always_plan = ["outside"]')
+    (top / ".kl.toml").write_text('always_plan = ["outer"]\nskip_unedited = true')
+    (top / "apps/.kl.toml").write_text("")
+    (inner / ".kl.toml").write_text('always_plan = ["inner"]')
+    loaded = settings.load(env={}, cwd=inner)
+    assert (loaded.always_plan, loaded.skip_unedited) == (("inner", "outer"), False)
+
+
 @pytest.mark.parametrize("value", ['"a_b"', "[1]", '[""]'])
 def test_always_plan_is_a_list_of_types(tmp_path, value):
     (tmp_path / ".kl.toml").write_text(f"always_plan = {value}\n")

@@ -103,6 +103,14 @@ def test_roots_that_are_never_skipped(repository):
     assert repository.listed("-changed")["unlocked"]["reason"] == reasons["unlocked"]
 
 
+def test_a_project_file_keeps_the_always_plan_above_it(repository):
+    repository.root("a", 'R "a" {}')
+    repository.write("a/.kl.toml", "skip_unedited = true")
+    repository.write(".kl.toml", 'always_plan = ["terraform_data"]')
+    repository.settle()
+    assert "always_plan" in repository.listed("-changed")["a"]["reason"]
+
+
 def test_only_pinned_and_self_contained_modules_allow_a_skip(repository):
     source = repository.terraform.folder / "source"
     for name, text in {
