@@ -71,9 +71,7 @@ def apply_request(
 
 
 def _has_hidden_write(root: RootModule, plan: Plan) -> bool:
-    """Return whether an empty plan's apply stores its refresh, or may use another key.
-
-    A refresh that has lost all objects of a provider may have read the wrong account.
-    """
-    has_drift = plan.has_drift and not plan.state.lost_providers(set())
+    """Return whether an empty plan's apply stores its refresh, or may use another key."""
+    # Terraform lists no drift for a provider that has neither a block nor an object left.
+    has_drift = plan.has_drift or bool(plan.state.lost_providers(set()))
     return has_drift or find_encryption(root.configuration) is not None

@@ -262,4 +262,6 @@ def test_an_unattended_apply_stops_in_the_wrong_account(repository, service):
         done = repository.kl("apply -recursive -only app", 1, answers="no\n")
         assert "or answer yes" in done.out
         done = repository.kl("apply -recursive -auto-approve -only app -accept-deletions")
-        assert done.table == {"app": ("applied", "1 to create, 1 to forget")}
+        assert done.results == {"app": "applied"}
+        (kept,) = service.backend(f"{repository.prefix}/app").get().json()["resources"]
+        assert kept["name"] == "a"

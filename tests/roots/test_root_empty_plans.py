@@ -2,6 +2,8 @@
 
 import pytest
 
+from tests.support.cloud import running_cloud
+from tests.support.company import PROVIDER, cloud_variables
 from tests.support.scoped_plans import install_providers
 from tests.support.terraform import programs
 
@@ -43,8 +45,8 @@ def test_a_state_is_encrypted_without_other_changes(repository, service, place):
 
 
 @pytest.mark.opentofu
-@pytest.mark.parametrize(("deleted", "stored"), [("a", ["b"]), ("ab", ["a", "b"])])
-def test_a_refresh_is_stored_unless_it_finds_no_object(repository, service, deleted, stored):
+@pytest.mark.parametrize(("deleted", "stored"), [("a", ["b"]), ("ab", [])])
+def test_a_refresh_is_stored(repository, service, deleted, stored):
     install_providers(repository.terraform, "local")
     repository.root("net")
     for name in "ab":
@@ -57,3 +59,22 @@ def test_a_refresh_is_stored_unless_it_finds_no_object(repository, service, dele
     assert "1 root: 1 unchanged" in repository.kl("apply -recursive -auto-approve").out
     resources = service.backend(f"{repository.prefix}/net").get().json()["resources"]
     assert [each["name"] for each in resources] == stored
+
+
+def test_a_refresh_in_another_account_is_stored_only_if_it_is_accepted(repository, service):
+    def stored():
+        return len(service.backend(f"{repository.prefix}/app").get().json()["resources"])
+
+    install_providers(repository.terraform, "aws")
+    repository.root("app", f'{PROVIDER}\nresource "aws_iam_user" "a" {{ name = "app" }}')
+    with running_cloud() as url:
+        repository.terraform.variables.update(cloud_variables(url))
+        repository.apply()
+    repository.root("app", PROVIDER)
+    with running_cloud() as url:  # an account without the user
+        repository.terraform.variables.update(cloud_variables(url))
+        assert repository.kl("apply -recursive -auto-approve", 1).results == {"app": "stopped"}
+        assert repository.kl("apply -recursive", 1, answers="no\n").results == {"app": "not run"}
+        assert stored() == 1
+        repository.kl("apply -recursive -auto-approve -accept-deletions")
+        assert stored() == 0

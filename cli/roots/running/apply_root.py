@@ -21,21 +21,24 @@ def apply_root(task: RootTask, confirm: Confirm, module: RootModule) -> RootOutc
     """confirm: prompts the user, if the apply is attended."""
     is_attended = task.options.confirm is not None
     refusal: RootOutcome | None = None
+    is_checked = False
 
     def approve(planned: Planned) -> bool:
-        nonlocal refusal
-        task.check_reads(module, planned.last)
-        refusal = _find_refusal(task, module, planned)
+        nonlocal refusal, is_checked
+        is_checked, last = True, planned.last
+        task.check_reads(module, last)
+        lost = None if task.options.accept_deletions else guards.find_wrong_account(last.plan)
+        refusal = _find_refusal(task, module, planned, lost)
         if refusal:
             print_notice(refusal.detail)
-        elif planned.last.has_changes and is_attended and not confirm():
+        elif is_attended and (last.has_changes or lost) and not confirm():
             refusal = RootOutcome(Status.NOT_RUN, "the plan was not approved")
         return refusal is None
 
     code, planned = apply_request(module, task.request, no_input, approve, is_attended=is_attended)
     if planned is None:
         return task.failed(module, "the plan failed")
-    if not planned.last.needs_apply:  # it may not have been offered for approval
+    if not is_checked:  # a plan that stores nothing is not offered for approval
         approve(planned)
     if refusal:
         task.end_skipping()
@@ -50,10 +53,14 @@ def apply_root(task: RootTask, confirm: Confirm, module: RootModule) -> RootOutc
     return outcome
 
 
-def _find_refusal(task: RootTask, module: RootModule, planned: Planned) -> RootOutcome | None:
-    """Run the guards. For an attended apply they only warn, because the user can overrule them."""
+def _find_refusal(
+    task: RootTask, module: RootModule, planned: Planned, lost: str | None
+) -> RootOutcome | None:
+    """Run the guards. For an attended apply they only warn, because the user can overrule them.
+
+    lost: why the credentials seem to be for another account.
+    """
     options, repository, last = task.options, task.repository, planned.last
-    lost = None if options.accept_deletions else guards.find_wrong_account(last.plan)
     if options.confirm is None and (reason := lost or _check_review(task, last)):
         return RootOutcome(Status.STOPPED, reason)
     if options.confirm is None and options.ignore_other_states:
