@@ -6,6 +6,8 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
+from pyengine.errors import KilolockError
+
 MANIFEST: Final = "modules/modules.json"  # below the directory `.terraform`
 
 
@@ -23,10 +25,15 @@ class _Installed(Struct, frozen=True, rename="pascal"):
 
 
 def read_installed(data: Path) -> list[InstalledModule]:
-    """Return no modules if there is no file. Raises msgspec.DecodeError."""
-    if not (data / MANIFEST).exists():
-        return []
-    return msgspec.json.decode((data / MANIFEST).read_bytes(), type=_Installed).modules
+    """Return no modules for a missing or empty file. Raises `invalid_configuration`."""
+    path = data / MANIFEST
+    text = path.read_bytes() if path.exists() else b""
+    try:
+        return msgspec.json.decode(text or b"{}", type=_Installed).modules
+    except msgspec.DecodeError as exc:
+        raise KilolockError(
+            "invalid_configuration", f"{path} is corrupt; remove it, and run: terraform init"
+        ) from exc
 
 
 def write_installed(data: Path, modules: list[InstalledModule]) -> None:

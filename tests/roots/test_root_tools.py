@@ -129,7 +129,7 @@ def test_init_follows_a_link_and_a_computed_source(repository):
         repository.write(f"modules/{name}/main.tf", f'R "a" {{ input = "{name}" }}')
     link = repository.top / "modules/current"
     link.symlink_to("one")
-    repository.root("a", 'locals { at = "../modules/current" }\nmodule "m" { source = local.at }')
+    repository.root("a", 'locals { at = "../modules/current/" }\nmodule "m" { source = local.at }')
     floating = git_module(repository, 'R "a" { input = "old" }')
     repository.write("a/floating.tf", floating.replace('"m"', '"m_floating"'))
     repository.apply()
@@ -146,6 +146,15 @@ def test_init_follows_a_link_and_a_computed_source(repository):
     assert "init" not in repository.plan().runs["a"]
     (repository.top / "a/.terraform/modules/modules.json").write_text("")
     assert '"one" -> "three"' in repository.plan().out
+
+
+@pytest.mark.parametrize(("text", "code"), [("", 0), ("{", 1)])
+def test_a_damaged_module_manifest(repository, text, code):
+    repository.root("a", 'R "a" {}')
+    repository.apply()
+    (repository.top / "a/.terraform/modules").mkdir()
+    (repository.top / "a/.terraform/modules/modules.json").write_text(text)
+    assert ("modules.json is corrupt" in repository.plan(code=code).out) == bool(code)
 
 
 @pytest.mark.opentofu

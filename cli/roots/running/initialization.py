@@ -7,8 +7,6 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-import msgspec
-
 from cli.configuration.addresses import enclosing
 from cli.configuration.checkout import Checkout
 from cli.configuration.installed import MANIFEST, InstalledModule, read_installed, write_installed
@@ -130,10 +128,7 @@ def _forget_moved_modules(checkout: Checkout, data: Path) -> None:
 
     The other entries stay, or `init` would upgrade every module that is not pinned.
     """
-    try:
-        installed = read_installed(data)
-    except msgspec.DecodeError:  # init repairs or reports the file
-        return
+    installed = read_installed(data)
     moved = {module.key for module in installed if _has_moved(module, checkout)}
     if moved:
         write_installed(data, [each for each in installed if moved.isdisjoint(enclosing(each.key))])
@@ -141,7 +136,7 @@ def _forget_moved_modules(checkout: Checkout, data: Path) -> None:
 
 def _has_moved(old: InstalledModule, checkout: Checkout) -> bool:
     new = checkout.installed.get(old.key)
-    if new is None or not new.dir or new.source != old.source:  # init handles these itself
+    if new is None or not new.dir:  # it is removed or downloaded, which init handles itself
         return False
     return (checkout.directory / old.dir).resolve() != (checkout.directory / new.dir).resolve()
 
