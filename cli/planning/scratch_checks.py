@@ -81,6 +81,8 @@ def after_plan(configuration: Configuration, cut: Cut, scratch: Scratch, plan: P
     for node in sorted(cut.keep):
         for values in plan.state.values(node):
             _check_values(scratch, node, values)
+    for node, values in plan.state.lost_objects():  # perhaps only the copy lacks its file
+        _check_values(scratch, node, values)
 
 
 def find_other_provider(

@@ -12,6 +12,7 @@ from cli.configuration.addresses import Node, node_of
 from cli.configuration.graph import ALL
 
 _ATTRIBUTES: Final = msgspec.json.Decoder(dict[str, Raw])
+_VALUES: Final = msgspec.json.Decoder(float_hook=str)
 
 
 class _Instance(Struct):
@@ -153,7 +154,14 @@ class PriorState:
     def values(self, node: Node) -> Iterator[dict[str, Any]]:
         """Yield the attributes of each instance of a block. Fractions are strings."""
         for instance in self._fresh.get(node, {}).values():
-            yield msgspec.json.Decoder(float_hook=str).decode(instance.attributes)
+            yield _VALUES.decode(instance.attributes)
+
+    def lost_objects(self) -> Iterator[tuple[Node, dict[str, Any]]]:
+        """Yield the block and the stored attributes of each object that the refresh has lost."""
+        for node, instances in self._stored.items():
+            for key, instance in instances.items():
+                if node.kind != "data" and key not in self._fresh.get(node, ()):
+                    yield node, _VALUES.decode(instance.attributes)
 
     def instances(self, node: Node) -> Iterator[tuple[str, dict[str, Any]]]:
         """Yield the address and the attributes of each instance of a data source."""
