@@ -26,7 +26,7 @@ def run_saved(
     root: RootModule, path: Path, given: Sequence[str], apply: Callable[[], int], *, may_stop: bool
 ) -> int:
     """Apply a saved plan. Another state may have imported an object since it was saved."""
-    version_no, plan = _read_version(root), read_plan_file(root, path, given)
+    version_no, plan = root.state.read_version(), read_plan_file(root, path, given)
     followed = _enforce(root, plan, may_stop=may_stop)
     code = apply()
     if code == 0:  # the plan may be partial, so it proves only that a block is there
@@ -45,7 +45,7 @@ def run_whole(
     could_stop, plan, version_no = any(link.stops_apply for link in possible), None, 0
     if gaps != possible:
         print_notice("this root module may share objects with other states, so kl plans it first")
-        version_no = _read_version(root)
+        version_no = root.state.read_version()
         # A mere warning is not worth a second refresh.
         plan = _plan_first(root, given if could_stop else [*given, "-refresh=false"])
     elif causes := [link.address for link in gaps]:
@@ -60,10 +60,6 @@ def run_whole(
     if code == 0 and not flags.values(given, *PARTIAL, "-destroy"):
         links.settle_moves(root.state, followed, version_no)
     return code
-
-
-def _read_version(root: RootModule) -> int:
-    return int(root.state.call("state_outline", slice=root.state.slice_name)["version_no"])
 
 
 def _plan_first(root: RootModule, given: Sequence[str]) -> Plan | None:

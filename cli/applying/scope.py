@@ -55,7 +55,7 @@ def apply_request(
         end_unapplied("failed", planned.objection)
         raise KilolockError("invalid_request", planned.objection)
     followed = set(planned.moves) - set(planned.links)
-    if not (last.needs_apply or _has_hidden_write(root, last.plan)):
+    if not (last.needs_apply or _has_hidden_write(root, request, last.plan)):
         settle_moves(root.state, followed, planned.version_no)
         return end_unapplied("committed", None), planned
     if root.binary.interrupts:  # Terraform has finished the plan regardless
@@ -70,8 +70,12 @@ def apply_request(
     return apply_plan(root, last.run, last.run.plan, manifest, request.flags), planned
 
 
-def _has_hidden_write(root: RootModule, plan: Plan) -> bool:
-    """Return whether an empty plan's apply stores its refresh, or may use another key."""
+def _has_hidden_write(root: RootModule, request: Request, plan: Plan) -> bool:
+    """Return whether an empty plan's apply stores a full refresh, or may use another key.
+
+    It must not create a state, which may still have to be migrated.
+    """
     # Terraform lists no drift for a provider that has neither a block nor an object left.
-    has_drift = plan.has_drift or bool(plan.state.lost_providers(set()))
-    return has_drift or find_encryption(root.configuration) is not None
+    if request.full and (plan.has_drift or plan.state.lost_providers(set())):
+        return True
+    return find_encryption(root.configuration) is not None and root.state.read_version() > 0

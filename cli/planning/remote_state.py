@@ -50,6 +50,10 @@ class RemoteState:
                 raise
         return b""
 
+    def read_version(self) -> int:
+        """Return the number of the current version, or 0 if there is no state yet."""
+        return int(self.call("state_outline", slice=self.slice_name)["version_no"])
+
     def write(self, document: bytes, slice_name: str, lock_id: str) -> None:
         """Store a document as Terraform would."""
         options = {"slice": slice_name, "ID": lock_id}

@@ -1,4 +1,4 @@
-"""An empty plan is applied only if it has found drift, or if the state is encrypted."""
+"""An empty plan is applied only for the drift of a full refresh, or to an encrypted state."""
 
 import pytest
 
@@ -21,12 +21,27 @@ ENCRYPTION = """
       fallback { method = method.unencrypted.old }
     }
 """
+FILE = """
+resource "local_file" "a" {
+  count    = 1
+  filename = "NAME"
+  content  = "locals { a = 1 }"
+}
+"""
 
 
 def test_an_empty_plan_creates_no_state(repository, service):
     """The state may still have to be migrated, and an existing one would end that guard."""
     repository.root("a")
     repository.apply()
+    assert service.backend(f"{repository.prefix}/a").get().status_code == 404
+
+
+@pytest.mark.opentofu
+@pytest.mark.parametrize("repository", ["tofu"] if "tofu" in programs() else [], indirect=True)
+def test_an_empty_plan_creates_no_encrypted_state(repository, service):
+    repository.root("a")
+    repository.apply(TF_ENCRYPTION=ENCRYPTION)
     assert service.backend(f"{repository.prefix}/a").get().status_code == 404
 
 
@@ -59,6 +74,28 @@ def test_a_refresh_is_stored(repository, service, deleted, stored):
     assert "1 root: 1 unchanged" in repository.kl("apply -recursive -auto-approve").out
     resources = service.backend(f"{repository.prefix}/net").get().json()["resources"]
     assert [each["name"] for each in resources] == stored
+
+
+def test_the_empty_plan_of_a_scope_writes_nothing(repository, service):
+    """Nobody approves it, so it must not go on to compute the outputs."""
+    install_providers(repository.terraform, "local")
+    repository.root("net", FILE.replace("NAME", "a.txt"))
+    repository.apply()
+    before = service.backend(f"{repository.prefix}/net").get().json()
+    repository.edit("net/main.tf", "count    = 1", "count = 0")
+    (repository.top / "net/a.txt").unlink()
+    printed = repository.client()(f"-chdir={repository.top}/net", "apply", "-f=main.tf")
+    assert "No changes" in printed
+    assert service.backend(f"{repository.prefix}/net").get().json() == before
+
+
+def test_a_configuration_file_that_the_cut_leaves_out_is_no_drift(repository):
+    install_providers(repository.terraform, "local")
+    repository.root("net", FILE.replace("NAME", "a.tf"))
+    repository.apply()
+    repository.edit("net/main.tf", "count    = 1", "count = 0")
+    printed = repository.client()(f"-chdir={repository.top}/net", "plan", "-f=main.tf")
+    assert "local_file.a[0] will be destroyed" in printed
 
 
 def test_a_refresh_in_another_account_is_stored_only_if_it_is_accepted(repository, service):
