@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.cloud import PROVIDER, find_mirror, provider_arguments, running_cloud
 from tests.support.refreshing import Refreshing, changes
+from tests.support.scoped_plans import skip_checksums
 from tests.support.terraform import programs
 
 pytestmark = pytest.mark.slow
@@ -37,6 +38,7 @@ def _apply(terraform, backend, versions, text, providers=None):
     terraform.write(text)
     terraform.find_providers_in(mirror)
     terraform("init")
+    skip_checksums(terraform)
     terraform.apply()
     return Refreshing(
         backend.server.database, terraform.folder / ".terraform/providers", backend.name
