@@ -12,7 +12,7 @@ from tests.support.cloud import find_mirror, provider_block, running_cloud
 from tests.support.documents import Json, state
 from tests.support.refreshing import PROVIDER as WIDGET
 from tests.support.refreshing import Refreshing, widget
-from tests.support.scoped_plans import kl, skip_checksums
+from tests.support.scoped_plans import kl
 from tests.support.service import Backend
 from tests.support.terraform import Folders, Terraform
 
@@ -242,7 +242,6 @@ resource "aws_ssm_parameter" "{region}" {{
                 f"{region}.tf",
             )
         terraform("init")
-        skip_checksums(terraform)
         terraform.apply()
         done = _kl(terraform, f"-chdir={terraform.folder}", "provider", "configure", "-from", ".")
         assert (done.exit_code, done.err) == (0, "")
