@@ -262,6 +262,9 @@ def test_an_unattended_apply_stops_in_the_wrong_account(repository, service):
         done = repository.kl("apply -recursive -only app", 1, answers="no\n")
         assert "or answer yes" in done.out
         done = repository.kl("apply -recursive -auto-approve -only app -accept-deletions")
-        assert done.results == {"app": "applied"}
+        # OpenTofu refreshes an object before it forgets it, and this one is gone.
+        is_tofu = "tofu" in repository.terraform.program[0]
+        detail = "1 to create" if is_tofu else "1 to create, 1 to forget"
+        assert done.table == {"app": ("applied", detail)}
         (kept,) = service.backend(f"{repository.prefix}/app").get().json()["resources"]
         assert kept["name"] == "a"
