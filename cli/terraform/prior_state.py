@@ -90,11 +90,14 @@ class PriorState:
                     address=each["address"],
                 )
         drifted = {node_of(each["address"]) for each in shown.get("resource_drift", ())}
-        same = [node for node in fresh.keys() - drifted if node.kind != "data"]
+        stored = {node: fresh[node] for node in fresh.keys() - drifted if node.kind != "data"}
         for each in shown.get("resource_drift", ()):
             if each["change"]["actions"] == ["delete"]:
-                fates.add((node_of(each["address"]), f'provider["{each["provider_name"]}"]', False))
-        return cls(fresh, {node: fresh[node] for node in same}, fates, has_types=False)
+                node, before = node_of(each["address"]), each["change"]["before"]
+                fates.add((node, f'provider["{each["provider_name"]}"]', False))
+                lost = _Instance(attributes=Raw(msgspec.json.encode(before)))
+                stored.setdefault(node, {})[each["address"]] = lost
+        return cls(fresh, stored, fates, has_types=False)
 
     def lost_providers(self, ignored: AbstractSet[Node]) -> set[str]:
         """Return the provider configurations of whose objects the refresh has found none."""

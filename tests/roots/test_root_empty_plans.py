@@ -89,7 +89,11 @@ def test_the_empty_plan_of_a_scope_writes_nothing(repository, service):
     assert service.backend(f"{repository.prefix}/net").get().json() == before
 
 
+@pytest.mark.opentofu
 def test_a_configuration_file_that_the_cut_leaves_out_is_no_drift(repository):
+    """OpenTofu encrypts the plan, so kl has only `show -json`. Terraform ignores the variable."""
+    settings = ENCRYPTION.partition("state {")[0] + "plan { method = method.aes_gcm.new }"
+    repository.terraform.variables["TF_ENCRYPTION"] = settings
     install_providers(repository.terraform, "local")
     repository.root("net", FILE.replace("NAME", "a.tf"))
     repository.apply()
