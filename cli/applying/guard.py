@@ -26,7 +26,7 @@ def run_saved(
     root: RootModule, path: Path, given: Sequence[str], apply: Callable[[], int], *, may_stop: bool
 ) -> int:
     """Apply a saved plan. Another state may have imported an object since it was saved."""
-    version_no, plan = root.state.read_version(), read_plan_file(root, path, given)
+    version_no, plan = root.state.read_version_no(), read_plan_file(root, path, given)
     followed = _enforce(root, plan, may_stop=may_stop)
     code = apply()
     if code == 0:  # the plan may be partial, so it proves only that a block is there
@@ -45,7 +45,7 @@ def run_whole(
     could_stop, plan, version_no = any(link.stops_apply for link in possible), None, 0
     if gaps != possible:
         print_notice("this root module may share objects with other states, so kl plans it first")
-        version_no = root.state.read_version()
+        version_no = root.state.read_version_no()
         # A mere warning is not worth a second refresh.
         plan = _plan_first(root, given if could_stop else [*given, "-refresh=false"])
     elif causes := [link.address for link in gaps]:

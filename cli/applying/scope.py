@@ -78,4 +78,4 @@ def _has_hidden_write(root: RootModule, request: Request, plan: Plan) -> bool:
     # Terraform lists no drift for a provider that has neither a block nor an object left.
     if request.full and (plan.has_drift or plan.state.lost_providers(set())):
         return True
-    return find_encryption(root.configuration) is not None and root.state.read_version() > 0
+    return find_encryption(root.configuration) is not None and root.state.read_version_no() > 0

@@ -50,7 +50,7 @@ class RemoteState:
                 raise
         return b""
 
-    def read_version(self) -> int:
+    def read_version_no(self) -> int:
         """Return the number of the current version, or 0 if there is no state yet."""
         return int(self.call("state_outline", slice=self.slice_name)["version_no"])
 

@@ -27,11 +27,13 @@ def apply_root(task: RootTask, confirm: Confirm, module: RootModule) -> RootOutc
         nonlocal refusal, is_checked
         is_checked, last = True, planned.last
         task.check_reads(module, last)
-        lost = None if task.options.accept_deletions else guards.find_wrong_account(last.plan)
-        refusal = _find_refusal(task, module, planned, lost)
+        wrong_account = None
+        if not task.options.accept_deletions:
+            wrong_account = guards.find_wrong_account(last.plan)
+        refusal = _find_refusal(task, module, planned, wrong_account)
         if refusal:
             print_notice(refusal.detail)
-        elif is_attended and (last.has_changes or lost) and not confirm():
+        elif is_attended and (last.has_changes or wrong_account) and not confirm():
             refusal = RootOutcome(Status.NOT_RUN, "the plan was not approved")
         return refusal is None
 
@@ -54,14 +56,11 @@ def apply_root(task: RootTask, confirm: Confirm, module: RootModule) -> RootOutc
 
 
 def _find_refusal(
-    task: RootTask, module: RootModule, planned: Planned, lost: str | None
+    task: RootTask, module: RootModule, planned: Planned, wrong_account: str | None
 ) -> RootOutcome | None:
-    """Run the guards. For an attended apply they only warn, because the user can overrule them.
-
-    lost: why the credentials seem to be for another account.
-    """
+    """Run the guards. For an attended apply they only warn, because the user can overrule them."""
     options, repository, last = task.options, task.repository, planned.last
-    if options.confirm is None and (reason := lost or _check_review(task, last)):
+    if options.confirm is None and (reason := wrong_account or _check_review(task, last)):
         return RootOutcome(Status.STOPPED, reason)
     if options.confirm is None and options.ignore_other_states:
         return None
@@ -79,8 +78,8 @@ def _find_refusal(
     if options.confirm is None:
         reason = find_refusal(links, root_names(repository))
         return RootOutcome(Status.STOPPED, reason) if reason else None
-    if lost:
-        print_notice(f"warning: {lost}, or answer yes")
+    if wrong_account:
+        print_notice(f"warning: {wrong_account}, or answer yes")
     for line in warnings(links, root_names(repository)):
         print_notice(line)
     return None
