@@ -63,7 +63,11 @@ class RootModule:
         return Configuration(self.directory, self.binary.data, tofu=self.binary.is_tofu)
 
     def show_command(self, plan: Path, given: Sequence[str]) -> list[str]:
-        """Return the arguments of `show -json` for a plan that had the flags `given`.
+        """Return the arguments of `show -json` for a plan that had the flags `given`."""
+        return ["show", "-json", *self.variable_flags(given), str(plan)]
+
+    def variable_flags(self, given: Sequence[str]) -> list[str]:
+        """Return those flags of a plan that a command needs to read its plan file or its state.
 
         OpenTofu needs the variables again. Terraform needs them only for `const` variables, and
         refuses them in the releases that have none.
@@ -72,8 +76,8 @@ class RootModule:
         if variables and not self.binary.is_tofu:
             declared = self.configuration.root("var")
             if not any(self.configuration.fact(node, "const") for node in declared):
-                variables = []
-        return ["show", "-json", *variables, str(plan)]
+                return []
+        return variables
 
     @cached_property
     def statements(self) -> Statements:

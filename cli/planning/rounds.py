@@ -126,9 +126,9 @@ def plan_cut(
 def _find_outdated(root: RootModule, plan: Plan, slice_name: str) -> set[Node]:
     """Return the resources whose stored provider or `destroy` setting an apply would replace."""
     found = plan.state.with_other_destroy_setting()
-    if found is None:  # an encrypted plan hides the stored setting, so any may be outdated
-        protected = (n for n in root.configuration.objects if root.configuration.fact(n, "destroy"))
-        found = plan.evaluated.intersection(protected)
+    if found is None:  # an encrypted plan hides the new setting, so any may be outdated
+        protected = {n for n in root.configuration.objects if root.configuration.fact(n, "destroy")}
+        found = plan.evaluated & (protected | plan.state.never_destroyed())
     return found | _with_other_provider(root, plan, slice_name)
 
 
@@ -232,7 +232,7 @@ class Workplace:
 
     def read(self) -> Round:
         """Return the finished plan. Raises PlanFailedError."""
-        plan = read_plan(self.run.plan, self.show, tofu=self._root.binary.is_tofu)
+        plan = read_plan(self.run.plan, self.show, self._pull, tofu=self._root.binary.is_tofu)
         if plan.is_errored:
             raise PlanFailedError(self._output)
         # A wrapper may change the exit code, so it counts only where kl may overlook a change.
@@ -256,6 +256,11 @@ class Workplace:
         if not shown:
             raise KilolockError("terraform_failed", f"{binary.name} show failed")
         return shown_json(shown)
+
+    def _pull(self) -> bytes:
+        """Return the stored state, which only the binary can decrypt."""
+        args = ["state", "pull", *self._root.variable_flags(self._flags)]
+        return self._root.binary.output(args, self._directory, self._variables)
 
     def _run(self, attempt: Attempt, texts: Texts) -> None:
         if self._relayed:

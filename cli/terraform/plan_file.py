@@ -23,7 +23,7 @@ from cli.configuration.addresses import Node, child, node_of
 from cli.configuration.graph import ALL
 from cli.configuration.provider_graph import ProviderAddress, without_default_host
 from cli.terraform import tfplan_pb2 as proto
-from cli.terraform.prior_state import PriorState
+from cli.terraform.prior_state import NO_STATE, PriorState
 
 Json = Any
 
@@ -33,6 +33,8 @@ _UNREADABLE: Final = (zipfile.BadZipFile, DecodeError, LookupError, ValueError, 
 _UNKNOWN: Final = msgpack.ExtType(0, b"\0")
 _PRIMITIVES: Final = {str: "string", bool: "bool", int: "number", Decimal: "number"}
 _FORMAT: Final = 3
+# A state on one line or indented, among the lines that a wrapper prints.
+_PULLED: Final = re.compile(rb'(?ms)^\{"version":[^\n]*|^\{\s+"version":.*?^\}')
 _parse: Final = cache(ProviderAddress.parse)
 _ACTIONS: Final = {
     proto.Change.NO_OP: ("no-op",),
@@ -150,8 +152,14 @@ def name_action(actions: tuple[str, ...], *, is_move: bool, is_import: bool) -> 
     return " and ".join(verbs)
 
 
-def read_plan(path: Path, show: Callable[[], bytes], *, tofu: bool) -> Plan:
-    """Read a plan file. show: returns the output of `show -json` for it."""
+def read_plan(
+    path: Path, show: Callable[[], bytes], pull: Callable[[], bytes] | None = None, *, tofu: bool
+) -> Plan:
+    """Read a plan file.
+
+    show: returns the output of `show -json` for it. pull: returns that of `state pull`. Without it,
+    an encrypted plan knows no stored object, and so no lost one.
+    """
     state, plan = None, proto.Plan()
     with suppress(*_UNREADABLE), zipfile.ZipFile(path) as parts:
         state = PriorState.from_documents(parts.read("tfstate"), parts.read("tfstate-prev"))
@@ -162,7 +170,8 @@ def read_plan(path: Path, show: Callable[[], bytes], *, tofu: bool) -> Plan:
         with suppress(*_UNREADABLE):
             kind, _ = msgpack.unpackb(output.change.values[-1].msgpack)
             types[output.name] = msgspec.json.decode(kind)
-    return read_shown(show(), state, types)
+    pulled = _PULLED.search(pull()) if pull and not state else None
+    return read_shown(show(), state, types, pulled[0] if pulled else NO_STATE)
 
 
 def _read_protobuf(plan: proto.Plan, state: PriorState, binary: str) -> Plan:
@@ -232,13 +241,16 @@ def shown_json(text: bytes) -> bytes:
 
 
 def read_shown(
-    text: bytes, state: PriorState | None = None, types: Mapping[str, Json] | None = None
+    text: bytes,
+    state: PriorState | None = None,
+    types: Mapping[str, Json] | None = None,
+    pulled: bytes = NO_STATE,
 ) -> Plan:
     """Read the output of `show -json`. types: of the outputs for which it has none."""
     shown = msgspec.json.Decoder(float_hook=Decimal).decode(shown_json(text))
     outputs = shown.get("planned_values", {}).get("outputs", {})
     types = {**(types or {}), **{n: each["type"] for n, each in outputs.items() if "type" in each}}
-    state = state or PriorState.from_shown(shown)
+    state = state or PriorState.from_shown(shown, pulled)
     entries = shown.get("resource_changes", []) + [
         {"address": f"output.{name}", "change": change, "output_type": types.get(name)}
         for name, change in shown.get("output_changes", {}).items()

@@ -1,6 +1,6 @@
 """The state inside a plan file: objects and data sources as Terraform has just read them."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from hashlib import blake2b
 from typing import Any, Final, Self
@@ -11,6 +11,7 @@ from msgspec import Raw, Struct
 from cli.configuration.addresses import Node, node_of
 from cli.configuration.graph import ALL
 
+NO_STATE: Final = b'{"version":4}'
 _ATTRIBUTES: Final = msgspec.json.Decoder(dict[str, Raw])
 _VALUES: Final = msgspec.json.Decoder(float_hook=str)
 
@@ -40,69 +41,58 @@ class _StateDocument(Struct, frozen=True):
 
 
 _Blocks = dict[Node, dict[str, _Instance]]
+_Fate = tuple[Node, _Instance, bool]
 
 
 class PriorState:
     """The objects after Terraform's refresh, and as they were stored before it.
 
-    fates: for the stored objects, their block, their provider, and whether the refresh found them.
+    fates: each stored object, with its block and whether the refresh has found it.
     """
 
     def __init__(
-        self,
-        fresh: _Blocks,
-        stored: _Blocks,
-        fates: Iterable[tuple[Node, str, bool]] = (),
-        *,
-        has_types: bool,
+        self, fresh: _Blocks, stored: _Blocks, fates: Sequence[_Fate] = (), *, has_types: bool
     ) -> None:
         self._fresh, self._stored, self._has_types = fresh, stored, has_types
         self._fates = fates
 
     @classmethod
-    def from_documents(cls, fresh: bytes, stored: bytes = b'{"version":4}') -> Self:
+    def from_documents(cls, fresh: bytes, stored: bytes = NO_STATE) -> Self:
         """Read the two state documents of a plan file, or a single state."""
         after, before = _blocks(fresh), _blocks(stored)
-        fates = {
-            (node, instance.provider, key in after.get(node, ()))
-            for node, instances in before.items()
-            if node.kind != "data"
-            for key, instance in instances.items()
-        }
-        return cls(after, before, fates, has_types=True)
+        return cls(after, before, _fates(before, after), has_types=True)
 
     @classmethod
-    def from_shown(cls, shown: dict[str, Any]) -> Self:
-        """Read the output of `show -json`, which lacks the stored data sources."""
+    def from_shown(cls, shown: dict[str, Any], pulled: bytes = NO_STATE) -> Self:
+        """Read the output of `show -json`. pulled: the stored state, which that output lacks."""
         fresh: _Blocks = {}
-        fates = set()  # `show -json` names the provider, but not its configuration
         modules = [shown.get("prior_state", {}).get("values", {}).get("root_module", {})]
         for module in modules:
             modules += module.get("child_modules", ())
             for each in module.get("resources", ()):
-                if each["mode"] == "managed":
-                    fates.add(
-                        (node_of(each["address"]), f'provider["{each["provider_name"]}"]', True)
-                    )
-                fresh.setdefault(node_of(each["address"]), {})[each["address"]] = _Instance(
+                key = (module.get("address", ""), each.get("index"), each.get("deposed_key", ""))
+                fresh.setdefault(node_of(each["address"]), {})[repr(key)] = _Instance(
                     attributes=Raw(msgspec.json.encode(each.get("values", {}))),
                     sensitive_attributes=[each.get("sensitive_values")],
                     address=each["address"],
                 )
-        drifted = {node_of(each["address"]) for each in shown.get("resource_drift", ())}
+        drift = shown.get("resource_drift", [])
+        drifted = {node_of(each["address"]) for each in drift}
+        # The pulled attributes are encoded differently, so they would all look changed.
         stored = {node: fresh[node] for node in fresh.keys() - drifted if node.kind != "data"}
-        for each in shown.get("resource_drift", ()):
-            if each["change"]["actions"] == ["delete"]:
-                node, before = node_of(each["address"]), each["change"]["before"]
-                fates.add((node, f'provider["{each["provider_name"]}"]', False))
-                lost = _Instance(attributes=Raw(msgspec.json.encode(before)))
-                stored.setdefault(node, {})[each["address"]] = lost
-        return cls(fresh, stored, fates, has_types=False)
+        moved = {
+            node_of(each["previous_address"])
+            for each in shown.get("resource_changes", []) + drift
+            if "previous_address" in each and node_of(each["address"]) in fresh
+        }
+        return cls(fresh, stored, _fates(_blocks(pulled), fresh, moved), has_types=False)
 
     def lost_providers(self, ignored: AbstractSet[Node]) -> set[str]:
         """Return the provider configurations of whose objects the refresh has found none."""
         fates = {
-            (provider, is_found) for node, provider, is_found in self._fates if node not in ignored
+            (instance.provider, is_found)
+            for node, instance, is_found in self._fates
+            if node not in ignored
         }
         return {provider for provider, _ in fates if (provider, True) not in fates}
 
@@ -142,6 +132,10 @@ class PriorState:
             if fresh.skip_destroy != self._stored.get(node, {}).get(key, fresh).skip_destroy
         }
 
+    def never_destroyed(self) -> set[Node]:
+        """Return the blocks that are stored with `destroy = false`."""
+        return {node for node, instance, _ in self._fates if instance.skip_destroy}
+
     def digest(self, node: Node, attribute: str) -> bytes:
         """Return a hash of one attribute, or of ALL, in all instances of a block."""
         values = [
@@ -161,10 +155,9 @@ class PriorState:
 
     def lost_objects(self) -> Iterator[tuple[Node, dict[str, Any]]]:
         """Yield the block and the stored attributes of each object that the refresh has lost."""
-        for node, instances in self._stored.items():
-            for key, instance in instances.items():
-                if node.kind != "data" and key not in self._fresh.get(node, ()):
-                    yield node, _VALUES.decode(instance.attributes)
+        for node, instance, is_found in self._fates:
+            if not is_found:
+                yield node, _VALUES.decode(instance.attributes)
 
     def instances(self, node: Node) -> Iterator[tuple[str, dict[str, Any]]]:
         """Yield the address and the attributes of each instance of a data source."""
@@ -180,6 +173,16 @@ class PriorState:
             if (isinstance(value, dict) and value.keys() == {"value", "type"})
             or (isinstance(value, dict | list) and not self._has_types)
         }
+
+
+def _fates(stored: _Blocks, fresh: _Blocks, moved: AbstractSet[Node] = frozenset()) -> list[_Fate]:
+    """moved: the stored blocks whose objects have been found at another address."""
+    return [
+        (node, instance, node in moved or key in fresh.get(node, ()))
+        for node, instances in stored.items()
+        if node.kind != "data"
+        for key, instance in instances.items()
+    ]
 
 
 def _blocks(document: bytes) -> _Blocks:
