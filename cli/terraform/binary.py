@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from functools import cache, cached_property
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final
 
@@ -184,14 +185,16 @@ class TerraformBinary:
         variables: Mapping[str, str | None] | None = None,
     ) -> bytes:
         """Return a command's standard output. Raises `terraform_failed`."""
-        quiet = {**(variables or {}), "CHECKPOINT_DISABLE": "1", f"TF_CLI_ARGS_{args[0]}": None}
+        command = " ".join(takewhile(str.isalpha, args))
+        own = f"TF_CLI_ARGS_{command.replace(' ', '_')}"
+        quiet = {**(variables or {}), "CHECKPOINT_DISABLE": "1", own: None}
         with tempfile.TemporaryFile() as file:
             before = len(self.interrupts)
             code = self.run(args, directory, quiet, stdin=subprocess.DEVNULL, stdout=file)
             if self.interrupts[before:]:  # a short command may finish regardless
                 raise KeyboardInterrupt
             if code:
-                raise KilolockError("terraform_failed", f"{self.name} {args[0]} failed")
+                raise KilolockError("terraform_failed", f"{self.name} {command} failed")
             file.seek(0)
             return file.read()
 

@@ -34,7 +34,7 @@ _UNKNOWN: Final = msgpack.ExtType(0, b"\0")
 _PRIMITIVES: Final = {str: "string", bool: "bool", int: "number", Decimal: "number"}
 _FORMAT: Final = 3
 # A state on one line or indented, among the lines that a wrapper prints.
-_PULLED: Final = re.compile(rb'(?ms)^\{"version":[^\n]*|^\{\s+"version":.*?^\}')
+_PULLED: Final = re.compile(rb'(?ms)^\{"version":\d[^\n]*|^\{\s+"version": ?\d.*?^\}')
 _parse: Final = cache(ProviderAddress.parse)
 _ACTIONS: Final = {
     proto.Change.NO_OP: ("no-op",),
@@ -250,7 +250,8 @@ def read_shown(
     shown = msgspec.json.Decoder(float_hook=Decimal).decode(shown_json(text))
     outputs = shown.get("planned_values", {}).get("outputs", {})
     types = {**(types or {}), **{n: each["type"] for n, each in outputs.items() if "type" in each}}
-    state = state or PriorState.from_shown(shown, pulled)
+    providers = _shown_providers(shown.get("configuration", {}))
+    state = state or PriorState.from_shown(shown, pulled, providers)
     entries = shown.get("resource_changes", []) + [
         {"address": f"output.{name}", "change": change, "output_type": types.get(name)}
         for name, change in shown.get("output_changes", {}).items()
@@ -293,7 +294,6 @@ def read_shown(
             )
         )
     evaluated = {node_of(entry["address"]) for entry in entries}
-    providers = _shown_providers(shown.get("configuration", {}))
     return Plan(
         changes,
         evaluated,

@@ -1,7 +1,8 @@
 """The state inside a plan file: objects and data sources as Terraform has just read them."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
+from functools import cache
 from hashlib import blake2b
 from typing import Any, Final, Self
 
@@ -10,6 +11,7 @@ from msgspec import Raw, Struct
 
 from cli.configuration.addresses import Node, node_of
 from cli.configuration.graph import ALL
+from cli.configuration.provider_graph import ProviderAddress
 
 NO_STATE: Final = b'{"version":4}'
 _ATTRIBUTES: Final = msgspec.json.Decoder(dict[str, Raw])
@@ -23,7 +25,7 @@ class _Instance(Struct):
     sensitive_attributes: list[Any] | None = None
     skip_destroy: bool = False  # OpenTofu's `lifecycle { destroy = false }`
     provider: str = ""  # OpenTofu has it here if it has a key
-    address: str = ""  # set by kl, for a data source
+    address: str = ""  # set by kl
 
 
 class _Resource(Struct, frozen=True):
@@ -41,6 +43,7 @@ class _StateDocument(Struct, frozen=True):
 
 
 _Blocks = dict[Node, dict[str, _Instance]]
+_Providers = Mapping[Node, ProviderAddress | None]
 _Fate = tuple[Node, _Instance, bool]
 
 
@@ -63,8 +66,13 @@ class PriorState:
         return cls(after, before, _fates(before, after), has_types=True)
 
     @classmethod
-    def from_shown(cls, shown: dict[str, Any], pulled: bytes = NO_STATE) -> Self:
-        """Read the output of `show -json`. pulled: the stored state, which that output lacks."""
+    def from_shown(
+        cls, shown: dict[str, Any], pulled: bytes = NO_STATE, providers: _Providers | None = None
+    ) -> Self:
+        """Read the output of `show -json`.
+
+        pulled: the stored state, which that output lacks. providers: those of the configuration.
+        """
         fresh: _Blocks = {}
         modules = [shown.get("prior_state", {}).get("values", {}).get("root_module", {})]
         for module in modules:
@@ -76,16 +84,11 @@ class PriorState:
                     sensitive_attributes=[each.get("sensitive_values")],
                     address=each["address"],
                 )
-        drift = shown.get("resource_drift", [])
-        drifted = {node_of(each["address"]) for each in drift}
+        drifted = {node_of(each["address"]) for each in shown.get("resource_drift", ())}
         # The pulled attributes are encoded differently, so they would all look changed.
         stored = {node: fresh[node] for node in fresh.keys() - drifted if node.kind != "data"}
-        moved = {
-            node_of(each["previous_address"])
-            for each in shown.get("resource_changes", []) + drift
-            if "previous_address" in each and node_of(each["address"]) in fresh
-        }
-        return cls(fresh, stored, _fates(_blocks(pulled), fresh, moved), has_types=False)
+        before = _as_planned(_blocks(pulled), fresh, shown, providers or {})
+        return cls(fresh, stored, _fates(before, fresh), has_types=False)
 
     def lost_providers(self, ignored: AbstractSet[Node]) -> set[str]:
         """Return the provider configurations of whose objects the refresh has found none."""
@@ -175,14 +178,34 @@ class PriorState:
         }
 
 
-def _fates(stored: _Blocks, fresh: _Blocks, moved: AbstractSet[Node] = frozenset()) -> list[_Fate]:
-    """moved: the stored blocks whose objects have been found at another address."""
+def _fates(stored: _Blocks, fresh: _Blocks) -> list[_Fate]:
     return [
-        (node, instance, node in moved or key in fresh.get(node, ()))
+        (node, instance, key in fresh.get(node, ()))
         for node, instances in stored.items()
         if node.kind != "data"
         for key, instance in instances.items()
     ]
+
+
+def _as_planned(
+    stored: _Blocks, fresh: _Blocks, shown: dict[str, Any], providers: _Providers
+) -> _Blocks:
+    """Give stored objects their new addresses and providers, as a plan file does."""
+    entries = shown.get("resource_changes", []) + shown.get("resource_drift", [])
+    moves = {each.get("previous_address"): each["address"] for each in entries}
+    keys = {each.address: key for block in fresh.values() for key, each in block.items()}
+    parse = cache(ProviderAddress.parse)
+    texts = {parse(e.provider): e.provider for block in stored.values() for e in block.values()}
+    found: _Blocks = {}
+    for old_node, instances in stored.items():
+        for old_key, instance in instances.items():
+            node, key = old_node, old_key
+            if address := moves.get(instance.address):
+                node, key = node_of(address), keys.get(address, address)
+            if (provider := providers.get(node)) and provider != parse(instance.provider):
+                instance.provider = texts.get(provider, str(provider))
+            found.setdefault(node, {})[key] = instance
+    return found
 
 
 def _blocks(document: bytes) -> _Blocks:
@@ -193,9 +216,8 @@ def _blocks(document: bytes) -> _Blocks:
         for instance in each.instances:
             key = repr((each.module, instance.index_key, instance.deposed))
             instance.provider = instance.provider or each.provider
-            if prefix:
-                index = msgspec.json.encode([instance.index_key]).decode()
-                address = f"{each.module}.{node.key}{'' if index == '[null]' else index}"
-                instance.address = address.removeprefix(".")
+            index = msgspec.json.encode([instance.index_key]).decode()
+            address = f"{each.module}.{node.key}{'' if index == '[null]' else index}"
+            instance.address = address.removeprefix(".")
             found.setdefault(node, {})[key] = instance
     return found
