@@ -117,6 +117,15 @@ def parse_target(text: str, flag: str = "-target") -> Target:
     return Target(text, tuple(steps))
 
 
+def split_instance(address: str) -> tuple[str, int | str | None]:
+    """Return the module and the key of a managed object in a plan, as a state has them."""
+    *modules, _, name = _STEP.finditer(f".{address}")
+    key = _key(name[2])
+    if isinstance(key, str):
+        key = key.replace("$${", "${").replace("%%{", "%{")
+    return "".join(step[0] for step in modules)[1:], key
+
+
 def _key(text: str | None) -> int | str | None:
     if text is None:
         return None

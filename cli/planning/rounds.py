@@ -24,6 +24,7 @@ from cli.planning.runs import Run
 from cli.terraform import flags as terraform_flags
 from cli.terraform.backend import RECORD
 from cli.terraform.plan_file import Plan, read_plan, shown_json
+from cli.terraform.prior_state import Pulled
 from pyengine.errors import KilolockError
 
 NATIVE: Final = "native-slice"
@@ -257,10 +258,14 @@ class Workplace:
             raise KilolockError("terraform_failed", f"{binary.name} show failed")
         return shown_json(shown)
 
-    def _pull(self) -> bytes:
+    def _pull(self) -> Pulled:
         """Return the stored state, which only the binary can decrypt."""
         args = ["state", "pull", *self._root.variable_flags(self._flags)]
-        return self._root.binary.output(args, self._directory, self._variables)
+        output = self._root.binary.output(args, self._directory, self._variables)
+        # `show -json` does not say whether a module's empty provider block is a mere placeholder.
+        configuration = self._root.configuration
+        resources = [] if configuration.unreadable else configuration.nodes("resource")
+        return Pulled(output, {node: configuration.providers.of(node) for node in resources})
 
     def _run(self, attempt: Attempt, texts: Texts) -> None:
         if self._relayed:

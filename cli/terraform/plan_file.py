@@ -23,7 +23,7 @@ from cli.configuration.addresses import Node, child, node_of
 from cli.configuration.graph import ALL
 from cli.configuration.provider_graph import ProviderAddress, without_default_host
 from cli.terraform import tfplan_pb2 as proto
-from cli.terraform.prior_state import NO_STATE, PriorState
+from cli.terraform.prior_state import PriorState, Pulled
 
 Json = Any
 
@@ -33,8 +33,6 @@ _UNREADABLE: Final = (zipfile.BadZipFile, DecodeError, LookupError, ValueError, 
 _UNKNOWN: Final = msgpack.ExtType(0, b"\0")
 _PRIMITIVES: Final = {str: "string", bool: "bool", int: "number", Decimal: "number"}
 _FORMAT: Final = 3
-# A state on one line or indented, among the lines that a wrapper prints.
-_PULLED: Final = re.compile(rb'(?ms)^\{"version":\d[^\n]*|^\{\s+"version": ?\d.*?^\}')
 _parse: Final = cache(ProviderAddress.parse)
 _ACTIONS: Final = {
     proto.Change.NO_OP: ("no-op",),
@@ -153,7 +151,7 @@ def name_action(actions: tuple[str, ...], *, is_move: bool, is_import: bool) -> 
 
 
 def read_plan(
-    path: Path, show: Callable[[], bytes], pull: Callable[[], bytes] | None = None, *, tofu: bool
+    path: Path, show: Callable[[], bytes], pull: Callable[[], Pulled] | None = None, *, tofu: bool
 ) -> Plan:
     """Read a plan file.
 
@@ -170,8 +168,8 @@ def read_plan(
         with suppress(*_UNREADABLE):
             kind, _ = msgpack.unpackb(output.change.values[-1].msgpack)
             types[output.name] = msgspec.json.decode(kind)
-    pulled = _PULLED.search(pull()) if pull and not state else None
-    return read_shown(show(), state, types, pulled[0] if pulled else NO_STATE)
+    pulled = pull() if pull and not state else None
+    return read_shown(show(), state, types, pulled)
 
 
 def _read_protobuf(plan: proto.Plan, state: PriorState, binary: str) -> Plan:
@@ -244,14 +242,13 @@ def read_shown(
     text: bytes,
     state: PriorState | None = None,
     types: Mapping[str, Json] | None = None,
-    pulled: bytes = NO_STATE,
+    pulled: Pulled | None = None,
 ) -> Plan:
     """Read the output of `show -json`. types: of the outputs for which it has none."""
     shown = msgspec.json.Decoder(float_hook=Decimal).decode(shown_json(text))
     outputs = shown.get("planned_values", {}).get("outputs", {})
     types = {**(types or {}), **{n: each["type"] for n, each in outputs.items() if "type" in each}}
-    providers = _shown_providers(shown.get("configuration", {}))
-    state = state or PriorState.from_shown(shown, pulled, providers)
+    state = state or PriorState.from_shown(shown, pulled)
     entries = shown.get("resource_changes", []) + [
         {"address": f"output.{name}", "change": change, "output_type": types.get(name)}
         for name, change in shown.get("output_changes", {}).items()
@@ -294,6 +291,7 @@ def read_shown(
             )
         )
     evaluated = {node_of(entry["address"]) for entry in entries}
+    providers = _shown_providers(shown.get("configuration", {}))
     return Plan(
         changes,
         evaluated,

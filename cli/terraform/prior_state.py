@@ -1,19 +1,21 @@
 """The state inside a plan file: objects and data sources as Terraform has just read them."""
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
-from functools import cache
 from hashlib import blake2b
 from typing import Any, Final, Self
 
 import msgspec
 from msgspec import Raw, Struct
 
-from cli.configuration.addresses import Node, node_of
+from cli.configuration.addresses import Node, node_of, split_instance
 from cli.configuration.graph import ALL
 from cli.configuration.provider_graph import ProviderAddress
 
-NO_STATE: Final = b'{"version":4}'
+_NO_STATE: Final = b'{"version":4}'
+# A state on one line or indented, among the lines that a wrapper prints.
+_PULLED: Final = re.compile(rb'(?ms)^\{"version":\d[^\n]*|^\{\s+"version": ?\d.*?^\}')
 _ATTRIBUTES: Final = msgspec.json.Decoder(dict[str, Raw])
 _VALUES: Final = msgspec.json.Decoder(float_hook=str)
 
@@ -25,7 +27,7 @@ class _Instance(Struct):
     sensitive_attributes: list[Any] | None = None
     skip_destroy: bool = False  # OpenTofu's `lifecycle { destroy = false }`
     provider: str = ""  # OpenTofu has it here if it has a key
-    address: str = ""  # set by kl
+    address: str = ""  # set by kl, for a data source
 
 
 class _Resource(Struct, frozen=True):
@@ -43,8 +45,14 @@ class _StateDocument(Struct, frozen=True):
 
 
 _Blocks = dict[Node, dict[str, _Instance]]
-_Providers = Mapping[Node, ProviderAddress | None]
 _Fate = tuple[Node, _Instance, bool]
+
+
+class Pulled(Struct, frozen=True):
+    """The output of `state pull`, and the provider that each resource is configured with."""
+
+    output: bytes
+    providers: Mapping[Node, ProviderAddress]
 
 
 class PriorState:
@@ -60,19 +68,14 @@ class PriorState:
         self._fates = fates
 
     @classmethod
-    def from_documents(cls, fresh: bytes, stored: bytes = NO_STATE) -> Self:
+    def from_documents(cls, fresh: bytes, stored: bytes = _NO_STATE) -> Self:
         """Read the two state documents of a plan file, or a single state."""
         after, before = _blocks(fresh), _blocks(stored)
         return cls(after, before, _fates(before, after), has_types=True)
 
     @classmethod
-    def from_shown(
-        cls, shown: dict[str, Any], pulled: bytes = NO_STATE, providers: _Providers | None = None
-    ) -> Self:
-        """Read the output of `show -json`.
-
-        pulled: the stored state, which that output lacks. providers: those of the configuration.
-        """
+    def from_shown(cls, shown: dict[str, Any], pulled: Pulled | None = None) -> Self:
+        """Read the output of `show -json`. pulled: the stored state, which that output lacks."""
         fresh: _Blocks = {}
         modules = [shown.get("prior_state", {}).get("values", {}).get("root_module", {})]
         for module in modules:
@@ -87,7 +90,7 @@ class PriorState:
         drifted = {node_of(each["address"]) for each in shown.get("resource_drift", ())}
         # The pulled attributes are encoded differently, so they would all look changed.
         stored = {node: fresh[node] for node in fresh.keys() - drifted if node.kind != "data"}
-        before = _as_planned(_blocks(pulled), fresh, shown, providers or {})
+        before = _as_planned(pulled, shown) if pulled else {}
         return cls(fresh, stored, _fates(before, fresh), has_types=False)
 
     def lost_providers(self, ignored: AbstractSet[Node]) -> set[str]:
@@ -187,25 +190,31 @@ def _fates(stored: _Blocks, fresh: _Blocks) -> list[_Fate]:
     ]
 
 
-def _as_planned(
-    stored: _Blocks, fresh: _Blocks, shown: dict[str, Any], providers: _Providers
-) -> _Blocks:
-    """Give stored objects their new addresses and providers, as a plan file does."""
-    entries = shown.get("resource_changes", []) + shown.get("resource_drift", [])
-    moves = {each.get("previous_address"): each["address"] for each in entries}
-    keys = {each.address: key for block in fresh.values() for key, each in block.items()}
-    parse = cache(ProviderAddress.parse)
-    texts = {parse(e.provider): e.provider for block in stored.values() for e in block.values()}
+def _as_planned(pulled: Pulled, shown: dict[str, Any]) -> _Blocks:
+    """Return the stored objects with their new addresses and providers, as a plan file has them."""
+    document = _PULLED.search(pulled.output)  # nothing is printed if there is no state
+    stored = _blocks(document[0] if document else _NO_STATE)
+    moves = {}
+    for each in shown.get("resource_changes", []) + shown.get("resource_drift", []):
+        if previous := each.get("previous_address"):
+            deposed = each.get("deposed", "")
+            moves[_place(previous, deposed)] = _place(each["address"], deposed)
+    texts = {each.provider for block in stored.values() for each in block.values()}
+    parsed = {text: ProviderAddress.parse(text) for text in texts}
+    # Without those that have a key: which one a resource gets now is unknown.
+    spelled = {each: text for text, each in parsed.items() if each and text.endswith(each.alias)}
     found: _Blocks = {}
     for old_node, instances in stored.items():
         for old_key, instance in instances.items():
-            node, key = old_node, old_key
-            if address := moves.get(instance.address):
-                node, key = node_of(address), keys.get(address, address)
-            if (provider := providers.get(node)) and provider != parse(instance.provider):
-                instance.provider = texts.get(provider, str(provider))
+            node, key = moves.get((old_node, old_key), (old_node, old_key))
+            if (provider := pulled.providers.get(node)) and provider != parsed[instance.provider]:
+                instance.provider = spelled.get(provider, str(provider))
             found.setdefault(node, {})[key] = instance
     return found
+
+
+def _place(address: str, deposed: str) -> tuple[Node, str]:
+    return node_of(address), repr((*split_instance(address), deposed))
 
 
 def _blocks(document: bytes) -> _Blocks:
@@ -216,8 +225,9 @@ def _blocks(document: bytes) -> _Blocks:
         for instance in each.instances:
             key = repr((each.module, instance.index_key, instance.deposed))
             instance.provider = instance.provider or each.provider
-            index = msgspec.json.encode([instance.index_key]).decode()
-            address = f"{each.module}.{node.key}{'' if index == '[null]' else index}"
-            instance.address = address.removeprefix(".")
+            if prefix:
+                index = msgspec.json.encode([instance.index_key]).decode()
+                address = f"{each.module}.{node.key}{'' if index == '[null]' else index}"
+                instance.address = address.removeprefix(".")
             found.setdefault(node, {})[key] = instance
     return found

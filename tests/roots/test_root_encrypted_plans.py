@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from cli.terraform.plan_file import read_plan
+from cli.terraform.prior_state import Pulled
 from tests.support.documents import instance, resource, state
 from tests.support.scoped_plans import install_providers
 from tests.support.terraform import programs
@@ -31,17 +32,20 @@ terraform {
 }
 """
 # The guard leaves out hashicorp/local. Under another name, it stands for a cloud's provider.
-PROVIDERS = """
+LOCAL = 'provider["example/local"]'
+REQUIRED = """
 terraform {
   required_providers {
     local = { source = "example/local" }
   }
 }
-provider "local" { alias = "new" }
-provider "local" {
+"""
+PROVIDERS = f"""{REQUIRED}
+provider "local" {{ alias = "new" }}
+provider "local" {{
   alias    = "by"
   for_each = toset(["eu", "us"])
-}
+}}
 """
 REGIONS = "for_each = { eu = 1, us = 1 }\nprovider = local.by[each.key]"
 
@@ -54,35 +58,67 @@ def _moved(old, new):
     return f"moved {{\nfrom = local_file.{old}\nto = local_file.{new}\n}}\n"
 
 
-@pytest.mark.slow
-@on_opentofu
-def test_the_wrong_account(repository, service):
-    def lost(text):
-        repository.root("app", PROVIDERS + text)
-        done = repository.kl(f"apply -recursive -auto-approve {KEY}", 1)
-        assert service.backend(f"{repository.prefix}/app").get().json() == before
-        assert done.results == {"app": "stopped"}
-        return done.table["app"][1].split("objects of ")[1].split(";")[0].split(", ")
-
+def _apply_encrypted(repository, text):
     install_providers(repository.terraform, "local")
     mirror = Path(f"{repository.terraform.folder}-providers/registry.opentofu.org")
     shutil.copytree(mirror / "hashicorp", mirror / "example", symlinks=True)
-    a, b, regional = _file("a", "a"), _file("b", "b"), _file("r", "${each.key}", REGIONS)
-    repository.root("app", PROVIDERS + a + b + regional)
+    repository.root("app", PROVIDERS + text)
     encrypted = SETTINGS.replace("STATE", "state { method = method.aes_gcm.m }")
     repository.write("app/keys.tf", encrypted)
     repository.apply(KEY)
+
+
+def _lost(repository, text):
+    """Return the providers for which the guard stops the apply of a configuration."""
+    repository.root("app", PROVIDERS + text)
+    done = repository.kl(f"apply -recursive -auto-approve {KEY}", 1)
+    assert done.results == {"app": "stopped"}
+    return done.table["app"][1].split("objects of ")[1].split(";")[0].split(", ")
+
+
+@pytest.mark.slow
+@on_opentofu
+def test_the_wrong_account(repository, service):
+    a, b, regional = _file("a", "a"), _file("b", "b"), _file("r", "${each.key}", REGIONS)
+    _apply_encrypted(repository, a + b + regional)
     before = service.backend(f"{repository.prefix}/app").get().json()
     assert "encrypted_data" in before
-    local = 'provider["example/local"]'
 
     (repository.top / "app/b").unlink()
-    assert lost(a + _file("b", "b", "provider = local.new") + regional) == [f"{local}.new"]
+    switched = _file("b", "b", "provider = local.new")
+    assert _lost(repository, a + switched + regional) == [f"{LOCAL}.new"]
+
     (repository.top / "app/us").unlink()
     renamed = (a + b + regional).replace('"local_file" "', '"local_file" "new_')
-    assert lost(renamed + "".join(_moved(n, f"new_{n}") for n in "abr")) == [f"{local}.by"]
+    moves = "".join(_moved(name, f"new_{name}") for name in "abr")
+    assert _lost(repository, renamed + moves) == [f"{LOCAL}.by"]
+    joining = _file("a", "a", 'provider = local.by["eu"]')
+    assert _lost(repository, joining + b + regional) == [LOCAL, f"{LOCAL}.by"]
+
     (repository.top / "app/a").unlink()
-    assert lost("") == [local, f"{local}.by"]  # without a block, the plan lists no drift
+    assert _lost(repository, "") == [LOCAL, f"{LOCAL}.by"]  # such a plan lists no drift
+    assert service.backend(f"{repository.prefix}/app").get().json() == before
+
+
+@pytest.mark.slow
+@on_opentofu
+def test_empty_provider_blocks_and_escaped_keys_are_no_loss(repository):
+    def call(default):
+        passed = f"{{ local = {default}, local.x = local }}"
+        return f'module "m" {{\nsource = "./m"\nproviders = {passed}\n}}\n'
+
+    def keyed(name):
+        keys = r'for_each = toset(["$${a}\u00a0%%{\"b\"]."])'
+        return _file(name, "keyed", f'{keys}\nprovider = local.by["eu"]')
+
+    empty_blocks = 'provider "local" {}\nprovider "local" { alias = "x" }\n'
+    files = _file("b", "b") + _file("c", "c", "provider = local.x")
+    repository.write("app/m/main.tf", REQUIRED + empty_blocks + files)
+    _apply_encrypted(repository, _file("a", "a") + keyed("old") + call("local"))
+    for name in "bc":
+        (repository.top / "app" / name).unlink()
+    text = _file("a", "a") + keyed("new") + _moved("old", "new") + call("local.new")
+    assert _lost(repository, text) == [f"{LOCAL}.new"]
 
 
 @pytest.mark.slow
@@ -112,6 +148,6 @@ def test_a_pulled_state_among_the_lines_of_a_wrapper(tmp_path, indent):
         state(1, kept, resource("plain", instance())), indent=indent, separators=(",", ":")
     )
     pulled = f'{{"version":"1.0"}}\n[command]state pull\n{text}\n::debug::stdout: {{}}\n'.encode()
-    plan = read_plan(tmp_path / "plan", lambda: b"{}", lambda: pulled, tofu=True)
+    plan = read_plan(tmp_path / "plan", lambda: b"{}", lambda: Pulled(pulled, {}), tofu=True)
     assert {node.name for node, _ in plan.state.lost_objects()} == {"kept", "plain"}
     assert {node.name for node in plan.state.never_destroyed()} == {"kept"}
