@@ -91,6 +91,7 @@ class PriorState:
         # The pulled attributes are encoded differently, so they would all look changed.
         stored = {node: fresh[node] for node in fresh.keys() - drifted if node.kind != "data"}
         before = _as_planned(pulled, shown) if pulled else {}
+        stored |= {node: before[node] for node in before.keys() - fresh.keys()}
         return cls(fresh, stored, _fates(before, fresh), has_types=False)
 
     def lost_providers(self, ignored: AbstractSet[Node]) -> set[str]:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from cli.configuration.graph import ALL
 from cli.terraform.plan_file import read_plan
 from cli.terraform.prior_state import Pulled
 from tests.support.documents import instance, resource, state
@@ -151,3 +152,4 @@ def test_a_pulled_state_among_the_lines_of_a_wrapper(tmp_path, indent):
     plan = read_plan(tmp_path / "plan", lambda: b"{}", lambda: Pulled(pulled, {}), tofu=True)
     assert {node.name for node, _ in plan.state.lost_objects()} == {"kept", "plain"}
     assert {node.name for node in plan.state.never_destroyed()} == {"kept"}
+    assert [plan.state.refreshed(node) for node in plan.state.never_destroyed()] == [{ALL}]
