@@ -24,7 +24,7 @@ from cli.planning.runs import Run
 from cli.terraform import flags as terraform_flags
 from cli.terraform.backend import RECORD
 from cli.terraform.plan_file import Plan, read_plan, shown_json
-from cli.terraform.prior_state import Pulled
+from cli.terraform.prior_state import Pulled, find_pulled_state
 from pyengine.errors import KilolockError
 
 NATIVE: Final = "native-slice"
@@ -260,12 +260,19 @@ class Workplace:
 
     def _pull(self) -> Pulled:
         """Return the stored state, which only the binary can decrypt."""
-        args = ["state", "pull", *self._root.variable_flags(self._flags)]
-        output = self._root.binary.output(args, self._directory, self._variables)
+        root = self._root
+        args = ["state", "pull", *root.variable_flags(self._flags)]
+        document = find_pulled_state(root.binary.output(args, self._directory, self._variables))
+        if document is None and root.state.read_version_no():
+            raise KilolockError(
+                "terraform_failed",
+                f"{root.binary.name} state pull printed no state; a wrapper must not change that"
+                " output",
+            )
         # `show -json` does not say whether a module's empty provider block is a mere placeholder.
-        configuration = self._root.configuration
+        configuration = root.configuration
         resources = [] if configuration.unreadable else configuration.nodes("resource")
-        return Pulled(output, {node: configuration.providers.of(node) for node in resources})
+        return Pulled(document, {node: configuration.providers.of(node) for node in resources})
 
     def _run(self, attempt: Attempt, texts: Texts) -> None:
         if self._relayed:

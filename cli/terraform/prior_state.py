@@ -14,7 +14,7 @@ from cli.configuration.graph import ALL
 from cli.configuration.provider_graph import ProviderAddress
 
 _NO_STATE: Final = b'{"version":4}'
-# A state on one line or indented, among the lines that a wrapper prints.
+# A state on one line, or an indented one.
 _PULLED: Final = re.compile(rb'(?ms)^\{"version":\d[^\n]*|^\{\s+"version": ?\d.*?^\}')
 _ATTRIBUTES: Final = msgspec.json.Decoder(dict[str, Raw])
 _VALUES: Final = msgspec.json.Decoder(float_hook=str)
@@ -49,10 +49,16 @@ _Fate = tuple[Node, _Instance, bool]
 
 
 class Pulled(Struct, frozen=True):
-    """The output of `state pull`, and the provider that each resource is configured with."""
+    """The stored state, and the provider that each resource is configured with."""
 
-    output: bytes
+    document: bytes | None
     providers: Mapping[Node, ProviderAddress]
+
+
+def find_pulled_state(output: bytes) -> bytes | None:
+    """Return the state that `state pull` has printed, without the lines of a wrapper."""
+    found = _PULLED.search(output)
+    return found[0] if found else None
 
 
 class PriorState:
@@ -193,8 +199,7 @@ def _fates(stored: _Blocks, fresh: _Blocks) -> list[_Fate]:
 
 def _as_planned(pulled: Pulled, shown: dict[str, Any]) -> _Blocks:
     """Return the stored objects with their new addresses and providers, as a plan file has them."""
-    document = _PULLED.search(pulled.output)  # nothing is printed if there is no state
-    stored = _blocks(document[0] if document else _NO_STATE)
+    stored = _blocks(pulled.document or _NO_STATE)
     moves = {}
     for each in shown.get("resource_changes", []) + shown.get("resource_drift", []):
         if previous := each.get("previous_address"):

@@ -8,7 +8,7 @@ import pytest
 
 from cli.configuration.graph import ALL
 from cli.terraform.plan_file import read_plan
-from cli.terraform.prior_state import Pulled
+from cli.terraform.prior_state import Pulled, find_pulled_state
 from tests.support.documents import instance, resource, state
 from tests.support.scoped_plans import install_providers
 from tests.support.terraform import programs
@@ -141,6 +141,19 @@ def test_the_destruction_of_a_generated_configuration_file(repository):
     assert 'local_file.a["g"] will be destroyed' in planned("")
 
 
+@pytest.mark.slow
+@on_opentofu
+def test_a_wrapper_that_hides_the_pulled_state(repository):
+    repository.root("app", 'R "a" {}')
+    repository.write("app/keys.tf", SETTINGS.replace("STATE", ""))
+    wrapper = repository.terraform.folder / "tofu"
+    hiding = '[ "$1" = state ] && exit\nexec '
+    wrapper.write_text(wrapper.read_text().replace("exec ", hiding))
+    assert repository.apply(KEY).results == {"app": "applied"}  # there is no state to hide yet
+    done = repository.kl(f"apply -recursive -auto-approve {KEY}", 1)
+    assert "state pull printed no state" in done.table["app"][1]
+
+
 @pytest.mark.parametrize("indent", [None, 2])
 def test_a_pulled_state_among_the_lines_of_a_wrapper(tmp_path, indent):
     (tmp_path / "plan").write_text('{"encrypted_data": ""}')
@@ -149,7 +162,8 @@ def test_a_pulled_state_among_the_lines_of_a_wrapper(tmp_path, indent):
         state(1, kept, resource("plain", instance())), indent=indent, separators=(",", ":")
     )
     pulled = f'{{"version":"1.0"}}\n[command]state pull\n{text}\n::debug::stdout: {{}}\n'.encode()
-    plan = read_plan(tmp_path / "plan", lambda: b"{}", lambda: Pulled(pulled, {}), tofu=True)
+    stored = Pulled(find_pulled_state(pulled), {})
+    plan = read_plan(tmp_path / "plan", lambda: b"{}", lambda: stored, tofu=True)
     assert {node.name for node, _ in plan.state.lost_objects()} == {"kept", "plain"}
     assert {node.name for node in plan.state.never_destroyed()} == {"kept"}
     assert [plan.state.refreshed(node) for node in plan.state.never_destroyed()] == [{ALL}]
