@@ -186,8 +186,8 @@ class TerraformBinary:
     ) -> bytes:
         """Return a command's standard output. Raises `terraform_failed`."""
         command = " ".join(takewhile(str.isalpha, args))
-        own = f"TF_CLI_ARGS_{command.replace(' ', '_')}"
-        quiet = {**(variables or {}), "CHECKPOINT_DISABLE": "1", own: None}
+        user_flags = f"TF_CLI_ARGS_{command.replace(' ', '_')}"
+        quiet = {**(variables or {}), "CHECKPOINT_DISABLE": "1", user_flags: None}
         with tempfile.TemporaryFile() as file:
             before = len(self.interrupts)
             code = self.run(args, directory, quiet, stdin=subprocess.DEVNULL, stdout=file)

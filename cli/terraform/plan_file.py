@@ -155,8 +155,8 @@ def read_plan(
 ) -> Plan:
     """Read a plan file.
 
-    show: returns the output of `show -json` for it. pull: returns that of `state pull`. Without it,
-    an encrypted plan knows no stored object, and so no lost one.
+    show: returns the output of `show -json` for it. pull: returns the stored state, which an
+    encrypted plan needs to name the objects that its refresh has lost.
     """
     state, plan = None, proto.Plan()
     with suppress(*_UNREADABLE), zipfile.ZipFile(path) as parts:

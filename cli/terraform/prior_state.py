@@ -87,8 +87,10 @@ class PriorState:
         for module in modules:
             modules += module.get("child_modules", ())
             for each in module.get("resources", ()):
-                key = (module.get("address", ""), each.get("index"), each.get("deposed_key", ""))
-                fresh.setdefault(node_of(each["address"]), {})[repr(key)] = _Instance(
+                key = _key(
+                    module.get("address", ""), each.get("index"), each.get("deposed_key", "")
+                )
+                fresh.setdefault(node_of(each["address"]), {})[key] = _Instance(
                     attributes=Raw(msgspec.json.encode(each.get("values", {}))),
                     sensitive_attributes=[each.get("sensitive_values")],
                     address=each["address"],
@@ -204,10 +206,10 @@ def _as_planned(pulled: Pulled, shown: dict[str, Any]) -> _Blocks:
     for each in shown.get("resource_changes", []) + shown.get("resource_drift", []):
         if previous := each.get("previous_address"):
             deposed = each.get("deposed", "")
-            moves[_place(previous, deposed)] = _place(each["address"], deposed)
+            moves[_node_and_key(previous, deposed)] = _node_and_key(each["address"], deposed)
     texts = {each.provider for block in stored.values() for each in block.values()}
     parsed = {text: ProviderAddress.parse(text) for text in texts}
-    # Without those that have a key: which one a resource gets now is unknown.
+    # An address such as aws.by["eu"] is left out: the plan does not show the new key.
     spelled = {each: text for text, each in parsed.items() if each and text.endswith(each.alias)}
     found: _Blocks = {}
     for old_node, instances in stored.items():
@@ -219,8 +221,13 @@ def _as_planned(pulled: Pulled, shown: dict[str, Any]) -> _Blocks:
     return found
 
 
-def _place(address: str, deposed: str) -> tuple[Node, str]:
-    return node_of(address), repr((*split_instance(address), deposed))
+def _node_and_key(address: str, deposed: str) -> tuple[Node, str]:
+    return node_of(address), _key(*split_instance(address), deposed)
+
+
+def _key(module: str, index: int | str | None, deposed: str) -> str:
+    """Identify an object within its block."""
+    return repr((module, index, deposed))
 
 
 def _blocks(document: bytes) -> _Blocks:
@@ -229,7 +236,7 @@ def _blocks(document: bytes) -> _Blocks:
         prefix = "" if each.mode == "managed" else f"{each.mode}."
         node = Node(each.module and node_of(each.module).module, f"{prefix}{each.type}.{each.name}")
         for instance in each.instances:
-            key = repr((each.module, instance.index_key, instance.deposed))
+            key = _key(each.module, instance.index_key, instance.deposed)
             instance.provider = instance.provider or each.provider
             if prefix:
                 index = msgspec.json.encode([instance.index_key]).decode()
