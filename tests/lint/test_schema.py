@@ -74,6 +74,13 @@ RULES = {
                 and t.attnum is distinct from f.confkey[1]
         )
     """,
+    # Otherwise its rows cannot be updated or deleted during an upgrade by logical replication.
+    "every logged table has a replica identity": f"""
+        select c.oid::regclass
+        from pg_class as c
+        where c.relnamespace {_OURS} and c.relkind = 'r' and c.relpersistence = 'p'
+            and c.relreplident <> 'f' and pg_get_replica_identity_index(c.oid) is null
+    """,
     "no extension is needed": """
         select e.extname from pg_extension as e where e.extname <> 'plpgsql'
     """,
