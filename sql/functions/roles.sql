@@ -73,7 +73,8 @@ from (
         ('default_transaction_read_only', 'on'),
         ('statement_timeout', '10s'),
         ('idle_in_transaction_session_timeout', '1min'),
-        ('temp_file_limit', '1GB')
+        ('temp_file_limit', '1GB'),
+        ('jit', 'off')  -- compiling a query on our views takes longer than running it
 ) as o (name, value)
 cross join session as s
 where (o.name <> 'temp_file_limit' or s.is_superuser) and not exists (
