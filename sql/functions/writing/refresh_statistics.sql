@@ -16,6 +16,7 @@ declare
     v_rows       constant real := (
         select c.reltuples from pg_class as c where c.oid = 'kl_internal.objects'::regclass
     );
+    v_listed     constant integer := 25;  -- the largest states, see migration 0029
     v_plan       json;
     v_is_unknown boolean := false;
 begin
@@ -27,17 +28,20 @@ begin
         into v_plan;
         v_is_unknown := (v_plan #>> '{0,Plan,Plan Rows}')::numeric < p_after / 20;
     end if;
-    if v_is_unknown then  -- analyzing is futile if larger states fill the list of common values
+    -- Analyzing is futile if larger states fill the list of common values, and there are so many
+    -- others that this one would hardly raise their average.
+    if v_is_unknown then
         v_is_unknown := not exists (
             select
             from pg_stats as s
             where (s.schemaname, s.tablename, s.attname) = ('kl_internal', 'objects', 'state_id')
-                and s.most_common_freqs[current_setting('default_statistics_target')::integer]
-                    * v_rows >= p_after
+                and cardinality(s.most_common_freqs) = v_listed
+                and s.most_common_freqs[v_listed] * v_rows >= p_after
+                and s.n_distinct not between 0 and v_listed + 20  -- negative: a share of all rows
         );
     end if;
     -- Waiting for these locks could deadlock with share_marks. A later write tries again.
-    if v_is_unknown or p_after - p_before >= 1000 or p_opened >= greatest(1000, 0.1 * v_rows) then
+    if v_is_unknown or p_opened >= greatest(1000, v_rows / 2) then
         analyze (skip_locked) kl_internal.objects (
             state_id, id, opened_no, closed_no, block, dependencies, path, deposed
         );
