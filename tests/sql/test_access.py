@@ -270,6 +270,31 @@ def test_views_show_each_caller_his_states(world: tuple[Database, str, str]) -> 
             limited.execute("select * from kl.resources_at(%s)", (name,))
 
 
+@pytest.mark.parametrize("is_cached", [True, False])
+def test_the_search_filter_skips_hidden_states(world, is_cached):
+    """Otherwise the row counts of EXPLAIN ANALYZE would confirm a guess about their attributes."""
+    database, name, ours = world
+    calls = "select pg_stat_get_xact_function_calls('kl_internal.may_mention'::regproc)"
+    with database.connect("postgres") as root, root.transaction(force_rollback=True):
+        act(root, auth="open")
+        root.execute("select kl.limit_analyst(%s, %s)", (LIMITED, [ours]))
+        root.execute("select kl.fill_cache()")
+        root.execute("""
+            insert into kl_internal.identifier_cache (state_id, id)  -- not indexed yet
+            select state_id, id from kl_internal.resource_cache
+        """)
+        if not is_cached:
+            root.execute("select kl.reset_cache(%s)", (name,))
+        root.execute("set local track_functions = 'pl'")
+        root.execute("select set_config('kl.searched', %s, true)", (f"{{{MARK}}}",))
+        root.execute(f"set local session authorization {LIMITED}".encode())
+        root.execute("select from kl.resource_identifiers")
+        root.execute("reset session authorization")
+        assert not value(root, calls)
+        root.execute("select from kl.resource_identifiers")
+        assert value(root, calls) > 0
+
+
 def test_an_analyst_calls_only_what_masks(analyst_conn: Connection) -> None:
     for call in (
         "kl.read_state('a')",

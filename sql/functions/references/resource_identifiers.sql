@@ -18,7 +18,16 @@ from (
     select c.state_id, c.state_name, c.address, c.mode, c.type, c.deposed, c.attributes
     from kl_internal.uncached_resources as c
 ) as c
-cross join lateral kl_internal.find_identifiers(c.mode, c.type, c.deposed, c.attributes) as f;
+-- These objects are not indexed yet, and taking one apart is slow. kl_internal.object_links says
+-- what it searches for, in a setting, because a view has no parameters.
+cross join lateral (
+    select f.identifier, f.attribute, f.role
+    from kl_internal.find_identifiers(c.mode, c.type, c.deposed, c.attributes) as f
+    where kl_internal.may_mention(
+        c.attributes, (select nullif(current_setting('kl.searched', true), '')::text[])
+    )
+    offset 0  -- keeps the filter from running on states that the caller may not see
+) as f;
 
 comment on view kl.resource_identifiers is
 'One row for each ID, ARN or resource path in the attributes of a resource, also of unmanaged ones.
@@ -29,6 +38,42 @@ comment on column kl.resource_identifiers.identifier is
 comment on column kl.resource_identifiers.role is
 'own: it identifies this object. policy: this object is the one policy of the identified object.
 mention: any other occurrence.';
+
+-- False if an object has none of some identifiers. p_forms: from kl_internal.searched_forms.
+-- p_attributes must be masked: otherwise the time of a search would confirm a guessed secret.
+create or replace function kl_internal.may_mention(p_attributes jsonb, p_forms text[])
+returns boolean
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_text text;
+    v_form text;
+begin
+    if p_forms is null then
+        return true;
+    end if;
+    v_text := lower(p_attributes::text collate "C");
+    foreach v_form in array p_forms loop
+        if strpos(v_text, v_form) > 0 then
+            return true;
+        end if;
+    end loop;
+    return false;
+end;
+$$;
+
+-- Identifiers as they occur in the JSON text of attributes, in lower case. Null for so many that
+-- searching an object for each would take longer than taking it apart.
+create or replace function kl_internal.searched_forms(p_identifiers text[])
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select array_agg(lower(kl_internal.json_escaped(i.identifier) collate "C"))
+    from unnest(p_identifiers) as i (identifier)
+    where cardinality(p_identifiers) <= 500;
+$$;
 
 -- The rows of one object. p_attributes must be masked.
 create or replace function kl_internal.find_identifiers(
@@ -86,7 +131,7 @@ end;
 $$;
 
 -- The words of a string that are the same in no two accounts. is_whole: the string is nothing else.
--- Inlined.
+-- kl_internal.may_mention relies on each being a substring, except for its case. Inlined.
 create or replace function kl_internal.identifiers_in(p_text text)
 returns table (identifier text, is_whole boolean)
 language sql immutable parallel safe

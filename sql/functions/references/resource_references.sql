@@ -44,6 +44,9 @@ set plan_cache_mode = force_custom_plan
 set jit = off
 as $$
 begin
+    perform set_config(
+        'kl.searched', coalesce(kl_internal.searched_forms(p_identifiers)::text, ''), true
+    );
     return query
     with found as materialized (
         select i.*, case  -- one name for the types that manage the same objects
@@ -93,5 +96,6 @@ begin
     from owners as f
     join owners as o on o.identifier = f.identifier and o.kind = f.kind and o.state_id <> f.state_id
     group by f.state_id, f.address, o.state_id, o.address, o.type;
+    perform set_config('kl.searched', '', true);
 end;
 $$;
