@@ -3,6 +3,7 @@
 import hashlib
 import re
 from collections.abc import Iterator, Mapping
+from functools import cache
 from graphlib import CycleError, TopologicalSorter
 from importlib.metadata import version
 from pathlib import Path
@@ -107,7 +108,12 @@ def order(functions: Mapping[str, str]) -> list[Statement]:
         raise _invalid(f"these objects need each other: {cycle}") from exc
 
 
-def _parse(file: str, text: str) -> Iterator[Statement]:
+@cache  # an upgrade of several databases parses each file once
+def _parse(file: str, text: str) -> tuple[Statement, ...]:
+    return tuple(_statements(file, text))
+
+
+def _statements(file: str, text: str) -> Iterator[Statement]:
     import pglast  # only an installation needs it, and loading it takes 60 ms
 
     try:

@@ -25,7 +25,14 @@ begin
             execute v_statement.text;
         end;
         -- If the parameters changed, the old function still exists as an overload.
-        perform kl_internal.set_aside(v_statement.kind, v_statement.name, 1);
+        -- This test uses an index, whereas set_aside reads all functions.
+        if (
+            select count(*) > 1
+            from pg_proc as p
+            where p.proname = split_part(v_statement.name, '.', 2)::name
+        ) then
+            perform kl_internal.set_aside(v_statement.kind, v_statement.name, 1);
+        end if;
     end loop;
     perform kl_internal.inherit_grants();
 
