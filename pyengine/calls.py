@@ -9,8 +9,9 @@ from msgspec import Raw, Struct
 from psycopg.errors import QueryCanceled
 
 from pyengine import db, statefile
+from pyengine._row_locks import LOCK_THE_STATE
 from pyengine.errors import KilolockError
-from pyengine.places import Places
+from pyengine.places import Places, Work
 from pyengine.states import stage_objects
 
 # They also take `resources`, as in a state document. These are staged in the same transaction.
@@ -74,14 +75,22 @@ async def call(
     async def run(database: db.Database, caller: db.Caller) -> str | None:
         return await database.run(work, caller)
 
-    named = _named(text)
+    result = await _route(places, caller, function, _named(text), run)
+    return (result or "null").encode()
+
+
+async def _route(
+    places: Places, caller: db.Caller, function: str, named: _Named, run: Work[str | None]
+) -> str | None:
+    """Run a call in the databases that it concerns."""
     if function in _EVERYWHERE and named.state is None:
         result, *_ = await places.run_everywhere(caller, run)
-    elif function in _IN_MAIN or named.across_states:
-        result = await run(places.main, caller)
-    else:
-        result = await places.run(named.states[0] if named.states else named.state, caller, run)
-    return (result or "null").encode()
+        return result
+    if function in _IN_MAIN or named.across_states:
+        return await run(places.main, caller)
+    if function in LOCK_THE_STATE and named.state is not None:
+        return await places.run_in_turn(named.state, caller, run)
+    return await places.run(named.states[0] if named.states else named.state, caller, run)
 
 
 def _named(arguments: str) -> _Named:

@@ -4,12 +4,15 @@ An environment can be in a database of its own. The main database stores its loc
 caller's permissions there (kl.placed_databases).
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeVar
+from weakref import WeakValueDictionary
 
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from pyengine import db
+from pyengine._row_locks import LOCK_THE_STATE
 from pyengine.db import Caller, Database
 from pyengine.errors import KilolockError
 from pyengine.state_url import environment_prefix
@@ -19,6 +22,8 @@ Work = Callable[[Database, Caller], Awaitable[T]]
 
 # Requests to a database that is down should fail soon.
 _TIMEOUT_SECONDS: Final = 2
+# One writer of a state holds its row lock, while the next one stages its objects.
+_WRITERS_IN_THE_DATABASE: Final = 2
 
 
 class Places:
@@ -29,6 +34,8 @@ class Places:
         self._max_size = max_size  # of the pool of each other database
         self._others: dict[str, Database] = {}
         self._placed: set[str] = set()  # environments that were in another database lately
+        # By state name. An entry lasts only while a writer of that state runs or waits.
+        self._turns: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
 
     async def run(self, state: str | None, caller: Caller, work: Work[T]) -> T:
         """Run `work` in the database that has a state. Without one, look for its apply run."""
@@ -55,6 +62,15 @@ class Places:
         self._placed.discard(environment)
         return await work(self.main, caller)
 
+    async def run_in_turn(self, state: str, caller: Caller, work: Work[T]) -> T:
+        """Like `run`, for work that takes the row lock of the state.
+
+        Such work runs one at a time anyway. Further writers wait here, in order and without a
+        session, because in PostgreSQL they would use up the sessions that may wait for a lock.
+        """
+        async with self._turns.setdefault(state, asyncio.Semaphore(_WRITERS_IN_THE_DATABASE)):
+            return await self.run(state, caller, work)
+
     async def call(
         self,
         caller: Caller,
@@ -71,7 +87,8 @@ class Places:
         async def work(conn: db.Connection) -> object:
             return await db.call(conn, function, cast=cast, state=state, **arguments)
 
-        return await self.run(
+        run = self.run_in_turn if function in LOCK_THE_STATE else self.run
+        return await run(
             state, caller, lambda database, there: database.run(work, there, read_only=read_only)
         )
 

@@ -1,10 +1,10 @@
 """Write and read whole state documents, of a state or of a slice of it."""
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
-from itertools import count
-from typing import Any, Final, TypeVar
+from itertools import count, islice
+from typing import Any, Final, NamedTuple, TypeVar
 
 from msgspec import Struct
 from msgspec.structs import asdict
@@ -20,8 +20,19 @@ T = TypeVar("T")
 _PAGE_OBJECTS: Final = 1000
 _COPY_LINES: Final = 500
 _CHUNK_BYTES: Final = 1 << 20
+# The last_path of a page that is known to be the last one.
+_AFTER_ALL_PATHS: Final = "\U0010ffff"
 
 _Place = tuple[db.Database, db.Caller]
+
+
+class _Beginning(NamedTuple):
+    """What the first transaction of a download has read."""
+
+    start: Any  # the row of kl.read_state
+    place: _Place  # where to read the rest
+    resources: str | None = None  # the first page, unless another database serves it
+    last_path: str | None = ""
 
 
 class Written(Struct, frozen=True):
@@ -117,7 +128,7 @@ async def stage_and_write(
         # time, but it cannot fail a write that has staged all of its objects.
         return await database.run(partial(work, stage_all=True), caller)
 
-    return await places.run(state, caller, run)
+    return await places.run_in_turn(state, caller, run)
 
 
 async def read_state(
@@ -134,7 +145,29 @@ async def read_state(
     from the replica, if there is one and it already has this version.
     """
     read = partial(_read, places, caller, state)
-    place, first = await read(None, "read_state", version=version, slice=slice_name)
+    each_page = {"limit": _PAGE_OBJECTS, "slice": slice_name}
+
+    async def begin(database: db.Database, there: db.Caller) -> _Beginning:
+        async with database.transaction(there, read_only=True) as conn:
+            (start,) = await db.call_rows(
+                conn, "read_state", state=state, version=version, slice=slice_name
+            )
+            if start.encrypted:
+                return _Beginning(start, (database, there))
+            # A slice's definition has no version, so a lagging replica could select other objects.
+            if replica and database is places.main and not slice_name:
+                return _Beginning(start, (replica, caller))
+            (page,) = await db.call_rows(
+                conn,
+                "read_state_page",
+                state=state,
+                version_id=start.version_id,
+                after="",
+                **each_page,
+            )
+            return _Beginning(start, (database, there), page.resources, page.last_path)
+
+    first, place, resources, after = await places.run(state, caller, begin)
     if first.encrypted:
         for number in count():
             place, (chunk,) = await read(
@@ -148,19 +181,11 @@ async def read_state(
                 "version_damaged", "the bytes of this encrypted version are missing"
             )
         return
-    yield first.head.encode()
-    # The definition of a slice has no version, so a lagging replica could select other objects.
-    if replica and place[0] is places.main and not slice_name:
-        place = replica, caller
-    after, comma = "", b""
-    while after is not None:
+    yield (first.head + (resources or "")).encode()
+    comma = b"," if resources else b""
+    while after not in (None, _AFTER_ALL_PATHS):
         place, (resources, after) = await read(
-            place,
-            "read_state_page",
-            version_id=first.version_id,
-            after=after,
-            limit=_PAGE_OBJECTS,
-            slice=slice_name,
+            place, "read_state_page", version_id=first.version_id, after=after, **each_page
         )
         if resources:
             yield comma + resources.encode()
@@ -172,7 +197,7 @@ async def _read(
     places: Places,
     caller: db.Caller,
     state: str,
-    place: _Place | None,
+    place: _Place,
     function: str,
     /,
     **arguments: object,
@@ -187,9 +212,8 @@ async def _read(
             (row,) = await db.call_rows(conn, function, state=state, **arguments)
         return (database, caller), row
 
-    if place:
-        with suppress(KilolockError):
-            return await read(*place)
+    with suppress(KilolockError):
+        return await read(*place)
     return await places.run(state, caller, read)
 
 
@@ -200,9 +224,8 @@ async def stage_objects(
 
     wanted: the digests of the objects to copy. None: all.
     """
-    if wanted == []:
-        return
-    chosen = None if wanted is None else {digest.replace("-", "") for digest in wanted}
+    if wanted is not None:
+        objects = _select_objects(objects, wanted)
     await _copy(
         conn,
         "staged_blocks (digest, mode, type, name, module, provider, extra, config_address)",
@@ -229,8 +252,28 @@ async def stage_objects(
     await _copy(
         conn,
         "staged_objects (digest, block, dependencies, address, index_key, deposed, provider, body)",
-        (_line(row) for row in objects.rows if chosen is None or row.digest in chosen),
+        map(_line, objects.rows),
     )
+
+
+def _select_objects(objects: Objects, digests: list[str]) -> Objects:
+    """Return some of the objects, with the blocks, dependency lists and marks that they need.
+
+    The state already has those of the other objects, since it stored them with each object.
+    """
+    wanted = {digest.replace("-", "") for digest in digests}
+    chosen = Objects()
+    chosen.rows = [row for row in objects.rows if row.digest in wanted]
+    chosen.blocks = {row.block: objects.blocks[row.block] for row in chosen.rows}
+    dependencies = {row.dependencies for row in chosen.rows}
+    for lists, digest in objects.lists.items():
+        if digest in dependencies:
+            chosen.lists[lists] = digest
+    config_addresses = {config_address for *_, config_address in chosen.blocks.values()}
+    for (config_address, marks), digest in objects.marks.items():
+        if config_address in config_addresses:
+            chosen.marks[config_address, marks] = digest
+    return chosen
 
 
 async def stage_encrypted(conn: db.Connection, content: bytes) -> None:
@@ -246,23 +289,18 @@ async def stage_encrypted(conn: db.Connection, content: bytes) -> None:
 
 
 async def _copy(conn: db.Connection, target: str, lines: Iterable[bytes]) -> None:
+    """Copy lines to a table in blocks. A write for each line would be slow."""
+    remaining = iter(lines)
+    block = b"".join(islice(remaining, _COPY_LINES))
+    if not block:
+        return
     async with (
         conn.cursor() as cursor,
         cursor.copy(f"copy kl_internal.{target} from stdin") as copy,
     ):
-        for block in _blocks(lines):
+        while block:
             await copy.write(block)
-
-
-def _blocks(lines: Iterable[bytes]) -> Iterator[bytes]:
-    """Join lines into larger blocks. A write for each line would be slow."""
-    kept: list[bytes] = []
-    for line in lines:
-        kept.append(line)
-        if len(kept) == _COPY_LINES:
-            yield b"".join(kept)
-            kept.clear()
-    yield b"".join(kept)
+            block = b"".join(islice(remaining, _COPY_LINES))
 
 
 def _line(row: Row) -> bytes:

@@ -1,6 +1,7 @@
 """Keep transactions that wait for a lock from using all sessions of a pool.
 
-A limit for each state would not be enough: one write can block the writers of hundreds of states.
+The queue for each state in `Places.run_in_turn` is not enough: one write can block the writers of
+hundreds of states, and some calls name only an apply run.
 """
 
 import asyncio

@@ -179,7 +179,7 @@ async def commit(request: Request) -> HTTPResponse:
         document = statefile.Document(head, objects)
         result = await states.stage_and_write(places, caller, state, document, "", commit_snapshot)
     else:
-        result = await places.run(
+        result = await places.run_in_turn(
             state, caller, lambda database, checked: database.run(commit_delta, checked)
         )
     return _json(msgspec.json.encode(result))

@@ -161,7 +161,8 @@ def test_every_function_that_kl_calls_is_retried_or_known_to_be_unsafe(service):
         *("undelete_state", "unset_tag"),
     }
     files = (path for name in ("cli", "pyengine") for path in (ROOT / name).rglob("*.py"))
-    source = "".join(path.read_text() for path in files if path.name != "retries.py")
+    lists = ("retries.py", "_row_locks.py")  # they name functions, but call none
+    source = "".join(path.read_text() for path in files if path.name not in lists)
     functions = dict(service.rows("select name, read_only from kl.functions"))
     reads = {name for name, read_only in functions.items() if read_only}
     assert {name for name in reads if f'"{name}"' in source} <= retries.READS <= reads

@@ -7,7 +7,6 @@ import pytest
 
 from pyengine import db, statefile, states
 from pyengine.places import Places
-from server.app import WAITING_SESSIONS
 from tests.support.documents import encoded, lock_info, resource, state
 from tests.support.waiting import wait_for
 
@@ -59,7 +58,7 @@ def test_applies_that_queue_for_the_state_are_all_saved(service, backend):
     ):
         gate.execute("select from kl_internal.states where name = %s for update", (backend.name,))
         saves = [threads.submit(save, *apply) for apply in applies]
-        wait_for(lambda: len(service.rows(_WAITING)) > WAITING_SESSIONS)
+        wait_for(lambda: len(service.rows(_WAITING)) == 2)  # the others queue in the server
     assert [done.result() for done in saves] == [200] * len(applies)
     assert inputs(backend) == [True] * len(applies)
     assert service.call("verify_state", state=backend.name) == []

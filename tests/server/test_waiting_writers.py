@@ -7,6 +7,7 @@ from contextlib import ExitStack, contextmanager
 import pytest
 from click.testing import CliRunner
 
+from pyengine._row_locks import LOCK_THE_STATE
 from server import commands
 from server.app import WAITING_SESSIONS
 from tests.support.documents import lock_info, resource, state
@@ -14,6 +15,7 @@ from tests.support.service import running_server
 from tests.support.waiting import wait_for
 
 WRITERS = 24  # more than the pool has sessions
+PER_STATE = 2  # the other writers of a state wait in the server
 # On a busy machine, a burst of writers can wait longer for a session than the usual 2 seconds.
 _PATIENT = "import pyengine.places; pyengine.places._TIMEOUT_SECONDS = 60"
 _WAITING = """
@@ -91,7 +93,7 @@ def test_another_state_works_and_every_writer_succeeds(setup, write, states):
     other, blocked = written(server), [written(server) for _ in range(states)]
     with ThreadPoolExecutor(WRITERS) as threads, row_locks(database, blocked):
         writers = [threads.submit(write, blocked[n % states], n) for n in range(WRITERS)]
-        wait_for_attempts(server, database, 2 * WAITING_SESSIONS)
+        wait_for_attempts(server, database, 2 * WAITING_SESSIONS if states > 1 else PER_STATE)
         assert other.lock(lock_info("a")).status_code == 200
         assert other.post(state(2, resource("b")), "a").status_code == 200
         assert other.unlock(lock_info("a")).status_code == 200
@@ -105,9 +107,9 @@ def test_another_state_works_and_every_writer_succeeds(setup, write, states):
 
 def test_a_short_wait_ends_while_long_waits_have_every_slot(setup):
     server, database = setup
-    slow, quick = written(server), written(server)
-    with ThreadPoolExecutor(WRITERS) as threads, row_locks(database, [slow]):
-        writers = [threads.submit(upload, slow, n) for n in range(WAITING_SESSIONS)]
+    slow, quick = [written(server) for _ in range(WAITING_SESSIONS)], written(server)
+    with ThreadPoolExecutor(WRITERS) as threads, row_locks(database, slow):
+        writers = [threads.submit(upload, backend, 0) for backend in slow]
         wait_for_attempts(server, database, WAITING_SESSIONS)
         with row_locks(database, [quick]):
             writer = threads.submit(upload, quick, 0)
@@ -115,3 +117,28 @@ def test_a_short_wait_ends_while_long_waits_have_every_slot(setup):
         assert writer.result().status_code == 200
         assert not any(each.done() for each in writers)
     assert quick.get().json()["serial"] == 2
+
+
+@pytest.mark.parametrize("write", [upload, lock, call, reserve])
+def test_the_writers_of_one_state_queue_without_a_rollback(setup, write):
+    server, database = setup
+    blocked, other = written(server), written(server)
+    with ThreadPoolExecutor(WRITERS) as threads, row_locks(database, [blocked]):
+        writers = [threads.submit(write, blocked, n) for n in range(WRITERS)]
+        wait_for_attempts(server, database, PER_STATE)
+        seen = set()
+        for serial in range(2, 12):  # time for the others to arrive, and to give up a wait
+            other.post(state(serial, resource("b"))).raise_for_status()
+            seen.update(server.rows(_WAITING, name=database.name))
+        # A call that only reads does not queue.
+        assert server.call("version_no", state=blocked.name) == 1
+    assert len(seen) == PER_STATE
+    assert [writer.result().status_code for writer in writers] == [200] * WRITERS
+
+
+def test_every_call_that_locks_a_named_state_queues(service):
+    functions = service.rows(r"""
+        select f.name from kl.functions as f
+        where f.description ~ 'Locks: state rows?\.' and f.arguments::jsonb @> '[{"name": "state"}]'
+    """)
+    assert {name for (name,) in functions} == LOCK_THE_STATE

@@ -26,13 +26,15 @@ declare
 begin
     if p_state.version_no = 0 then
         return 0;  -- a slice of a state that is not written yet
+    elsif p_version = 'current' then  -- the query below reads the whole history
+        perform kl_internal.require_contents(p_state, p_state.version_no);
+        return p_state.version_no;
     end if;
     v_found := array(
         select v.version_no
         from kl_internal.state_versions as v
         left join kl_internal.version_tags as t on t.state_id = v.state_id and t.tag = p_version
         where v.state_id = p_state.id and case
-            when p_version = 'current' then v.version_no = p_state.version_no
             when p_version = 'previous' then
                 v.version_no = (
                     select kl_internal.version_before_change(p_state.id, p_state.version_no)

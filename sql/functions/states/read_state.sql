@@ -98,8 +98,8 @@ comment on function kl.read_state_page(text, uuid, text, bigint, text) is
 'Read the next resources of a version, as a fragment of the state document.
 
 p_version_id: null for a state that has no version yet. p_after: '''' at first, then the last_path
-of the previous page; last_path is null after the last page. resources is null for a page that has
-only outputs.
+of the previous page; last_path is null after the last page. If it is U+10FFFF, the next page is
+known to be empty. resources is null for a page that has only outputs.
 Raises: KL001, KL101, KL102, KL201, KL202, KL205, KL206.';
 
 create or replace function kl.read_encrypted_page(
@@ -154,21 +154,28 @@ begin
 end;
 $$;
 
+-- Every download calls the next three functions. They are not in language sql, because PostgreSQL
+-- before 18 would plan them again for each call, which takes longer than reading a small state.
+
 -- The paths of a slice that the caller may read. With outputs:read alone, only the outputs.
 create or replace function kl_internal.readable_paths(p_state_id uuid, p_slice text)
 returns kl_internal.paths
-language sql stable
+language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select (s.writes + s.reads + s.seen) * case
-        when (
-            select kl_internal.may('state:read', t.environment_id, t.name, p_slice)
-            from kl_internal.states as t
-            where t.id = p_state_id
-        ) then '{(,)}'
-        else kl_internal.paths_below('{output}')
-    end
-    from kl_internal.find_slice(p_state_id, p_slice) as s;
+declare
+    v_slice constant kl_internal.slice_paths := kl_internal.find_slice(p_state_id, p_slice);
+    v_paths constant kl_internal.paths := v_slice.writes + v_slice.reads + v_slice.seen;
+begin
+    if (
+        select kl_internal.may('state:read', s.environment_id, s.name, p_slice)
+        from kl_internal.states as s
+        where s.id = p_state_id
+    ) then
+        return v_paths;
+    end if;
+    return v_paths * kl_internal.paths_below('{output}');
+end;
 $$;
 
 create or replace function kl_internal.document_start(
@@ -179,29 +186,34 @@ create or replace function kl_internal.document_start(
     p_slice   text default ''
 )
 returns text
-language sql stable
+language plpgsql stable
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
 as $$
-    select '{"version":4'
-        || coalesce(',"terraform_version":' || to_json(p_version.terraform_version), '')
-        || ',"serial":' || p_serial || ',"lineage":' || to_json(p_lineage)
-        || coalesce(',' || nullif(right(left(
-            case
-                when p_paths = '{(,)}' then r.rest
-                else kl_internal.keep_check_results(r.rest, p_paths)
-            end::text, -1
-        ), -1), ''), '')
-        || ',"outputs":{' || coalesce(o.outputs, '') || '},"resources":['
-    from (
-        select string_agg(
-            to_json(o.name) || ':' || o.body, ',' order by o.name collate "C"
-        ) as outputs
+declare
+    v_rest    json := (
+        select v.rest
+        from kl_internal.state_versions as v
+        where v.state_id = p_version.state_id and v.version_no = p_version.rest_no
+    );
+    v_outputs constant text := (
+        select string_agg(to_json(o.name) || ':' || o.body, ',' order by o.name collate "C")
         from kl_internal.visible_outputs(
             p_version.state_id, p_version.version_no, p_slice, p_paths
         ) as o
-    ) as o
-    left join kl_internal.state_versions as r
-        on r.state_id = p_version.state_id and r.version_no = p_version.rest_no;
+    );
+begin
+    if p_paths <> '{(,)}' then
+        v_rest := kl_internal.keep_check_results(v_rest, p_paths);
+    end if;
+    return '{"version":4'
+        || coalesce(',"terraform_version":' || to_json(p_version.terraform_version), '')
+        || ',"serial":' || p_serial || ',"lineage":' || to_json(p_lineage)
+        || coalesce(',' || nullif(right(left(v_rest::text, -1), -1), ''), '')
+        || ',"outputs":{' || coalesce(v_outputs, '') || '},"resources":[';
+end;
 $$;
 
 create or replace function kl_internal.resources_page(
@@ -212,15 +224,22 @@ create or replace function kl_internal.resources_page(
     out resources text,
     out last_path text
 )
-language sql stable
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
 as $$
+begin
     select
         string_agg(kl_internal.resource_text(b, i.instances), ',' order by i.path)
             filter (where b.mode <> 'output'),
-        max(i.path)
+        -- U+10FFFF marks the last page. Null would say that the page is empty.
+        case when sum(i.objects) < p_limit then chr(1114111) else max(i.path) end
+    into resources, last_path
     from (
         select
-            o.state_id, o.block, max(o.path) as path,
+            o.block, max(o.path) as path, count(*) as objects,
             string_agg(
                 kl_internal.instance_text(
                     o.index_key, o.deposed, o.provider, d.dependencies, d.depends_on, o.body
@@ -228,11 +247,16 @@ as $$
                 ',' order by o.path
             ) as instances
         from kl_internal.objects_at(p_state_id, p_version_no, p_paths, p_limit) as o
-        left join kl_internal.dependency_sets as d
-            on d.state_id = o.state_id and d.digest = o.dependencies
-        group by o.state_id, o.block
+        left join lateral (
+            select d.dependencies, d.depends_on
+            from kl_internal.dependency_sets as d
+            where d.state_id = p_state_id and d.digest = o.dependencies
+            offset 0  -- forces an index lookup, whatever the row estimates
+        ) as d on true
+        group by o.block
     ) as i
-    join kl_internal.blocks as b on b.state_id = i.state_id and b.digest = i.block;
+    cross join lateral kl_internal.block_of(p_state_id, i.block) as b;
+end;
 $$;
 
 -- A resource in state document form. Inlined.

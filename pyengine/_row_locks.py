@@ -1,0 +1,34 @@
+"""The functions of kl.functions that take a state's name, and always its row lock."""
+
+from typing import Final
+
+LOCK_THE_STATE: Final = frozenset(
+    {
+        "acquire_native_lock",
+        "acquire_reservations",
+        "begin_apply_run",
+        "begin_scoped_apply",
+        "commit_refresh",
+        "continue_scoped_apply",
+        "create_slice",
+        "delete_slice",
+        "delete_state",
+        "finish_scoped_apply",
+        "force_unlock",
+        "ignore_drift",
+        "lock_state",
+        "move_resources",
+        "narrow_slice",
+        "record_destroyed",
+        "record_inventory",
+        "record_state_reads",
+        "remove_drift_rule",
+        "remove_marks",
+        "remove_resources",
+        "rollback_state",
+        "set_tag",
+        "settle_moves",
+        "unlock_state",
+        "unset_tag",
+    }
+)
