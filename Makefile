@@ -60,7 +60,7 @@ test-wheel: setup ## run the demo from the wheel, on the oldest and the newest P
 	.ci/test-wheel
 
 lint: lint-python ## check format, style, types, SQL and links
-	$(BIN)/python -m pytest -q tests/lint
+	$(BIN)/python -m pytest -q -m '' tests/lint
 
 lint-python: setup ## check only format, style and types
 	$(BIN)/ruff format --check .
@@ -91,8 +91,9 @@ roots-demo: $(PROGRAMS) ## plan a repository of root modules, with the effects d
 chaos: setup ## inject faults under concurrent writes, and fuzz the parsers
 	$(BIN)/python -m pytest -m chaos tests/chaos -s $(PYTEST_ARGS)
 
-bench: setup ## measure, and print tables with the limits; the servers log to .venv/bench.log
-	$(BIN)/python -m pytest -m bench tests/bench -s $(PYTEST_ARGS) 2>.venv/bench.log
+bench: setup ## measure, and print tables with the limits; KL_BENCH_LARGE=1 adds sizes that take hours
+	$(BIN)/python -m pytest -m bench tests/bench -s --durations=0 --durations-min=10 \
+		$(PYTEST_ARGS) 2>.venv/bench.log
 
 shots: setup ## take the screenshots in docs/pictures; needs chromium
 	$(BIN)/python -m docs.generators.screenshots

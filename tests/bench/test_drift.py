@@ -16,7 +16,7 @@ _PORTS = range(1, 10)
 
 def test_echoes(service):
     table = SizeTable("seconds")
-    for size in sizes(1_000, 10_000):
+    for size in sizes(1_000, larger=[10_000]):
         groups, seconds = size // (len(_PORTS) + 1), {}
         for kind, dependencies in (("changed", []), ("computed", ["x_group.a"])):
             name = f"{kind}-{size}"

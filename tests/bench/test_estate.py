@@ -1,6 +1,5 @@
 """SQL and the web UI across many small states. KL_BENCH_STATES=200,10000 sets other sizes."""
 
-import os
 from contextlib import ExitStack
 from functools import partial
 from itertools import pairwise, product
@@ -12,12 +11,12 @@ from pyengine.install import tree
 from tests.bench.table import SizeTable
 from tests.support import many_states
 from tests.support.clusters import running_cluster
-from tests.support.measuring import Clock, get_during_pages
+from tests.support.measuring import Clock, get_during_pages, settle, sizes
 from tests.support.service import serving
 
 pytestmark = pytest.mark.bench
 
-SIZES = [int(size) for size in os.environ.get("KL_BENCH_STATES", "200,2000").split(",")]
+SIZES = sizes(200, larger=[2000], setting="KL_BENCH_STATES")
 _ID = many_states.cloud_id(100, "main")
 _STATE = f"/v1/states/{many_states.name(1)}"
 _FILTER = """select state_name, address from {} where attributes @> '{{"ami": "ami-3"}}'"""
@@ -123,7 +122,7 @@ def add_plain_table(database):
             " create table plain as select state_name, address, attributes from kl.resources;"
             " grant select on plain to kl_analyst"
         )
-        root.execute("vacuum analyze")
+        settle(root)
         root.execute("checkpoint")
 
 

@@ -9,11 +9,12 @@ import pytest
 
 from tests.bench.table import Table
 from tests.support.clusters import running_cluster
-from tests.support.measuring import large_body
+from tests.support.measuring import IS_LARGE, large_body
 from tests.support.releases import FORMAT_1, Checkout
 
 pytestmark = pytest.mark.bench
 
+HISTORIES = [(1000, 10), (1000, 100), (10_000, 10)] if IS_LARGE else [(1000, 10)]
 # Unlike ru_maxrss, VmHWM does not include the memory of the parent process.
 MIGRATE = """
 import asyncio, re, sys
@@ -26,7 +27,7 @@ print(re.search(r"VmHWM:\\s*(\\d+)", open("/proc/self/status").read())[1])
 def test_upgrade(tmp_path):
     release, table = Checkout(FORMAT_1, tmp_path), Table()
     with running_cluster(durable=True) as cluster:
-        for objects, versions in ((1000, 10), (1000, 100), (10_000, 10)):
+        for objects, versions in HISTORIES:
             with cluster.empty_database() as database:
                 conninfo, uploads = database.conninfo("postgres"), 0
                 release.run("kld migrate", tmp_path, KL_DATABASE_URL=conninfo)

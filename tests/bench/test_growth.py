@@ -7,7 +7,7 @@ import pytest
 from tests.bench.table import Table
 from tests.support.documents import instance, resource, state
 from tests.support.engine import ask
-from tests.support.measuring import get_during_pages, milliseconds
+from tests.support.measuring import get_during_pages, milliseconds, settle
 
 pytestmark = pytest.mark.bench
 
@@ -29,6 +29,7 @@ def test_growth_of_the_overview(server):
         backend = server.backend()
         modules = (resource(module=f"module.m{no}") for no in range(size))
         backend.post(state(1, *modules)).raise_for_status()
+        settle(server.superuser)
         page = f"/ui/state?name={backend.name}"
         server.client.get(page).raise_for_status()
         taken[size] = min(milliseconds(partial(server.client.get, page)) for _ in range(3))
@@ -51,6 +52,7 @@ def chain(size):
 def measure(server, size):
     backend = server.backend()
     backend.post(state(1, *chain(size))).raise_for_status()
+    settle(server.superuser)
     selectors = [{"kind": "resource_address", "value": f"a.absent{no}"} for no in range(size)]
     expand = partial(ask, backend, "scope/expand", selectors=selectors)
 

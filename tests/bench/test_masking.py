@@ -24,7 +24,7 @@ _VALUES = {f"field{n}": f"value {n}" for n in range(40)} | {
 
 def test_masking(server):
     table = SizeTable("masked / parsed")
-    for size in sizes(1_000, 10_000):
+    for size in sizes(1_000, larger=[10_000]):
         for kind, marked in {"public": (), "marked": ("token",), "copied": ("password",)}.items():
             one = instance(_VALUES, sensitive_attributes=marks(*marked))
             many = resource("a", *(one | {"index_key": key} for key in range(size)))
@@ -50,7 +50,7 @@ def database(newest_cluster):
         yield clone
 
 
-@pytest.mark.parametrize("readers", sizes(200))
+@pytest.mark.parametrize("readers", sizes(20, larger=[200]))
 def test_a_new_secret_in_every_object_of_many_readers(database, readers):
     values = {f"field{n}": f"value {n}" for n in range(20)} | {"env": [{"user": "everywhere"}]}
     blocks = [resource(f"r{no}", instance(values | {"id": str(no)})) for no in range(300)]

@@ -19,7 +19,7 @@ DOCUMENT = encoded(state(1, *(resource(f"r{n}", instance({"id": "x" * 5000})) fo
 
 def test_migrate(server, tmp_path):
     table = SizeTable("states")
-    for size in sizes(200, 2_000):
+    for size in sizes(200, larger=[2_000]):
         (tmp_path / f"from{size}").mkdir()
         for number in range(size):
             (tmp_path / f"from{size}/{number}.tfstate").write_bytes(DOCUMENT)

@@ -1,4 +1,4 @@
-"""How long the server takes for the page, with a state of 20,000 resources. See `make bench`."""
+"""How long the server takes for the page, with a large state. See `make bench`."""
 
 import statistics
 
@@ -8,12 +8,11 @@ from tests.bench.table import Table
 from tests.support import large
 from tests.support.clusters import running_cluster
 from tests.support.documents import encoded
-from tests.support.measuring import settle
+from tests.support.measuring import settle, sizes
 from tests.support.service import running_server
 
 pytestmark = pytest.mark.bench
 
-INSTANCES = 20_000
 ROUNDS = 9
 _ADDRESS = large.address(0, 0)
 VIEWS = {
@@ -30,16 +29,18 @@ VIEWS = {
 }
 
 
-def test_page() -> None:
+@pytest.mark.parametrize("instances", sizes(2_000, larger=[20_000]))
+def test_page(instances) -> None:
     """Ask for each view some times."""
     table = Table()
+    table.note("objects", instances)
     with (
         running_cluster(durable=True) as cluster,
         cluster.clone() as database,
         running_server(database) as server,
     ):
         for serial in (1, 2):
-            document = large.document(INSTANCES, serial)
+            document = large.document(instances, serial)
             assert server.backend("large").post(encoded(document)).status_code == 200
         for view in ("a resource", "overview"):
             table.note(f"{view} just after the upload, ms", _time(server, view))

@@ -4,8 +4,6 @@ One account of 20 states is uploaded and indexed. The other accounts are copies 
 with other identifiers; neither query reads anything else.
 """
 
-import json
-import os
 from collections import defaultdict
 from functools import partial
 from itertools import product
@@ -15,17 +13,17 @@ from statistics import median
 import pytest
 
 from tests.bench.table import SizeTable, Table
+from tests.support import aws_like
 from tests.support.clusters import running_cluster
-from tests.support.documents import encoded, instance, resource, state
-from tests.support.measuring import Clock, milliseconds, request
+from tests.support.documents import encoded
+from tests.support.measuring import Clock, milliseconds, request, settle, sizes
 from tests.support.service import running_server
 from tests.support.writing import put
 
 pytestmark = pytest.mark.bench
 
-SIZES = [int(size) for size in os.environ.get("KL_BENCH_STATES", "2000").split(",")]
+SIZES = sizes(200, larger=[2000], setting="KL_BENCH_STATES")
 PER_ACCOUNT = 20
-MARK = "90909"  # is in every identifier, and becomes the number of the copy
 _COPY = """
     with copies as materialized (
         select s.id as original, gen_random_uuid() as id, lpad(n::text, 5, '0') as mark
@@ -69,31 +67,9 @@ QUERIES = {
 }
 
 
-def cloud_id(no, index):
-    return f"subnet-{MARK}a{no:05}a{index:05}"
-
-
 def document(no, serial=1):
-    """Return 100 objects for a network, else 75. Each has 1 kB, and uses two other objects."""
-    resources = []
-    for index in range(75 if no else 100):
-        own = cloud_id(no, index)
-        tags = {"Name": f"service-{no}-{index}", "team": "payments", "stage": "prod"}
-        arn = f"arn:aws:ec2:eu-west-1:1111111{MARK}:subnet"
-        statement = {"Effect": "Allow", "Resource": f"{arn}/{cloud_id(no, 0)}"}
-        attributes = {
-            "id": own,
-            "arn": f"{arn}/{own}",
-            "ami": f"ami-{serial if index == 0 else 1}",
-            "subnet_id": cloud_id(0, (no + index) % 100),
-            "tags": tags,
-            "tags_all": tags,
-            "ingress": [{"cidr_blocks": ["10.0.0.0/8"], "ipv6_cidr_blocks": [], "from_port": 443}],
-            "policy": json.dumps([statement] * 2),
-            **{f"optional_setting_{k}": (False, "", [], None)[k % 4] for k in range(14)},
-        }
-        resources.append(resource(f"r{index}", instance(attributes), type="aws_subnet"))
-    return state(serial, *resources)
+    """Return 100 objects for a network, else 75."""
+    return aws_like.document(no, 75 if no else 100, serial)
 
 
 def test_references():
@@ -107,9 +83,9 @@ def test_references():
         accounts = 1
         for size in SIZES:
             with database.connect("postgres") as root:
-                fill_cache(root)
+                settle(root)
                 last = size // PER_ACCOUNT - 1
-                root.execute(_COPY, {"first": accounts, "last": last, "mark": MARK})
+                root.execute(_COPY, {"first": accounts, "last": last, "mark": aws_like.MARK})
                 accounts = last + 1
                 root.execute("vacuum analyze")
                 table.add(size, dict(root.execute(_STORAGE).fetchall()))
@@ -118,11 +94,6 @@ def test_references():
                 with cluster.clone(database) as indexed, cluster.clone(database) as plain:
                     show_uploads(indexed, plain)
     table.show()
-
-
-def fill_cache(conn):
-    while conn.execute("select kl.fill_cache()").fetchone() != (0,):
-        pass
 
 
 def time_queries(database):
@@ -149,7 +120,7 @@ def show_uploads(indexed, plain):
             assert old in text
             text = text.replace(old, new)
         root.execute(text)
-    taken, table, uploads = defaultdict(list), Table(), range(PER_ACCOUNT, PER_ACCOUNT + 201)
+    taken, table, uploads = defaultdict(list), Table(), range(PER_ACCOUNT, PER_ACCOUNT + 51)
     with running_server(indexed) as first, running_server(plain) as second:
         servers = {"indexed": first, "plain": second}
         for no, serial in product(uploads, (1, 2)):

@@ -26,7 +26,7 @@ from tests.support.terraform import Terraform, environment, programs
 
 pytestmark = pytest.mark.bench
 
-SIZES = sizes(1_000)
+SIZES = sizes(100, larger=[1_000])
 _LIMITS = {"kl refresh / terraform": 0.8}
 _LARGEST_TERRAFORM = 10_000
 _GROUPS = """

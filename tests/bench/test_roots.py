@@ -13,7 +13,7 @@ from tests.support import copied_roots
 from tests.support.cloud import running_cloud
 from tests.support.company import PROVIDER, cloud_variables
 from tests.support.costs import cost, in_turns
-from tests.support.measuring import sizes
+from tests.support.measuring import IS_LARGE, sizes
 from tests.support.monorepo import Monorepo
 from tests.support.scoped_plans import install_providers
 from tests.support.terraform import Terraform, programs
@@ -66,12 +66,12 @@ def terraform(tmp_path):
 
 def test_roots_with_the_aws_provider(terraform, server):
     """Each root has 20 resources. KL_BENCH_SIZES names the numbers of roots, at least 5."""
-    limits = {NO_CHANGE: 0.02, EDIT: 0.12}
+    limits = {NO_CHANGE: 0.02, EDIT: 0.12} if IS_LARGE else {}  # they hold for 30 roots
     pinned, unedited = SizeTable("with lock files", limits), SizeTable("skip_unedited", limits)
     install_providers(terraform, "aws")
     with running_cloud() as url:
         terraform.variables.update(cloud_variables(url))
-        for size in sizes(30):
+        for size in sizes(5, larger=[30]):
             repository = _new_repository(terraform, server, f"aws-{size}")
             for number in range(size):
                 repository.root(f"r{number}", _aws_root(f"{size}-{number}", number))
@@ -112,7 +112,7 @@ def test_many_roots_without_a_provider(terraform, server):
     repository.apply()
     document = json.dumps(server.backend("many/r0").get().json()).encode()
     written = 1
-    for size in sizes(10, 100, 1000):
+    for size in sizes(10, larger=[100, 1000]):
         for number in range(written, size):
             upstream = f"r{(number - 1) // 3}"
             repository.root(f"r{number}", f"READ({upstream})\n{CHEAP_ROOT % f'O.{upstream}.v'}")

@@ -16,13 +16,13 @@ from click.testing import CliRunner
 from cli.output import print_table
 from server.commands import kld
 from tests.support.clusters import Cluster, Connection, running_cluster
-from tests.support.measuring import Writer, large_body, process_of, request, settle
+from tests.support.measuring import IS_LARGE, Writer, large_body, process_of, request, settle
 from tests.support.replicas import following
 from tests.support.service import Server, running_server
 
 pytestmark = pytest.mark.bench
 
-_SIZE = 10_000
+_SIZE = 10_000 if IS_LARGE else 1_000
 _REQUESTS = 30
 
 
@@ -75,7 +75,7 @@ def _measure(server: Server, name: str, others: dict[str, Connection]) -> None:
     writer = Writer(server, "s")
     writer.claim()  # from now on, nobody else may upload
     rows.append(("one object", *_cost(writer.commit, processes)))
-    print_table((f"{name}, ms", *places), rows)
+    print_table((f"{name}, {_SIZE:,} objects, ms", *places), rows)
 
 
 def test_one_database(cluster: Cluster) -> None:

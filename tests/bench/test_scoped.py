@@ -10,17 +10,17 @@ import pytest
 
 from tests.bench.table import SizeTable
 from tests.support.costs import Cost, cost
-from tests.support.measuring import sizes
+from tests.support.measuring import IS_LARGE, settle, sizes
 from tests.support.scoped_plans import kl
 from tests.support.service import Backend, Server
 from tests.support.terraform import Terraform, programs
 
 pytestmark = pytest.mark.bench
 
-SIZES = sizes(1_000, 10_000, 100_000)
+SIZES = sizes(1_000, larger=[10_000, 100_000])
 RESOURCES = 100  # in each file
 ROUNDS = 3
-_LIMITS = {
+_LIMITS = {  # from 10,000 resources
     "kl plan -f / terraform plan, CPU": 0.1,
     "beside the first size, CPU": 2,
     "-changed / terraform plan, CPU": 0.067,
@@ -44,7 +44,7 @@ receipts.record(receipts.digests, PriorState.from_shown({}), 1)
 
 
 def test_plan_of_one_file(service: Server, tmp_path: Path) -> None:
-    table, warm = SizeTable(limits=_LIMITS), dict[int, Cost]()
+    table, warm = SizeTable(limits=_LIMITS if IS_LARGE else {}), dict[int, Cost]()
     for size in SIZES:
         backend = service.backend()
         folder = _project(backend, tmp_path / str(size), size // RESOURCES)
@@ -93,6 +93,7 @@ def _project(backend: Backend, folder: Path, files: int) -> Terraform:
     subprocess.run([sys.executable, _GENERATOR, folder, backend.address, *size], check=True)
     answer = backend.post((folder / "applied.tfstate").read_bytes())
     assert answer.status_code == 200, answer.text
+    settle(backend.server.superuser)
     edited = folder / "service_001.tf"
     edited.write_text(edited.read_text("utf-8").replace(*_EDITED), "utf-8")
     terraform = Terraform(folder, next(iter(programs().values())))

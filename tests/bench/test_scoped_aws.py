@@ -10,7 +10,7 @@ from tests.bench.table import SizeTable, Table
 from tests.support.cloud import running_cloud
 from tests.support.company import ALIAS, PROVIDER, cloud_variables
 from tests.support.costs import cost, in_turns, peak_memory
-from tests.support.measuring import sizes
+from tests.support.measuring import IS_LARGE, sizes
 from tests.support.relay import CLOUDS, validating
 from tests.support.scoped_plans import install_providers, kl
 from tests.support.terraform import Terraform, programs
@@ -57,7 +57,7 @@ def aws(terraform):
 def test_plans_with_the_aws_provider(aws, backend):
     table = SizeTable("instances")
     aws.write(VPC % "main")
-    for size in sizes(30, 300, 3_000):
+    for size in sizes(30, larger=[300, 3_000]):
         names = [f"svc{number:04}" for number in range(size // 3)]
         if size <= LARGEST_APPLY:
             _write(aws, names)
@@ -69,6 +69,7 @@ def test_plans_with_the_aws_provider(aws, backend):
     table.show()
 
 
+@pytest.mark.skipif(not IS_LARGE, reason="set KL_BENCH_LARGE=1")
 def test_eight_aliases(aws):
     for number in range(8):
         topic = f'resource "aws_sns_topic" "a{number}" {{ provider = aws.a{number} }}\n'

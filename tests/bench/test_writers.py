@@ -9,14 +9,15 @@ from itertools import chain
 import pytest
 
 from cli.output import print_table
-from tests.support.measuring import Writer, large_body, milliseconds, request
+from tests.support.measuring import IS_LARGE, Writer, large_body, milliseconds, request, settle
 from tests.support.service import Server
 
 pytestmark = pytest.mark.bench
 
-WRITERS = (1, 2, 4, 8, 16, 32)
+WRITERS = (1, 2, 4, 8, 16, 32) if IS_LARGE else (1, 4, 16)
 _SECONDS = 5
-_SIZE = 100_000
+_SIZE = 100_000 if IS_LARGE else 10_000
+_WRITERS_STATE = 400  # objects, so that each writer has a resource
 
 
 def test_writers(server: Server) -> None:
@@ -26,7 +27,8 @@ def test_writers(server: Server) -> None:
         line: list[object] = [count]
         for states in ([f"w{count}"] * count, [f"w{count}-{number}" for number in range(count)]):
             for state in set(states):
-                request(server, "POST", state, large_body(1000))
+                request(server, "POST", state, large_body(_WRITERS_STATE))
+            settle(server.superuser)
             writers = [Writer(server, state, number) for number, state in enumerate(states)]
             for writer in writers:
                 writer.claim()
@@ -53,6 +55,7 @@ def test_writers(server: Server) -> None:
 def test_versions(server: Server) -> None:
     """A thousand changes of one object in a large state."""
     request(server, "POST", "long", large_body(_SIZE))
+    settle(server.superuser)
     writer = Writer(server, "long")
     writer.claim()
     total = "select pg_total_relation_size('kl_internal.objects')"

@@ -15,18 +15,28 @@ import httpx
 import msgspec
 import psutil
 
-from tests.support import large
+from tests.support import aws_like, large
 from tests.support.clusters import Connection
+from tests.support.documents import encoded
 from tests.support.service import Server
 from tests.support.waiting import wait_for
 
+IS_LARGE = bool(os.environ.get("KL_BENCH_LARGE"))
 _CHUNK = 1 << 20
 
 
-def sizes(*usual: int) -> tuple[int, ...]:
-    """Return the numbers of objects to measure. KL_BENCH_SIZES can name others."""
-    named = os.environ.get("KL_BENCH_SIZES")
-    return tuple(int(size) for size in named.split(",")) if named else usual
+def sizes(*usual: int, larger: Sequence[int] = (), setting="KL_BENCH_SIZES") -> tuple[int, ...]:
+    """Return the sizes to measure. KL_BENCH_LARGE adds the larger ones; `setting` names others."""
+    if named := os.environ.get(setting):
+        return tuple(int(size) for size in named.split(","))
+    return (*usual, *larger) if IS_LARGE else usual
+
+
+def fill_database(server: Server) -> None:
+    """Upload and index 80 states of 100 objects. An empty database hides costs of a real one."""
+    for number in range(80):
+        request(server, "POST", f"filler/{number}", encoded(aws_like.document(number)))
+    settle(server.superuser)
 
 
 def process_of(server: Server) -> psutil.Process:
@@ -46,7 +56,12 @@ def settle(conn: Connection) -> None:
         "select from kl_internal.cache_backlog"
         " union all select from kl_internal.identifier_cache where identifier is null limit 1"
     )
-    wait_for(lambda: not conn.execute(pending).fetchall(), 3600)
+
+    def is_indexed():
+        conn.execute("select kl.fill_cache()")  # a server would work only half of the time
+        return not conn.execute(pending).fetchall()
+
+    wait_for(is_indexed, 3600)
     conn.execute("vacuum analyze")
 
 

@@ -1,0 +1,223 @@
+"""The CPU time of everyday requests in a filled database, beside release 0.5.2 and PostgreSQL 15.
+
+It counts kld and the sessions that serve the requests, but not the indexer. The installations take
+turns, so that a slow phase of the machine affects all of them.
+"""
+
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from time import monotonic
+
+import httpx
+import psutil
+import pytest
+
+from tests.bench.table import Table
+from tests.support import aws_like
+from tests.support.clusters import NEWEST, VERSIONS, running_cluster
+from tests.support.documents import encoded
+from tests.support.measuring import (
+    Writer,
+    fill_database,
+    insert_jsonb,
+    large_body,
+    process_of,
+    request,
+    settle,
+)
+from tests.support.releases import Checkout
+from tests.support.service import Server, running_server
+from tests.support.waiting import wait_for
+
+pytestmark = pytest.mark.bench
+
+BEFORE, NOW, OLDEST = "0.5.2", "now", "PostgreSQL 15"
+WRITERS, WRITING_SECONDS = 24, 10
+_SESSIONS = """
+    select pid from pg_stat_activity
+    where datname = current_database() and application_name = 'kilolock'
+"""
+_STOP_THE_INDEXER = (
+    "select pg_advisory_xact_lock(kl_internal.filler_key(id)) from kl_internal.states"
+)
+_NINE_STATES = "array(select kl.state_id('filler/' || n) from generate_series(1, 9) as n)"
+_FORGET = {
+    "unindexed": f"""
+        delete from kl_internal.identifier_cache where state_id = any ({_NINE_STATES});
+        insert into kl_internal.identifier_cache (state_id, id)
+        select state_id, id from kl_internal.resource_cache where state_id = any ({_NINE_STATES})
+    """,
+    "uncached": f"select kl_internal.invalidate_states({_NINE_STATES})",
+}
+
+
+@contextmanager
+def running_release(cluster, directory):
+    release = Checkout("dc19124", directory)
+    with cluster.empty_database() as database:
+        release.run("kld migrate", directory, KL_DATABASE_URL=database.conninfo("postgres"))
+        with (
+            release.serving(database) as url,
+            httpx.Client(base_url=url, timeout=60) as client,
+            database.connect("postgres") as superuser,
+        ):
+            yield Server(url, database, client, superuser, superuser)
+
+
+@pytest.fixture(scope="module")
+def servers(tmp_path_factory):
+    with ExitStack() as stack:
+        newest = stack.enter_context(running_cluster(durable=True))
+        running = {NOW: stack.enter_context(running_server(stack.enter_context(newest.clone())))}
+        running[BEFORE] = stack.enter_context(running_release(newest, tmp_path_factory.mktemp("r")))
+        if 15 in VERSIONS and NEWEST != 15:
+            oldest = stack.enter_context(running_cluster(15, durable=True))
+            running[OLDEST] = stack.enter_context(
+                running_server(stack.enter_context(oldest.clone()))
+            )
+        for server in running.values():
+            fill_database(server)
+        yield running
+
+
+def cpu_seconds(process):
+    return sum(process.cpu_times()[:2])
+
+
+def used_so_far(server):
+    sessions = [psutil.Process(pid) for (pid,) in server.rows(_SESSIONS)]
+    return Counter(kld=cpu_seconds(process_of(server)), database=sum(map(cpu_seconds, sessions)))
+
+
+def measure(servers, send, rounds, each_round):
+    """Return the CPU milliseconds of one request, by server and process. Round 0 warms them up."""
+    used = {name: Counter() for name in servers}
+    for round_no in range(rounds + 1):
+        for name, server in servers.items():
+            before = used_so_far(server)
+            for number in range(round_no * each_round, (round_no + 1) * each_round):
+                send(server, number)
+            if round_no:
+                used[name] += used_so_far(server) - before
+    scale = 1000 / (rounds * each_round)
+    return {name: Counter({k: v * scale for k, v in each.items()}) for name, each in used.items()}
+
+
+def both_releases(servers):
+    return {name: servers[name] for name in (BEFORE, NOW)}
+
+
+def compare(table, title, used, limit):
+    for name in (BEFORE, NOW):
+        table.note(f"{title}: {name}, CPU ms", used[name].total())
+    table.ratio(f"{title}: now / 0.5.2", used[NOW].total() / used[BEFORE].total(), limit)
+
+
+def test_download(servers):
+    table = Table()
+    used = measure(servers, lambda server, _: request(server, "GET", "filler/1"), 5, 100)
+    compare(table, "GET of 100 objects", used, 0.75)
+    if OLDEST in used:
+        ratio = used[OLDEST]["database"] / used[NOW]["database"]
+        table.ratio(f"the database's share: PostgreSQL 15 / {NEWEST}", ratio, 1.3)
+    table.show()
+
+
+@pytest.mark.parametrize("kind", _FORGET)
+def test_users(servers, kind):
+    """Uncached objects, as after an upgrade, must also be masked before the search."""
+    table, found = Table(), {}
+
+    def search(server, _):
+        found[server.url] = server.call(
+            "object_users", state="filler/0", addresses=["aws_subnet.r9"]
+        )
+
+    with ExitStack() as stack:
+        for server in both_releases(servers).values():
+            settle(server.superuser)
+            holder = stack.enter_context(server.database.connect("postgres", autocommit=False))
+            holder.execute(_STOP_THE_INDEXER)
+            server.superuser.execute(_FORGET[kind])
+        used = measure(both_releases(servers), search, 2, 2)
+    assert found[servers[NOW].url] == found[servers[BEFORE].url] != []
+    compare(table, f"users of an object beside 900 {kind} objects", used, 0.1)
+    table.show()
+
+
+def test_uploads(servers):
+    table = Table()
+    changes = [encoded(aws_like.document(10, serial=serial)) for serial in range(2, 122)]
+    new_states = [encoded(aws_like.document(100 + number)) for number in range(16)]
+
+    def change(server, number):
+        request(server, "POST", "filler/10", changes[number])
+
+    def upload(server, number):
+        request(server, "POST", f"new/{number}", new_states[number])
+
+    for server in both_releases(servers).values():
+        settle(server.superuser)
+    used = measure(both_releases(servers), change, 5, 20)
+    compare(table, "POST of one change among 100 objects", used, 0.9)
+    used = measure(both_releases(servers), upload, 3, 4)
+    compare(table, "first upload of 100 objects", used, 0.5)
+    table.show()
+
+
+def test_first_upload_beside_jsonb(servers):
+    table, server, body, rounds = Table(), servers[NOW], large_body(1000), 5
+    for each in both_releases(servers).values():
+        settle(each.superuser)
+    session = psutil.Process(server.superuser.info.backend_pid)
+    uploads = inserts = 0
+    for number in range(rounds):
+        before = used_so_far(server)
+        request(server, "POST", f"large/{number}", body)
+        uploads += (used_so_far(server) - before).total()
+        before = cpu_seconds(session)
+        insert_jsonb(server.superuser, body)
+        inserts += cpu_seconds(session) - before
+    table.note("first upload of 1,000 objects, CPU ms", uploads * 1000 / rounds)
+    table.ratio("the same / a jsonb insert", uploads / inserts, 1.35)
+    table.show()
+
+
+def test_writers_of_one_state(servers):
+    table = Table()
+    for server in both_releases(servers).values():
+        request(server, "POST", "shared", large_body(1000))
+        settle(server.superuser)
+    for name, server in both_releases(servers).items():
+        writers = [Writer(server, "shared", number) for number in range(WRITERS)]
+        for writer in writers:
+            writer.claim()
+        before, end = rollbacks(server), monotonic() + WRITING_SECONDS
+
+        def write(writer, end=end):
+            commits = 0
+            while monotonic() < end:
+                writer.commit(commits)
+                commits += 1
+            return commits
+
+        with ThreadPoolExecutor(WRITERS) as threads:
+            commits = sum(threads.map(write, writers))
+        seconds = monotonic() - end + WRITING_SECONDS
+        table.note(f"{WRITERS} writers: {name}, commits per second", commits / seconds)
+        title = f"{WRITERS} writers: {name}, rollbacks for each commit"
+        if name == NOW:
+            table.limit(title, (rollbacks(server) - before) / commits, 0)
+        else:
+            table.note(title, (rollbacks(server) - before) / commits)
+    table.show()
+
+
+def rollbacks(server):
+    """Return the database's count. A session reports its own at the latest when it ends."""
+    pids = [pid for (pid,) in server.rows(_SESSIONS)]
+    server.rows("select pg_terminate_backend(unnest(%(pids)s::int[]))", pids=pids)
+    wait_for(lambda: not any(map(psutil.pid_exists, pids)))
+    query = "select xact_rollback from pg_stat_database where datname = current_database()"
+    return server.rows(query)[0][0]
