@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.support import forking
 from tests.support.clusters import (
     NEWEST,
     VERSIONS,
@@ -42,6 +43,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             params = callspec.params if callspec else {}
             if any(params.get(name, NEWEST) != NEWEST for name in _VERSION_PARAMS):
                 item.add_marker("slow")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    """Choose how kl and kld start, before any fixture does that. Measurements count the start."""
+    markers = ("real_executables", "bench", "chaos")
+    forking.is_enabled = not any(item.get_closest_marker(name) for name in markers)
 
 
 def pytest_collection_finish():

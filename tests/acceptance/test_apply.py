@@ -156,6 +156,7 @@ def test_kl_frees_the_lock_of_a_killed_terraform(kl: Terraform, backend: Backend
 
 
 @pytest.mark.slow
+@pytest.mark.real_executables
 def test_recover_frees_the_lock_if_both_were_killed(kl: Terraform, backend: Backend) -> None:
     with working(kl) as run:
         run.kill()

@@ -134,7 +134,6 @@ R "formatted" {
         assert line in done.err
 
 
-@pytest.mark.slow
 def test_readers_of_an_unchanged_id_are_not_planned(terraform):
     with_receipts(terraform, 'R "a" { input = {{1=>2}} }' + CROWD)
     assert "planned 1 of 3 blocks" in run(terraform, "apply -changed -auto-approve").err
@@ -178,7 +177,6 @@ def test_verify_drops_a_receipt_that_the_full_plan_contradicts(terraform, backen
     run(terraform, "plan -changed -verify")
 
 
-@pytest.mark.slow
 def test_unrelated_changes_apply_at_the_same_time(terraform, folder, backend):
     with_receipts(terraform, TEAM)
     colleague = folder(backend)
@@ -310,6 +308,7 @@ def compare_randomly(folder, service, monkeypatch, capfd):
 
 @pytest.mark.slow
 @pytest.mark.opentofu
+@pytest.mark.real_executables  # receipts must not depend on the hash seed
 def test_random_edits(compare_randomly):
     compare_randomly(17, 3)
 

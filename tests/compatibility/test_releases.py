@@ -15,7 +15,7 @@ from server.commands import kld
 from tests.support import releases
 from tests.support.documents import lock_info, resource, state
 from tests.support.equality import canonical
-from tests.support.releases import FORMAT_1, FORMAT_2, RELEASES, lost_fields, record, rows
+from tests.support.releases import FORMAT_1, LATEST, RELEASES, lost_fields, record, rows
 from tests.support.service import running_server
 
 pytestmark = pytest.mark.thorough
@@ -29,8 +29,7 @@ EACH = re.compile(r',\s*"each":\s*"\w*"')
 @pytest.fixture(
     scope="module",
     params=[
-        pytest.param(each, marks=() if each in (FORMAT_1, FORMAT_2) else pytest.mark.slow)
-        for each in RELEASES
+        pytest.param(each, marks=() if each == LATEST else pytest.mark.slow) for each in RELEASES
     ],
 )
 def commit(request):

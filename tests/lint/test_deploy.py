@@ -84,6 +84,7 @@ def test_grafana_knows_all_words_of_the_dashboard() -> None:
     assert _keeps(json.loads(JSONEncoder().encode(Dashboard.from_json(given))), given)
 
 
+@pytest.mark.slow
 def test_kubernetes_accepts_the_objects(tmp_path: Path) -> None:
     """A real API server checks them."""
     etcd, apiserver, kubectl = map(_find, ("etcd", "kube-apiserver", "kubectl"))

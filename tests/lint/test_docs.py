@@ -76,6 +76,7 @@ def test_the_configuration_page_lists_exactly_the_variables_in_use():
     assert set(re.findall(r"`(KL_[A-Z_]+)`", page)) == used
 
 
+@pytest.mark.slow
 def test_the_site_has_no_broken_links(tmp_path: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "mkdocs", "build", "--strict", "--site-dir", tmp_path],

@@ -10,6 +10,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.opentofu
+@pytest.mark.quick
 def test_preview_equals_the_apply(repository, service):
     repository.root(
         "net",

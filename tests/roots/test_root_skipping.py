@@ -12,6 +12,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.opentofu
+@pytest.mark.quick
 def test_every_input_ends_the_skip(repository, service):
     repository.write("modules/m/main.tf", 'R "a" { input = file("${path.module}/data.txt") }')
     repository.write("modules/m/data.txt", "one")
@@ -280,6 +281,7 @@ def test_functions_that_may_read_files_are_never_skipped(repository, call, reaso
     assert reason in repository.listed("-changed")["a"]["reason"]
 
 
+@pytest.mark.real_executables  # receipts must not depend on the hash seed
 def test_every_input_ends_a_skip_by_skip_unedited(repository, service):
     install_providers(repository.terraform, "null", "archive")
     repository.root("net", 'output "v" { value = "one" }')

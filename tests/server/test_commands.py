@@ -22,7 +22,7 @@ from tests.support.documents import encoded, state
 from tests.support.service import running_server, serving
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.real_executables]
 
 Run = Callable[..., tuple[int, str, str]]
 

@@ -19,6 +19,8 @@ from tests.support.documents import instance, lock_info, resource, state
 from tests.support.service import serving
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.real_executables  # signals, and variables that libraries read at start
+
 ODD_DEFAULTS = {
     "default_transaction_isolation": "repeatable read",
     "client_encoding": "LATIN1",

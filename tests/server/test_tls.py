@@ -21,6 +21,7 @@ def _accepts(trust: ssl.SSLContext, url: str) -> bool:
         return False
 
 
+@pytest.mark.real_executables
 def test_states_are_served_over_tls_only(newest_cluster: Cluster, tmp_path: Path) -> None:
     files = self_signed(tmp_path)
     trust = ssl.create_default_context(cafile=files["KL_TLS_CERT"])

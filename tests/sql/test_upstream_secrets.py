@@ -78,6 +78,7 @@ def test_the_order_of_writes_does_not_matter(database, order):
     assert (shown(database), shown(database, "bystander")) == ([MASKED], [CLEAR])
 
 
+@pytest.mark.quick
 def test_no_view_shows_current_or_rotated_values(database):
     put(database, "db", upstream(1, sensitive=False), upstream(2, NEXT, sensitive=False))
     put(database, "app", reader(1, outputs={"copy": output([f"<{SECRET}>"])}))
@@ -183,6 +184,7 @@ def test_a_schema_marks_a_leaf(database, only_for):
 
 @pytest.mark.parametrize("passed_on", [SECRET, LOGIN], ids=["string", "object"])
 @pytest.mark.parametrize("is_last", [False, True])
+@pytest.mark.quick
 def test_a_secret_passes_through_a_state(database, passed_on, is_last):
     writes = [
         ("db", upstream()),
@@ -304,6 +306,7 @@ def test_the_mask_outlasts_the_upstream_history(database, removal):
     assert rows(database, "select value from kl_internal.output_secrets") == [(NEXT,)]
 
 
+@pytest.mark.quick
 def test_a_resource_that_moved_to_another_state(database):
     put(database, "app", reader())
     put(database, "other", state(1))

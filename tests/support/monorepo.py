@@ -5,14 +5,13 @@ import re
 import shlex
 import shutil
 import subprocess
-import sys
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from tests.support.forking import KL
 from tests.support.scoped_plans import files_of
 from tests.support.terraform import Done, Terraform, programs
 
-_KL = str(Path(sys.executable).with_name("kl"))
 _READ = re.compile(r"\bREAD\(([\w/-]+)\)")
 
 
@@ -93,7 +92,7 @@ class Monorepo:
     def client(self, **variables):
         """Return kl without the log of Terraform's runs."""
         given = self.terraform.variables | {"KL_IAC_BIN": self.terraform.program[0]} | variables
-        return replace(self.terraform, program=(_KL, f"-chdir={self.top}"), variables=given)
+        return replace(self.terraform, program=(KL, f"-chdir={self.top}"), variables=given)
 
     def kl(self, line, code=0, answers=None, **variables):
         """Run kl at the top, and check its exit code."""

@@ -7,6 +7,7 @@ from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Event, Thread
 
+from tests.support.forking import Forkable
 from tests.support.scoped_plans import kl
 
 _SMALL = """
@@ -46,13 +47,15 @@ CLOUDS = {
 def relaying(terraform, fault="", **variables):
     """Return `kl` for a directory. It logs what it relays. fault: code that breaks `kl`."""
     script = f"{_SMALL}{fault}\nfrom cli.main import main\nmain()"
+    if not fault:
+        script = Forkable(script)
     variables = kl(terraform).variables | {"KL_LOG": "info"} | variables
     return replace(terraform, program=(sys.executable, "-c", script), variables=variables)
 
 
 def validating(terraform):
     """Return a command that runs `terraform validate` through the relay."""
-    return replace(kl(terraform), program=(sys.executable, "-c", _VALIDATE))
+    return replace(kl(terraform), program=(sys.executable, "-c", Forkable(_VALIDATE)))
 
 
 def was_relayed(done, *names):

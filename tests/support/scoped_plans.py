@@ -6,16 +6,15 @@ import shlex
 import sys
 from dataclasses import dataclass, replace
 from itertools import product
-from pathlib import Path
 
 import pytest
 
 from tests.support.cloud import find_mirror
 from tests.support.documents import Json
+from tests.support.forking import KL
 from tests.support.service import Backend
 from tests.support.terraform import Done, Terraform
 
-_KL = str(Path(sys.executable).with_name("kl"))
 # Reasons for deleting an object whose block is gone, not only one of its instances.
 _REMOVED = (
     "delete_because_no_resource_config",
@@ -205,7 +204,7 @@ def kl(terraform: Terraform) -> Terraform:
         script.write_text(f'#!/bin/sh\nexec {shlex.join(terraform.program)} "$@"\n', "utf-8")
         script.chmod(0o755)
         program = str(script)
-    return Terraform(terraform.folder, (_KL,), terraform.variables | {"KL_IAC_BIN": program})
+    return Terraform(terraform.folder, (KL,), terraform.variables | {"KL_IAC_BIN": program})
 
 
 def apply_scope(terraform: Terraform, *words: str) -> Done:

@@ -15,6 +15,7 @@ import httpx
 
 from tests.support.clusters import Connection, Database
 from tests.support.documents import Json, encoded
+from tests.support.forking import KLD, forked
 
 _SERVE = "from server.commands import main; main()"
 
@@ -54,9 +55,9 @@ def serving(
     *words: str, prelude: str = "", **env: str
 ) -> Iterator[tuple[subprocess.Popen[str], str]]:
     """Run `kld serve` inside the block; lend the process and its URL. It first runs `prelude`."""
-    code = f"{prelude}\n{_SERVE}"
-    command = [sys.executable, "-c", code, "serve", "--listen", "127.0.0.1:0", *words]
+    program = [sys.executable, "-c", f"{prelude}\n{_SERVE}"] if prelude else [KLD]
     clean = {k: v for k, v in os.environ.items() if not k.startswith(("KL_", "TF_", "PG"))}
+    command = forked([*program, "serve", "--listen", "127.0.0.1:0", *words], clean | env)
     with subprocess.Popen(command, env=clean | env, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout is not None

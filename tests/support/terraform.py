@@ -16,6 +16,7 @@ from importlib.util import find_spec
 from itertools import count
 from pathlib import Path
 
+from tests.support.forking import forked
 from tests.support.service import Backend
 
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
@@ -117,14 +118,15 @@ class Terraform:
 
     def attempt(self, *words: str) -> Done:
         """Run a command whatever comes of it."""
+        env = self.environment()
         done = subprocess.run(
-            [*self.program, *words],
+            forked([*self.program, *words], env),
             check=False,
             capture_output=True,
             text=True,
             timeout=self.timeout,
             cwd=self.folder,
-            env=self.environment(),
+            env=env,
             stdin=subprocess.DEVNULL,
         )
         return Done(done.returncode, _COLOUR.sub("", done.stdout), _COLOUR.sub("", done.stderr))
@@ -143,7 +145,7 @@ class Terraform:
 
     @contextmanager
     def running(self, *words: str) -> Iterator[Running]:
-        """Run a command beside the block. It ends with the block."""
+        """Run a command beside the block, never forked. It ends with the block."""
         log = self.folder / "running.log"
         with (
             log.open("wb") as output,
