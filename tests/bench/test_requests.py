@@ -36,11 +36,15 @@ BEFORE, NOW, OLDEST = "0.5.2", "now", "PostgreSQL 15"
 WRITERS, WRITING_SECONDS = 24, 10
 _SESSIONS = """
     select pid from pg_stat_activity
-    where datname = current_database() and application_name = 'kilolock'
+    where datname = current_database() and application_name in ('kld', 'kld reader')
+        and backend_type = 'client backend'
 """
-_STOP_THE_INDEXER = (
-    "select pg_advisory_xact_lock(kl_internal.filler_key(id)) from kl_internal.states"
-)
+# The server's indexer uses the same sessions as the requests. `settle` does its work instead.
+_STOP_THE_INDEXER = """
+    alter function kl.fill_cache() rename to fill_cache_now;
+    create function kl.fill_cache() returns integer language sql security definer
+    return case when session_user = 'kl_server' then 0 else kl.fill_cache_now() end
+"""
 _NINE_STATES = "array(select kl.state_id('filler/' || n) from generate_series(1, 9) as n)"
 _FORGET = {
     "unindexed": f"""
@@ -77,6 +81,7 @@ def servers(tmp_path_factory):
                 running_server(stack.enter_context(oldest.clone()))
             )
         for server in running.values():
+            server.superuser.execute(_STOP_THE_INDEXER)
             fill_database(server)
         yield running
 
@@ -87,6 +92,7 @@ def cpu_seconds(process):
 
 def used_so_far(server):
     sessions = [psutil.Process(pid) for (pid,) in server.rows(_SESSIONS)]
+    assert sessions, "the database's share would be missing"
     return Counter(kld=cpu_seconds(process_of(server)), database=sum(map(cpu_seconds, sessions)))
 
 
@@ -134,13 +140,10 @@ def test_users(servers, kind):
             "object_users", state="filler/0", addresses=["aws_subnet.r9"]
         )
 
-    with ExitStack() as stack:
-        for server in both_releases(servers).values():
-            settle(server.superuser)
-            holder = stack.enter_context(server.database.connect("postgres", autocommit=False))
-            holder.execute(_STOP_THE_INDEXER)
-            server.superuser.execute(_FORGET[kind])
-        used = measure(both_releases(servers), search, 2, 2)
+    for server in both_releases(servers).values():
+        settle(server.superuser)
+        server.superuser.execute(_FORGET[kind])
+    used = measure(both_releases(servers), search, 2, 2)
     assert found[servers[NOW].url] == found[servers[BEFORE].url] != []
     compare(table, f"users of an object beside 900 {kind} objects", used, 0.1)
     table.show()
