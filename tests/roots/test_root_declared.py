@@ -255,6 +255,7 @@ def test_a_shell_fails_once_its_data_directory_records_another_state(repository)
 
 
 @pytest.mark.slow
+@pytest.mark.real_executables
 def test_recover_ends_only_the_runs_of_the_selected_root(repository):
     # The provisioner's parent is Terraform, whose parent is kl.
     kill = "kill -9 $(cut -d ' ' -f 4 /proc/$PPID/stat)"

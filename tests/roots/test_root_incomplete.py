@@ -183,6 +183,7 @@ def test_masks(secret, printed, expected):
         ("kill -INT $PPID; exit 1", "it was interrupted"),
     ],
 )
+@pytest.mark.real_executables
 def test_a_failed_apply_names_its_cause(repository, before_apply, detail):
     repository.root("a", 'R "a" { input = 1 }')
     repository.apply()

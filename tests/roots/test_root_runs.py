@@ -148,6 +148,7 @@ def test_sigterm_lets_terraform_end_in_order(repository, service):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", ["init", "plan"])
+@pytest.mark.real_executables
 def test_nothing_is_applied_after_an_interrupt_that_terraform_misses(repository, service, command):
     repository.root("a", 'output "v" { value = 1 }')
     wrapper, log = (repository.terraform.folder / name for name in ("late", "late.log"))
