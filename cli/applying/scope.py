@@ -8,13 +8,13 @@ from cli.applying.apply import apply_plan, require_saved
 from cli.configuration.cut import find_encryption
 from cli.output import print_notice
 from cli.planning import git
+from cli.planning.changed.strategy import ChangedScope
 from cli.planning.entry import Planned, Prompt, plan_request
 from cli.planning.links import settle_moves
 from cli.planning.planner import Planner
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import FALLBACK, NATIVE, PlanFailedError
-from cli.terraform.plan_file import Plan
 from pyengine.errors import EXIT_FAILED, KilolockError
 
 
@@ -55,7 +55,7 @@ def apply_request(
         end_unapplied("failed", planned.objection)
         raise KilolockError("invalid_request", planned.objection)
     followed = set(planned.moves) - set(planned.links)
-    if not (last.needs_apply or _has_hidden_write(root, request, last.plan)):
+    if not (last.needs_apply or _has_hidden_write(root, request, planned)):
         settle_moves(root.state, followed, planned.version_no)
         return end_unapplied("committed", None), planned
     if root.binary.interrupts:  # Terraform has finished the plan regardless
@@ -70,11 +70,14 @@ def apply_request(
     return apply_plan(root, last.run, last.run.plan, manifest, request.flags), planned
 
 
-def _has_hidden_write(root: RootModule, request: Request, plan: Plan) -> bool:
-    """Return whether an empty plan's apply stores a full refresh, or may use another key.
+def _has_hidden_write(root: RootModule, request: Request, planned: Planned) -> bool:
+    """Return whether an empty plan's apply stores refreshed values, or may use another key.
 
     It must not create a state, which may still have to be migrated.
     """
+    plan, strategy = planned.last.plan, planned.strategy
+    if isinstance(strategy, ChangedScope) and strategy.drift_to_store(planned.last):
+        return True
     # Terraform lists no drift for a provider that has neither a block nor an object left.
     if request.full and (plan.has_drift or plan.state.lost_providers(set())):
         return True

@@ -14,7 +14,6 @@ from cli.client import call
 from cli.commands.env import root_option
 from cli.commands.plan import prompt_variable, request_of, run_plain, scope_options, summary_option
 from cli.commands.recursive import (
-    accept_deletions_option,
     is_recursive,
     is_review,
     recursive_options,
@@ -44,7 +43,11 @@ from pyengine.errors import KilolockError
 @click.argument("names", metavar="[PLANFILE]", nargs=-1)
 @scope_options
 @recursive_options
-@accept_deletions_option
+@click.option(
+    "-accept-deletions",
+    is_flag=True,
+    help="With -changed or -recursive: continue although a refresh finds no object of a provider.",
+)
 @summary_option
 @click.option(
     "-plan-spec", metavar="PLANFILE", help="Apply this saved plan, like the argument PLANFILE."
@@ -94,6 +97,8 @@ def apply(
         return run_recursive(ctx, scope, summary, approve=approve, review_file=(*names, None)[0])
     if summary:
         raise click.UsageError("-summary needs -recursive", ctx)
+    if scope["accept_deletions"] and not scope["changed"]:
+        raise click.UsageError("-accept-deletions needs -changed or -recursive", ctx)
     if plan_spec is not None or (names and not scope["files"]):
         plans = names if plan_spec is None else (*names, plan_spec)
         if len(plans) > 1 or any(scope.values()):

@@ -51,7 +51,7 @@ from pyengine.state_url import StateUrl
 _SWITCHES: Final = {
     "-with-dependents": "With -f or -target: also plan the blocks that the changes affect.",
     "-allow-incomplete": "With -f or -target: continue although affected blocks are left out.",
-    "-changed": "Plan only changed blocks; equals a full plan with -refresh=false.",
+    "-changed": "Plan only changed blocks. An apply and a saved plan refresh those blocks.",
     "-explain": "With -changed: say why each block, or root module, is planned.",
     "-allow-removed": "With -changed: allow destroying resources whose block was deleted.",
 }
@@ -99,7 +99,8 @@ def request_of(
         "targets": [parse_target(target) for target in scope["targets"]],
         "flags": flags.collect(str(ctx.command.name), flags_of(ctx)),
     }
-    return Request(**scope | parsed, will_apply=will_apply)
+    refreshes = flags.is_on(parsed["flags"], "-refresh", default=will_apply)
+    return Request(**scope | parsed, will_apply=will_apply, refreshes=refreshes)
 
 
 def _in_a_directory(_ctx: click.Context, _option: click.Parameter, name: str | None) -> str | None:

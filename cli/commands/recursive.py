@@ -17,6 +17,7 @@ from cli.terraform import flags as terraform_flags
 from pyengine.errors import EXIT_FAILED, KilolockError
 
 if TYPE_CHECKING:
+    from cli.planning.request import Request
     from cli.roots.finding.repository import Repository
     from cli.roots.reviewing.review_file import Review
 
@@ -59,11 +60,6 @@ plan_json_option = _option(
     "-plan-json",
     metavar="DIRECTORY",
     help="With -recursive: write each plan's JSON, which has secrets, to this new directory.",
-)
-accept_deletions_option = _option(
-    "-accept-deletions",
-    is_flag=True,
-    help="With -recursive: continue although a refresh finds no object of a provider.",
 )
 
 
@@ -139,6 +135,10 @@ def run_recursive(
         planned = terraform_flags.from_environment("plan")
         kept = (f for f in planned if f.partition("=")[0] in ("-var", "-var-file", "-refresh"))
         flags = [*(flag for flag in kept if flag not in flags), *flags]
+    # Only a plan of the changed blocks that nobody will apply needs no access to the cloud.
+    refreshes = command == "apply" or bool(out) or not changed
+    if review and review.refresh is False:
+        flags = ["-refresh=false", *flags]
     request = Request(
         command,
         [*terraform_flags.without(flags, "-json"), "-input=false"],
@@ -148,11 +148,12 @@ def run_recursive(
         will_apply=command == "apply",
         full=not changed,
         is_recursive=True,
+        refreshes=terraform_flags.is_on(flags, "-refresh", default=refreshes),
+        accept_deletions=bool(scope.get("accept_deletions")),
     )
     options = RunOptions(
         verify=verify,
         confirm=None if review or terraform_flags.is_on(flags, "-auto-approve") else approve,
-        accept_deletions="accept_deletions" in given,
         ignore_other_states=bool(ctx.params.get("ignore_other_states")),
         review=review,
         out=Path(out) if out else None,
@@ -163,7 +164,7 @@ def run_recursive(
     )
     with opened_repository(ctx, flags) as repository:
         if "list" in given:
-            return _print_list(ctx, repository, flags, changed=changed)
+            return _print_list(ctx, repository, flags, request)
         code = run_repository(
             repository, request, options, partial(_command_with, ctx, review_file)
         )
@@ -184,14 +185,15 @@ def _read_review(ctx: click.Context, name: str, scope: Mapping[str, Any]) -> "Re
 
 
 def _print_list(
-    ctx: click.Context, repository: "Repository", flags: Sequence[str], *, changed: bool
+    ctx: click.Context, repository: "Repository", flags: Sequence[str], request: "Request"
 ) -> int:
     from cli.roots.finding.order import Order
     from cli.roots.reviewing import report
     from cli.roots.skipping.survey import Survey
 
     order = Order(repository)
-    rows = report.describe(repository, order, Survey(repository, order, changed=changed))
+    survey = Survey(repository, order, changed=not request.full, refreshes=request.refreshes)
+    rows = report.describe(repository, order, survey)
     is_json = terraform_flags.is_on(flags, "-json") or format_of(ctx) == "json"
     (print_json if is_json else report.print_list)(rows)
     cycles = {tuple(sorted([row["name"], *row["cycle"]])) for row in rows if row["cycle"]}
@@ -226,6 +228,4 @@ def _checked_flags(ctx: click.Context, scope: Mapping[str, Any], *, verify: bool
             raise click.UsageError(f"{name} is for one root module, not for -recursive", ctx)
     if terraform_flags.is_on(flags, "-json") and "list" not in ctx.meta[_KEY]:
         raise click.UsageError("with -recursive, -json needs -list", ctx)
-    if scope["changed"] and terraform_flags.is_on(flags, "-refresh"):
-        raise click.UsageError("-changed does not refresh; run kl refresh first", ctx)
     return terraform_flags.collect(command, flags_of(ctx))

@@ -37,6 +37,12 @@ class Planned:
     moves: list[Link]
     version_no: int
 
+    def find_wrong_account(self) -> str | None:
+        """Return why the credentials of a plan with -changed are probably for another account."""
+        if isinstance(self.strategy, ChangedScope):
+            return self.strategy.find_wrong_account(self.last)
+        return None
+
 
 def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
     """Plan, and print the result. Raises PlanFailedError after printing Terraform's errors."""

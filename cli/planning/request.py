@@ -4,10 +4,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from cli.configuration.addresses import Target
+from cli.configuration.addresses import Node, Target
+from cli.terraform import flags as terraform_flags
 
 PARTIAL: Final = ("-target", "-target-file", "-exclude", "-exclude-file", "-refresh-only")
 FULL_BY_CHOICE: Final = "-changed is not given"  # the reason for a plan with `Request.full`
+NOT_REFRESHED: Final = "this plan has not refreshed; to read the planned objects, add -refresh"
 
 
 @dataclass(frozen=True)
@@ -31,3 +33,21 @@ class Request:
     will_apply: bool = False
     full: bool = False
     is_recursive: bool = False
+    # With `changed`: Terraform reads the planned objects from their providers.
+    refreshes: bool = False
+    # With `changed`: the blocks that a review file lists. They are planned despite any receipt.
+    reviewed: frozenset[Node] = frozenset()
+    # Apply although the refresh suggests that the credentials are for another account.
+    accept_deletions: bool = False
+
+    @property
+    def plan_flags(self) -> list[str]:
+        """Return Terraform's flags for a plan with `changed`."""
+        if self.refreshes:
+            return list(self.flags)
+        return [*self.flags, "-refresh=false"]
+
+    @property
+    def omits_refresh(self) -> bool:
+        """Return whether a plan with `changed` does not refresh, although no flag says so."""
+        return not self.refreshes and not terraform_flags.values(self.flags, "-refresh")

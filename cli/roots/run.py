@@ -5,7 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from cli.output import print_notice, shorten
-from cli.planning.request import Request
+from cli.planning.request import NOT_REFRESHED, Request
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import Status
 from cli.roots.reviewing import plan_json, report
@@ -45,10 +45,16 @@ def run_repository(
     outcomes = {root: decisions.outcomes[root] for root in decisions.order.roots}
     warnings = add_warnings(repository, outcomes)
     if options.out:
-        review_of(repository, outcomes, digests, changed=not request.full).write(options.out)
+        review_of(
+            repository, outcomes, digests, changed=not request.full, refresh=request.refreshes
+        ).write(options.out)
     if options.plan_json:
-        plan_json.write_index(options.plan_json, outcomes, changed=not request.full)
+        plan_json.write_index(
+            options.plan_json, outcomes, changed=not request.full, refresh=request.refreshes
+        )
     notes = report.notes(repository, decisions.order, decisions.survey, outcomes, command_with)
+    if request.omits_refresh:
+        notes.append(NOT_REFRESHED)
     if options.review:
         reviewed = (root for root in options.review.roots if root.changes)
         idle = {root.name for root, each in outcomes.items() if each.status is Status.UNCHANGED}

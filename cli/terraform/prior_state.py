@@ -111,9 +111,22 @@ class PriorState:
         }
         return {provider for provider, _ in fates if (provider, True) not in fates}
 
+    def found_providers(self) -> set[str]:
+        """Return the provider configurations of which the refresh has found an object."""
+        return {instance.provider for _, instance, is_found in self._fates if is_found}
+
+    def resources(self) -> set[Node]:
+        """Return the resource blocks that had objects before the refresh."""
+        return {node for node in self._stored if node.kind == "resource"}
+
     def has(self, node: Node) -> bool:
         """Return whether a block has objects after the refresh."""
         return node in self._fresh
+
+    def has_instance(self, address: str) -> bool:
+        """Return whether a resource instance has a current object after the refresh."""
+        node, key = _node_and_key(address, "")
+        return key in self._fresh.get(node, {})
 
     def is_new(self, node: Node) -> bool:
         """Return whether Terraform has read a block that the state did not have."""
@@ -134,6 +147,18 @@ class PriorState:
             if fresh[key].attributes != stored[key].attributes:
                 new, old = (_ATTRIBUTES.decode(side[key].attributes) for side in (fresh, stored))
                 found |= {name for name in new | old if new.get(name) != old.get(name)}
+        return found
+
+    def drifted(self, node: Node) -> set[str]:
+        """Return `refreshed` without the attributes that differ only as null and empty do."""
+        names = self.refreshed(node)
+        if not names or ALL in names:
+            return names
+        found: set[str] = set()
+        for key, fresh in self._fresh[node].items():
+            new = _VALUES.decode(fresh.attributes)
+            old = _VALUES.decode(self._stored[node][key].attributes)
+            found.update(name for name in names if _plain(new.get(name)) != _plain(old.get(name)))
         return found
 
     def with_other_destroy_setting(self) -> set[Node] | None:
@@ -188,6 +213,15 @@ class PriorState:
             if (isinstance(value, dict) and value.keys() == {"value", "type"})
             or (isinstance(value, dict | list) and not self._has_types)
         }
+
+
+def _plain(value: object) -> object:
+    """Return a value in which everything empty is null. Providers do not tell the two apart."""
+    if isinstance(value, dict):
+        return {key: _plain(inner) for key, inner in value.items()} or None
+    if isinstance(value, list):
+        return [_plain(inner) for inner in value] or None
+    return None if value == "" else value
 
 
 def _fates(stored: _Blocks, fresh: _Blocks) -> list[_Fate]:

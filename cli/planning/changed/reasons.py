@@ -11,6 +11,8 @@ class Reason(Enum):
     INPUT = "its configuration or an input changed, or no recent plan found it unchanged"
     STATE = "its state changed"
     READS = "a resource that it reads changed in the state"
+    UNREAD = "no refresh has read it since it was last written"
+    REVIEWED = "the review has a change for it"
     DATA = "a data source that it reads has new values"
     WRITTEN_FILE = "a file that it reads was written during the plan"
     AFFECTED = "it {}"
@@ -24,6 +26,11 @@ class Reason(Enum):
     def is_routine(self) -> bool:
         """Return whether a block with this reason may well be unchanged."""
         return self in (Reason.VOLATILE, Reason.DOWNSTREAM, Reason.NEEDED)
+
+    @property
+    def lacks_receipt(self) -> bool:
+        """Return whether no receipt counted for a block with this reason."""
+        return self in (Reason.INPUT, Reason.STATE, Reason.READS, Reason.UNREAD, Reason.VOLATILE)
 
 
 class PlanCause(Struct, frozen=True, gc=False):

@@ -16,6 +16,7 @@ from cli.configuration.fingerprints import Fingerprint, Fingerprints, Surroundin
 from cli.configuration.graph import Configuration
 from cli.configuration.provider_graph import without_default_host
 from cli.configuration.variables import Variables
+from cli.planning.changed.drift import find_drift, sources_among
 from cli.planning.changed.reasons import PlanCause, Reason
 from cli.planning.root_module import RootModule
 from cli.terraform.binary import TerraformBinary
@@ -33,14 +34,16 @@ _CAUSES: Final = {
     "input": PlanCause(Reason.INPUT),
     "state": PlanCause(Reason.STATE),
     "reads": PlanCause(Reason.READS),
+    "unread": PlanCause(Reason.UNREAD),
 }
 
 
 class Receipts:
     """A root module's receipts. `volatile` has the blocks that never get one, with reasons."""
 
-    def __init__(self, root: RootModule, variables: Variables) -> None:
-        self._root = root
+    def __init__(self, root: RootModule, variables: Variables, *, refreshes: bool = False) -> None:
+        """refreshes: the plan refreshes its blocks, so it accepts fewer receipts."""
+        self._root, self._refreshes = root, refreshes
         surroundings = surroundings_of(
             root.binary, root.state.slice_name, root.settings.always_plan, _pins(root.directory)
         )
@@ -73,23 +76,31 @@ class Receipts:
             batch.append(receipt)
             size += 1 + len(receipt["reads"])
             if size >= _BATCH:
-                self._root.state.call("record_receipts", version_no=version_no, receipts=batch)
+                self._store(batch, version_no)
                 batch, size = [], 0
         if batch:
-            self._root.state.call("record_receipts", version_no=version_no, receipts=batch)
+            self._store(batch, version_no)
+
+    def _store(self, batch: list[dict[str, Any]], version_no: int) -> None:
+        self._root.state.call(
+            "record_receipts", version_no=version_no, receipts=batch, refreshed=self._refreshes
+        )
 
     def _describe(self, blocks: Iterable[Node], state: PriorState) -> Iterator[dict[str, Any]]:
         with_data = self._with_data(state)
+        drift = find_drift(state) if self._refreshes else {}
         for node in filter(self.digests.__contains__, blocks):
             is_stored = node.kind == "resource" or is_root_output(node)
             own = addresses(self._root.statements.connected([node])) if is_stored else []
+            edges = self.fingerprints.of(node).reads
             reads = [f"{address} " for address in own] + [
-                f"{show(other)} {attribute}"
-                for other, attribute in self.fingerprints.of(node).reads
-                if other.kind != "data"
+                f"{show(other)} {attribute}" for other, attribute in edges if other.kind != "data"
             ]
+            receipt: dict[str, Any] = {"address": show(node), "reads": reads}
+            if node in drift or sources_among(edges, drift):
+                receipt["has_drift"] = True
             for digest in filter(None, (self.digests[node], with_data.get(node))):
-                yield {"address": show(node), "digest": digest.hex(), "reads": reads}
+                yield receipt | {"digest": digest.hex()}
 
     def _with_data(self, state: PriorState) -> dict[Node, bytes]:
         value = cache(state.digest)
@@ -105,7 +116,10 @@ class Receipts:
         nodes, found = list(digests), {}
         for start in range(0, len(nodes), _BATCH):
             batch = [digests[node].hex() for node in nodes[start : start + _BATCH]]
-            for row in self._root.state.call("unmatched_receipts", digests=batch):
+            rows = self._root.state.call(
+                "unmatched_receipts", digests=batch, refresh=self._refreshes
+            )
+            for row in rows:
                 found[nodes[start + row["no"] - 1]] = _CAUSES[row["reason"]]
         return found
 

@@ -8,6 +8,7 @@ from cli.output import RoutineNotice, print_notice, shorten
 from cli.planning import git
 from cli.planning.changed.reasons import PlanCause, Reason
 from cli.planning.hints import names
+from cli.planning.request import NOT_REFRESHED, Request
 from cli.planning.rounds import Round
 from cli.planning.verification import compare, print_differences
 from pyengine.errors import KilolockError
@@ -17,9 +18,9 @@ if TYPE_CHECKING:
     from cli.planning.changed.strategy import ChangedScope
 
 
-def notices(changed: "ChangedScope", last: Round, *, explain: bool) -> Iterator[str]:
-    """Yield the summary and the warnings. explain: also the lane, and each block's reason."""
-    root, deleted = changed.root, changed.orphans.deleted
+def notices(changed: "ChangedScope", last: Round, request: Request) -> Iterator[str]:
+    """Yield the summary and the warnings, and with -explain the lane and each block's reason."""
+    root, deleted, explain = changed.root, changed.orphans.deleted, request.explain
     objects = root.configuration.objects
     planned = sum(node.is_object for node in last.cut.keep) if last.cut else len(objects)
     if explain and last.cut:
@@ -27,13 +28,19 @@ def notices(changed: "ChangedScope", last: Round, *, explain: bool) -> Iterator[
     share = f"{planned + len(deleted)} of {len(objects) + len(deleted)} blocks"
     kind = "scoped plan" if last.cut else "full plan"
     yield RoutineNotice(f"{root.binary.name} planned {share} ({last.lane if explain else kind})")
+    if not request.is_recursive:  # which says these once, and has its own guards
+        if request.omits_refresh:
+            yield RoutineNotice(NOT_REFRESHED)
+        if request.command == "plan" and (warning := changed.find_wrong_account(last)):
+            yield f"warning: {warning}"
     if last.cut and (checks := root.configuration.nodes("check")):
         yield f"check blocks were not evaluated: {names(checks)}"
     if not changed.outline.may_write:
         yield RoutineNotice(
             "this token cannot write, so the plan took no lock and stored no receipts"
         )
-    if gone := changed.outline.deleted:
+    # A plan that refreshes has looked for these objects itself.
+    if not changed.refreshes and (gone := changed.outline.deleted):
         accept = root.command("refresh", "-accept-deletions")
         yield (
             f"a refresh did not find {shorten(gone)}, but could not confirm the deletion; this plan"
@@ -96,6 +103,8 @@ def verify(changed: "ChangedScope", last: Round) -> bool:
         f"verify: the plans disagree; the contradicted receipts {outcome}. If a resource type reads"
         " the clock or local files, add it to always_plan in .kl.toml"
     )
+    if changed.refreshes:
+        print_notice("verify: the full plan also shows drift that kl refresh has not stored yet")
     return False
 
 

@@ -1,9 +1,10 @@
 """Choose the scope of `-changed`, and widen it until nothing outside it can change.
 
-The result has the same resource and output changes as `terraform plan -refresh=false`.
+Without a refresh, the result has the same changes as `terraform plan -refresh=false`. With one, the
+planned blocks and their readers have the same changes as in `terraform plan`.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Final
 
 import msgspec
@@ -14,7 +15,9 @@ from cli.configuration.cut import Cut, Scope, cut
 from cli.configuration.items import FallbackError
 from cli.configuration.variables import Variables
 from cli.output import print_notice
+from cli.planning import accounts
 from cli.planning.changed import report
+from cli.planning.changed.drift import Drift, find_drift, find_read_drift, find_refreshed
 from cli.planning.changed.reasons import PlanCause, Reason
 from cli.planning.changed.receipts import Receipts, find_full_plan_reason
 from cli.planning.dependents import find_impacts
@@ -25,13 +28,14 @@ from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.planning.scratch_checks import find_other_provider
 from cli.terraform import flags as terraform_flags
-from pyengine.errors import KilolockError
 
 _CHEAP: Final = 300  # instances that cost less than one more round
+_CHEAP_TO_REFRESH: Final = 10  # the same, if each of them takes requests to a cloud
 _LARGE: Final = 1000  # blocks; beyond that, cutting away less than half is not worth a slice
 # Their values change with every edit of a function.
 _READ_CODE: Final = ("data.archive_file.", "data.external.")
 _DOWNSTREAM: Final = PlanCause(Reason.DOWNSTREAM)
+_FRUGAL_ROUNDS: Final = 3
 _MOST_ROUNDS: Final = 6
 
 
@@ -51,12 +55,8 @@ class ChangedScope:
 
     def __init__(self, root: RootModule, variables: Variables, request: Request) -> None:
         """Choose the first scope."""
-        if terraform_flags.is_on(request.flags, "-refresh") and not request.full:
-            raise KilolockError(
-                "invalid_request", "-changed does not refresh; run kl refresh first, or a full plan"
-            )
         self.root, self._variables, self._request = root, variables, request
-        self.flags = [*request.flags] if request.full else [*request.flags, "-refresh=false"]
+        self.flags, self.refreshes = request.plan_flags, request.refreshes
         self.held: set[Node] = set()
         self.causes: dict[Node, PlanCause] = {}
         self.outline = self._read_outline()
@@ -71,16 +71,15 @@ class ChangedScope:
             self._full = "the token is limited to a slice"
         if request.full:
             self._full = FULL_BY_CHOICE
-        self._receipts = None if self._full else Receipts(root, variables)
+        self._receipts = None if self._full else Receipts(root, variables, refreshes=self.refreshes)
         if self._receipts:
             self._choose(self._receipts)
 
     def _choose(self, receipts: Receipts) -> None:
         """Fill `causes` for the first round, or set the reason for a full plan.
 
-        The scope has the blocks without a receipt, the volatile ones, and those in -replace.
-        Their readers, direct or not, join at once if they have few instances, which saves a second
-        round. Otherwise `revise` adds only those readers that the plan turns out to affect.
+        The scope has the blocks without a receipt, the volatile ones, those in -replace, and those
+        that a review lists.
         """
         missing = receipts.missing() if self.outline.version_no else None
         if missing is None or (missing and not self.outline.has_receipts):
@@ -97,15 +96,49 @@ class ChangedScope:
             for n in self.causes
             if n in missing or n.kind != "data" or n.key.startswith(_READ_CODE)
         ]
+        if self.refreshes:
+            self._add_readers_to_refresh(start)
+        else:
+            self._add_readers(start)
+        # Without their readers: one that the review did not read could bring unreviewed drift.
+        self._add(self._request.reviewed, PlanCause(Reason.REVIEWED))
+
+    def _add_readers(self, start: Collection[Node]) -> None:
+        """Add the readers, direct or not, if they have few instances. That saves a round.
+
+        Otherwise `revise` adds only those readers that the plan turns out to affect.
+        """
         downstream, cost = [], 0
         for node in self.root.readers.reach(start, through_resources=True):
             downstream.append(node)
-            cost += self.outline.instances.get(show(node), 1) if node.is_object else 0
+            cost += self._count_instances([node])
             if cost > _CHEAP:
                 nearest = self.root.readers.reach(start)
                 downstream = [node for node in nearest if not node.is_object]
                 break
         self._add(downstream, _DOWNSTREAM)
+
+    def _add_readers_to_refresh(self, start: Collection[Node]) -> None:
+        """Like `_add_readers`, but also count the readers' dependencies, which are refreshed."""
+        configuration, readers = self.root.configuration, self.root.readers
+        planned = configuration.closure(self.causes)
+        downstream, needed = [], set(planned)
+        for node in readers.reach(start, through_resources=True):
+            downstream.append(node)
+            configuration.add_needs(needed, [node])
+            if self._count_instances(needed - planned) > _CHEAP_TO_REFRESH:
+                # An output that needs no further object costs nothing.
+                outputs = filter(is_root_output, readers.reach(start))
+                downstream = [
+                    output
+                    for output in outputs
+                    if not self._count_instances(configuration.closure([output]) - planned)
+                ]
+                break
+        self._add(downstream, _DOWNSTREAM)
+
+    def _count_instances(self, nodes: Iterable[Node]) -> int:
+        return sum(self.outline.instances.get(show(node), 1) for node in nodes if node.is_object)
 
     def cut(self) -> Cut:
         """Cut to the blocks that have a reason, and to the objects that only the state has."""
@@ -137,7 +170,7 @@ class ChangedScope:
     def revise(self, last: Round) -> bool:
         """Widen the scope by the blocks that read a value which this plan changes.
 
-        A data source with new values, or a colleague's write during the plan, can widen it, too.
+        Drift, a data source with new values, or a colleague's write can widen it, too.
         Returns whether Terraform must plan again. If not, the plan is final and its receipts are
         stored.
         """
@@ -148,7 +181,7 @@ class ChangedScope:
         before, self.outline = self.outline, self._read_outline()
         has_moved = before.version_no != self.outline.version_no
         if last.cut:
-            more = self._affected(receipts, last)
+            more = self._affected(receipts, last, self._refreshed(last))
             if self.outline.version_no:
                 unproven = receipts.missing_for_data(last.plan.state)
                 more |= dict.fromkeys(unproven, PlanCause(Reason.DATA))
@@ -159,11 +192,14 @@ class ChangedScope:
             self.causes |= {n: more[n] for n in more if self.causes.get(n) == _DOWNSTREAM}
             more = {node: cause for node, cause in more.items() if node not in last.cut.keep}
             self.causes |= more
-            downstream = self.root.readers.reach(more, through_resources=True)
-            self._add(downstream, _DOWNSTREAM)
+            # If the changes keep spreading, taking all readers is cheaper than further rounds.
+            if self.refreshes and self._rounds < _FRUGAL_ROUNDS:
+                self._add_readers_to_refresh(more)
+            else:
+                self._add(self.root.readers.reach(more, through_resources=True), _DOWNSTREAM)
             if more or self.orphans.all - known or self.outline.outputs != before.outputs:
                 return True
-            if self._request.will_apply and last.needs_apply and not self._narrow(last, last.cut):
+            if self._request.will_apply and not self._narrow(receipts, last, last.cut):
                 return True
         if has_moved:
             print_notice("no receipts were stored, because the state changed during the plan")
@@ -173,15 +209,41 @@ class ChangedScope:
 
     def notices(self, last: Round) -> list[str]:
         """Return the summary and the warnings, and with -explain why each block was planned."""
-        return list(report.notices(self, last, explain=self._request.explain))
+        return list(report.notices(self, last, self._request))
 
     def failure_notices(self) -> list[str]:
         """Return none: the full plan would fail in the same way."""
         return []
 
     def objection(self, last: Round) -> str | None:
-        """Object to destroying resources whose block is missing, unless the user allows it."""
-        return None if self._request.allow_removed else report.find_objection(self, last)
+        """Object to destroying resources whose block is missing, and to the wrong account."""
+        request = self._request
+        if not request.allow_removed and (objection := report.find_objection(self, last)):
+            return objection
+        # With -recursive, the wrong account is one of the guards that stop a root.
+        if request.command == "apply" and not request.is_recursive:
+            return self.find_wrong_account(last)
+        return None
+
+    def find_wrong_account(self, last: Round) -> str | None:
+        """Return why the credentials are probably for another account. This may read objects."""
+        if not self.refreshes or self._request.accept_deletions:
+            return None
+        return accounts.find_wrong_account(self.root, last, self.flags)
+
+    def drift_to_store(self, last: Round) -> set[Node]:
+        """Return the blocks that an apply stores although the plan has no change for them."""
+        if not self.refreshes:
+            return set()
+        state = last.plan.state
+        lost = {node for node, _ in state.lost_objects()}
+        drifted = set(find_drift(state))
+        if last.cut is None:
+            return drifted
+        # Colleagues share the dependencies, and the blocks that only happen to be planned.
+        own = {node for node, cause in self.causes.items() if not cause.reason.is_routine}
+        changing = [c.node for c in last.plan.changes if c.node in self.root.configuration]
+        return lost | (drifted & own) - self.root.configuration.closure(changing)
 
     def verify(self, last: Round) -> bool:
         """Return whether the plan equals the full plan, and drop contradicted receipts."""
@@ -204,18 +266,39 @@ class ChangedScope:
         unsettled.update(self._affected(receipts, last), last.outdated)
         planned = last.cut.keep if last.cut else receipts.digests.keys()
         with bookkeeping("store the receipts of this plan"):
+            self._drop_contradicted(last)
             receipts.record(planned - unsettled, last.plan.state, self.outline.version_no)
+
+    def _drop_contradicted(self, last: Round) -> None:
+        """Drop the receipts of the blocks whose drift an apply is about to revert.
+
+        If the cloud refuses, the provider may store the very values that it had stored before. The
+        receipt would then still match, and a rerun would not try again.
+        """
+        if not (self.refreshes and self._request.command == "apply" and self.outline.has_receipts):
+            return
+        drifted = find_drift(last.plan.state)
+        unmatched = {node for node, cause in self.causes.items() if cause.reason.lacks_receipt}
+        reverted = {change.node for change in last.plan.managed if change.node in drifted}
+        if contradicted := reverted - unmatched:
+            self.root.state.call("drop_receipts", addresses=addresses(contradicted))
 
     def has_state_changed(self) -> bool:
         """Return whether the state was written since the last round."""
         return self._read_outline().version_no != self.outline.version_no
 
-    def _affected(self, receipts: Receipts, last: Round) -> dict[Node, PlanCause]:
+    def _refreshed(self, last: Round) -> Drift:
+        """Return the attributes that the refresh has changed, even if only from null to empty."""
+        return find_refreshed(last.plan.state) if self.refreshes else {}
+
+    def _affected(
+        self, receipts: Receipts, last: Round, refreshed: Drift | None = None
+    ) -> dict[Node, PlanCause]:
         """Return the blocks whose receipts say nothing about this plan."""
         readers = self.root.readers
         # Readers have receipts for the values of these data sources, but not of computing ones.
         read = {node for node in receipts.volatile if node.kind == "data"}
-        impacts = find_impacts(readers, last.plan.changes, read)
+        impacts = find_impacts(readers, last.plan.changes, read, refreshed)
         found = {
             node: PlanCause(Reason.AFFECTED, impact.reason) for node, impact in impacts.items()
         }
@@ -226,15 +309,25 @@ class ChangedScope:
             found[node] = PlanCause(Reason.WRITTEN_FILE)
         return {node: cause for node, cause in found.items() if node in receipts.digests}
 
-    def _narrow(self, last: Round, chosen: Cut) -> bool:
+    def _narrow(self, receipts: Receipts, last: Round, chosen: Cut) -> bool:
         """Shrink the slice of the final plan, so that its apply blocks fewer colleagues.
 
         The plan needed every block of the cut. The apply reserves for writing only the blocks that
-        change, and for reading only their dependencies. Returns False if a colleague has written to
-        the slice since the plan, which must then be repeated.
+        change, and for reading only their dependencies. The server drops the refreshed values of
+        the others. So a dependency is written, too, if a change rests on one of those values.
+
+        Returns False if a colleague has written to the slice since the plan, which must then be
+        repeated.
         """
         configuration, statements = self.root.configuration, self.root.statements
-        writes = statements.connected([*(c.node for c in last.plan.changes), *last.outdated])
+        stored = self.drift_to_store(last)
+        if not (last.needs_apply or stored):
+            return True
+        changing = {change.node for change in last.plan.changes}
+        if refreshed := self._refreshed(last):
+            readers = changing.intersection([*receipts.digests, *receipts.volatile])
+            stored |= find_read_drift(receipts.fingerprints, readers, refreshed)
+        writes = statements.connected(changing | last.outdated | stored)
         blocks = [node for node in writes if node in configuration and not is_root_output(node)]
         needed = configuration.closure([*blocks, *self.orphans.providers(writes)])
         reads = {node for node in needed if node.is_object}

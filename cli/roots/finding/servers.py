@@ -93,11 +93,17 @@ class Servers:
         rows = self._call_batched("state_heads", wanted, {"slices": slices}, outputs=outputs)
         return [r if isinstance(r, KilolockError) else msgspec.convert(r, StateHead) for r in rows]
 
-    def match(self, digests: Mapping[DiscoveredRoot, list[str]]) -> set[tuple[DiscoveredRoot, str]]:
-        """Return the digests for which a root's state has a receipt, each with its root."""
+    def match(
+        self, digests: Mapping[DiscoveredRoot, list[str]], *, refresh: bool | None
+    ) -> set[tuple[DiscoveredRoot, str]]:
+        """Return the digests for which a root's state has a receipt, each with its root.
+
+        refresh: as for kl.match_root_receipts.
+        """
         pairs = [(root, digest) for root in digests for digest in digests[root]]
         wanted = own_states(root for root, _ in pairs)
-        rows = self._call_batched("match_root_receipts", wanted, {"digests": [d for _, d in pairs]})
+        arrays = {"digests": [digest for _, digest in pairs]}
+        rows = self._call_batched("match_root_receipts", wanted, arrays, refresh=refresh)
         return {pair for pair, row in zip(pairs, rows, strict=True) if row is True}
 
     def recorded_reads(self, wanted: Sequence[Wanted]) -> list[dict[str, str]]:
@@ -126,7 +132,11 @@ class Servers:
         return next((name for name, _ in repositories.most_common(1)), str(uuid.uuid4())), found
 
     def _call_batched(
-        self, function: str, wanted: Sequence[Wanted], arrays: dict[str, list[str]], **common: bool
+        self,
+        function: str,
+        wanted: Sequence[Wanted],
+        arrays: dict[str, list[str]],
+        **common: bool | None,
     ) -> list[Any]:
         """Return one element or error for each state. A rejected request is bisected.
 

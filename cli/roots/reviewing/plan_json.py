@@ -23,7 +23,7 @@ def write_plan(directory: Path, root: DiscoveredRoot, shown: bytes) -> None:
     _write(directory / _file_of(root), shown)
 
 
-def write_index(directory: Path, outcomes: Outcomes, *, changed: bool) -> None:
+def write_index(directory: Path, outcomes: Outcomes, *, changed: bool, refresh: bool) -> None:
     """Say for each root what its plan covers."""
     roots = [
         {
@@ -34,7 +34,9 @@ def write_index(directory: Path, outcomes: Outcomes, *, changed: bool) -> None:
         }
         for root, outcome in outcomes.items()
     ]
-    index = msgspec.json.encode({"version": 1, "changed": changed, "roots": roots})
+    index = msgspec.json.encode(
+        {"version": 1, "changed": changed, "refresh": refresh, "roots": roots}
+    )
     _write(directory / "index.json", msgspec.json.format(index, indent=2) + b"\n")
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from cli.configuration.checkout import Checkout
 from cli.output import shorten
@@ -63,6 +63,8 @@ class Review(Struct, frozen=True, kw_only=True, dict=True):
     format: str = FORMAT
     version: int = _VERSION
     changed: bool
+    # Whether the plans refreshed. A file of release 0.5.2 does not say, and its apply refreshes.
+    refresh: bool | UnsetType = UNSET
     only: list[str]
     exclude: list[str]
     roots: list[ReviewedRoot]
@@ -90,6 +92,7 @@ def review_of(
     digests: Mapping[DiscoveredRoot, str],
     *,
     changed: bool,
+    refresh: bool,
 ) -> Review:
     """Return the review of a plan. It omits the message of a failure, which may quote a value."""
     roots = [
@@ -104,7 +107,13 @@ def review_of(
         )
         for root, outcome in outcomes.items()
     ]
-    return Review(changed=changed, only=repository.only, exclude=repository.exclude, roots=roots)
+    return Review(
+        changed=changed,
+        refresh=refresh,
+        only=repository.only,
+        exclude=repository.exclude,
+        roots=roots,
+    )
 
 
 def find_missing(review: Review, repository: Repository) -> list[str]:

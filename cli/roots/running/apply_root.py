@@ -27,9 +27,7 @@ def apply_root(task: RootTask, confirm: Confirm, module: RootModule) -> RootOutc
         nonlocal refusal, is_checked
         is_checked, last = True, planned.last
         task.check_reads(module, last)
-        wrong_account = None
-        if not task.options.accept_deletions:
-            wrong_account = guards.find_wrong_account(last.plan)
+        wrong_account = planned.find_wrong_account()
         refusal = _find_refusal(task, module, planned, wrong_account)
         if refusal:
             print_notice(refusal.detail)

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from functools import partial
 
-from cli.configuration.addresses import Node
+from cli.configuration.addresses import Node, node_of
 from cli.configuration.state_reads import StateRead
 from cli.output import shorten
 from cli.planning.request import Request
@@ -28,7 +28,9 @@ class Decisions:
         self.repository, self._request, self._options = repository, request, options
         self._is_apply = request.command == "apply"
         self.order = Order(repository)
-        self.survey = Survey(repository, self.order, changed=not request.full)
+        self.survey = Survey(
+            repository, self.order, changed=not request.full, refreshes=request.refreshes
+        )
         self.outcomes: dict[DiscoveredRoot, RootOutcome] = {}
         self._first_outcomes: dict[DiscoveredRoot, RootOutcome] = {}
         # By name, the roots whose imports must be known before a root runs again.
@@ -136,6 +138,9 @@ class Decisions:
         outcomes: Outcomes,
     ) -> RootTask:
         request = replace(request, flags=[*root.flags, *request.flags])
+        if self._options.review and (reviewed := self._options.review.by_name.get(root.name)):
+            blocks = frozenset(node_of(change.address) for change in reviewed.changes)
+            request = replace(request, reviewed=blocks)
         reason = self._find_reason(root, sources)
         context = (self.repository, self.order, self.survey, outcomes, self._first_outcomes)
         return RootTask(root, request, reason, sources, *context, self._options)

@@ -9,6 +9,7 @@ from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.items import FallbackError
 from cli.configuration.state_reads import reading_blocks
 from cli.output import print_notice, print_output
+from cli.planning.accounts import find_wrong_account
 from cli.planning.entry import no_input, plan_request
 from cli.planning.links import find_links, read_moves
 from cli.planning.orphans import Orphans
@@ -17,7 +18,6 @@ from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Workplace
 from cli.roots.outcome import RootOutcome, Status, name_unfinished
 from cli.roots.reviewing.failures import Pending
-from cli.roots.reviewing.guards import find_wrong_account
 from cli.roots.reviewing.lookups import find_changing
 from cli.roots.reviewing.masking import mask_keys, without_secrets
 from cli.roots.reviewing.plan_json import write_plan
@@ -69,7 +69,7 @@ class RootPlan:
         if save := self._save():
             save(Workplace(module, planned.last.run, task.request.flags).show())
         outcome = task.conclude(module, planned)
-        for warning in filter(None, (planned.objection, find_wrong_account(planned.last.plan))):
+        for warning in filter(None, (planned.objection, planned.find_wrong_account())):
             outcome.notices.insert(0, warning)
             print_notice(warning)
         return outcome
@@ -81,7 +81,7 @@ class RootPlan:
             return None
         if not task.repository.heads[task.root].version_no:
             Orphans(module)  # raises if the state was deleted
-        flags = [*task.request.flags, *([] if task.request.full else ["-refresh=false"])]
+        flags = task.request.plan_flags
         is_certain = any(source.is_certain for source in sources.values())
         try:
             states = {url: self._planned_state(source) for url, source in sources.items()}
@@ -110,7 +110,7 @@ class RootPlan:
             outcome.notices.append(
                 "a for_each key is a sensitive output, and is in the review file"
             )
-        outcome.notices += filter(None, [find_wrong_account(last.plan)])
+        outcome.notices += filter(None, [find_wrong_account(module, last, flags)])
         for notice in outcome.notices:
             print_notice(notice)
         return outcome

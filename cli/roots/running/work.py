@@ -69,7 +69,6 @@ class RunOptions:
 
     verify: bool
     confirm: Callable[[], bool] | None
-    accept_deletions: bool
     ignore_other_states: bool
     review: Review | None
     out: Path | None
@@ -238,7 +237,12 @@ class RootTask:
             obstacle, outcome.could_skip = str(exc), exc.needs_setting
         else:
             if may_write:
-                module.state.call("record_receipts", version_no=version_no, receipts=found)
+                module.state.call(
+                    "record_receipts",
+                    version_no=version_no,
+                    receipts=found,
+                    refreshed=self.request.refreshes,
+                )
             else:
                 obstacle = "this token cannot store receipts"
         if obstacle and self.request.explain and obstacle != self.reason:

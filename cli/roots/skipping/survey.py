@@ -1,7 +1,8 @@
 """Decide for all root modules at once which of them `-changed` need not plan."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import takewhile
+from typing import Final
 
 from cli.configuration.checkout import Checkout
 from cli.planning.request import FULL_BY_CHOICE
@@ -9,9 +10,12 @@ from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping.inputs import Inputs, read_inputs
-from cli.roots.skipping.receipts import REASONS, Basis, digests_of, find_unusable_state
+from cli.roots.skipping.receipts import REASONS, Basis, Digests, digests_of, find_unusable_state
 from cli.terraform.binary import find_binary
 from pyengine.errors import KilolockError
+
+_UNREAD: Final = "no refresh has read some of its objects since they were last written"
+_DRIFTED: Final = "it was found unchanged only after a refresh that was not stored"
 
 
 class Survey:
@@ -21,8 +25,11 @@ class Survey:
     states that the roots read, as they were last seen.
     """
 
-    def __init__(self, repository: Repository, order: Order, *, changed: bool) -> None:
-        self._repository = repository
+    def __init__(
+        self, repository: Repository, order: Order, *, changed: bool, refreshes: bool = False
+    ) -> None:
+        """refreshes: the plans refresh, so a skip must rest on a reading of the root's objects."""
+        self._repository, self._refreshes = repository, refreshes
         self.errors, self.upstream = dict(order.errors), dict(repository.upstream)
         self.inputs: dict[DiscoveredRoot, Inputs] = {}
         self.reasons: dict[DiscoveredRoot, str | None] = dict.fromkeys(
@@ -70,12 +77,21 @@ class Survey:
             self.reasons[root] = reason or find_unusable_state(root, head, self.upstream)
             if not self.reasons[root]:
                 digests[root] = digests_of(root, repository, inputs, head, self.upstream)
-        matched = repository.servers.match(
-            {root: [*own.steps, *own.skips.values()] for root, own in digests.items()}
-        )
+        skips = {root: list(own.skips.values()) for root, own in digests.items()}
+        matched = repository.servers.match(skips, refresh=self._refreshes)
         for root, own in digests.items():
             if bases := [basis for basis in own.skips if (root, own.skips[basis]) in matched]:
                 self.bases[root] = bases[0]
+        self._explain({root: own for root, own in digests.items() if root not in self.bases})
+
+    def _explain(self, digests: Mapping[DiscoveredRoot, Digests]) -> None:
+        """Find out why these roots have no receipt that counts."""
+        matched = self._repository.servers.match(
+            {root: [*own.steps, *own.skips.values()] for root, own in digests.items()}, refresh=None
+        )
+        for root, own in digests.items():
+            if any((root, digest) in matched for digest in own.skips.values()):
+                self.reasons[root] = _UNREAD if self._refreshes else _DRIFTED
             else:
                 steps = [(root, step) in matched for step in own.steps]
                 self.reasons[root] = REASONS[len(list(takewhile(bool, steps)))]

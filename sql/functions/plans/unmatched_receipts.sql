@@ -1,4 +1,8 @@
-create or replace function kl.unmatched_receipts(p_state text, p_digests text[])
+create or replace function kl.unmatched_receipts(
+    p_state   text,
+    p_digests text[],
+    p_refresh boolean default false
+)
 returns table (no bigint, reason text)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -13,25 +17,40 @@ declare
 begin
     return query
     with wanted as materialized (
-        select w.no, r.reads, r.own_digest, r.read_digest
+        select w.no, r.reads, r.own_digest, r.read_digest, r.refreshed_no
         from unnest(p_digests) with ordinality as w (digest, no)
         left join lateral (
             select r.*
             from kl_internal.receipts as r
             where r.state_id = v_state_id and r.inputs = kl_internal.keyed_hash(v_key, w.digest)
             offset 0
-        ) as r on r.expires_at > now()
+        ) as r on r.expires_at > now() and (p_refresh or not r.has_drift)
     ),
     reads as (
         select array_agg(w.no) as numbers, array_agg(r.entry) as entries
         from wanted as w
         cross join lateral unnest(w.reads) as r (entry)
     ),
+    -- For each receipt, the earliest version at which its plan must have refreshed.
+    needed as materialized (
+        select own.no, max(unconfirmed.needed_no) as version_no
+        from (
+            select w.no, kl_internal.address_path(rtrim(r.entry)) as config_path
+            from wanted as w
+            cross join lateral unnest(w.reads) as r (entry)
+            where right(r.entry, 1) = ' '
+        ) as own
+        full join kl_internal.unconfirmed_objects(v_state_id, '{(,)}') as unconfirmed
+            on unconfirmed.config_path = own.config_path collate "C"
+        where p_refresh
+        group by own.no
+    ),
     judged as materialized (
         select w.no, case
             when w.reads is null then 'input'
             when w.own_digest <> coalesce(d.own_digest, 0) then 'state'
             when w.read_digest <> coalesce(d.read_digest, 0) then 'reads'
+            when coalesce(w.refreshed_no, 0) < needed.version_no then 'unread'
         end as reason
         from wanted as w
         -- A full join is never a nested loop, whatever the row estimates.
@@ -39,19 +58,27 @@ begin
             v_state_id, v_key, (select r.numbers from reads as r),
             (select r.entries from reads as r)
         ) as d on d.no = w.no
+        full join needed on needed.no = w.no
     )
-    select j.no, j.reason from judged as j where j.reason is not null;
+    select j.no, j.reason from judged as j where j.reason is not null and j.no is not null;
 end;
 $$;
 
-comment on function kl.unmatched_receipts(text, text[]) is
+comment on function kl.unmatched_receipts(text, text[], boolean) is
 'Find the blocks that kl plan -changed must plan: those without a receipt for the current state.
 
 p_digests: a hash of the inputs of each block. no: its position, from 1. reason: "input" (no receipt
 has these inputs), "state" (its objects changed), or "reads" (an attribute that it reads changed).
+p_refresh: the plan refreshes, so a receipt counts only if its own plan or kl refresh has read the
+block''s objects since their last write. Otherwise the reason is "unread".
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
-create or replace function kl.record_receipts(p_state text, p_version_no bigint, p_receipts json)
+create or replace function kl.record_receipts(
+    p_state      text,
+    p_version_no bigint,
+    p_receipts   json,
+    p_refreshed  boolean default false
+)
 returns boolean
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
@@ -70,8 +97,10 @@ begin
     -- One statement, so the version and the objects come from one snapshot.
     with given as materialized (
         select distinct on (g.digest) g.*
-        from rows from (json_to_recordset(p_receipts) as (address text, digest text, reads text[]))
-            with ordinality as g (address, digest, reads, no)
+        from rows from (
+            json_to_recordset(p_receipts)
+                as (address text, digest text, reads text[], has_drift boolean)
+        ) with ordinality as g (address, digest, reads, has_drift, no)
         where p_version_no = (
             select s.version_no from kl_internal.states as s where s.id = v_state_id
         )
@@ -81,19 +110,41 @@ begin
         from given as g
         cross join lateral unnest(g.reads) as r (entry)
     )
-    insert into kl_internal.receipts (
-        state_id, inputs, address, reads, own_digest, read_digest, expires_at
+    insert into kl_internal.receipts as old (
+        state_id, inputs, address, reads, own_digest, read_digest, expires_at, refreshed_no,
+        has_drift
     )
     select
         v_state_id, kl_internal.keyed_hash(v_key, g.digest), g.address, g.reads,
-        coalesce(d.own_digest, 0), coalesce(d.read_digest, 0), now() + interval '7 days'
+        coalesce(d.own_digest, 0), coalesce(d.read_digest, 0), now() + interval '7 days',
+        case when p_refreshed then p_version_no end,
+        case
+            -- The plan of a root module rests on the receipts of its blocks.
+            when p_refreshed and starts_with(g.address, 'root:') then exists (
+                select
+                from kl_internal.receipts as block
+                where block.state_id = v_state_id and block.has_drift and block.expires_at > now()
+                    and not starts_with(block.address, 'root:')
+            )
+            else coalesce(g.has_drift, false)
+        end
     from given as g
     full join kl_internal.state_digests(
         v_state_id, v_key, (select r.numbers from reads as r), (select r.entries from reads as r)
     ) as d on d.no = g.no
     on conflict (state_id, inputs) do update
     set reads = excluded.reads, own_digest = excluded.own_digest,
-        read_digest = excluded.read_digest, expires_at = excluded.expires_at;
+        read_digest = excluded.read_digest, expires_at = excluded.expires_at,
+        -- For the same stored values, a plan with a refresh and one without add to each other.
+        refreshed_no = case
+            when (old.own_digest, old.read_digest) = (excluded.own_digest, excluded.read_digest)
+                then coalesce(excluded.refreshed_no, old.refreshed_no)
+            else excluded.refreshed_no
+        end,
+        has_drift = excluded.has_drift and (
+            old.has_drift
+            or (old.own_digest, old.read_digest) <> (excluded.own_digest, excluded.read_digest)
+        );
     if not found then
         return false;
     end if;
@@ -116,13 +167,15 @@ begin
 end;
 $$;
 
-comment on function kl.record_receipts(text, bigint, json) is
+comment on function kl.record_receipts(text, bigint, json, boolean) is
 'Store receipts: records that Terraform planned certain blocks at a version of the state, and found
 no changes.
 
-p_receipts: [{"address", "digest", "reads"}]. An entry of reads is "ADDRESS ATTRIBUTE", "ADDRESS *",
-or "ADDRESS " for the block''s own objects. Returns false, and stores nothing, if the state has a
-newer version. A receipt lasts 7 days, and an address keeps its newest 16.
+p_receipts: [{"address", "digest", "reads", "has_drift"}]. An entry of reads is "ADDRESS ATTRIBUTE",
+"ADDRESS *", or "ADDRESS " for the block''s own objects. p_refreshed: the plan refreshed the blocks.
+has_drift: that refresh found other values than the stored ones, so the receipt counts only for
+plans that refresh. Returns false, and stores nothing, if the state has a newer version. A receipt
+lasts 7 days, and an address keeps its newest 16.
 Raises: KL001, KL101, KL102, KL201, KL206, KL309.';
 
 create or replace function kl.drop_receipts(p_state text, p_addresses text[])

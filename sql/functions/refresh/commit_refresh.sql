@@ -81,7 +81,10 @@ begin
         finished_at = clock_timestamp(), to_no = version_no, error_summary = p_error,
         resources_checked = p_checked, resources_failed = p_failed,
         resources_changed = json_array_length(changes),
-        resources_superseded = superseded, providers = p_providers
+        resources_superseded = superseded, providers = p_providers,
+        confirmed = case
+            when v_writes then kl_internal.confirmed_paths(v_state.id, v_paths, p_skipped)
+        end
     where r.state_id = v_state.id and r.id = p_run_id;
     return next;
 end;

@@ -62,6 +62,11 @@ begin
             from kl_internal.objects as o
             where o.state_id = p_state_id and o.id = any (v_found.gone) and p_slice.writes @> o.path
         );
+        -- The plan of a narrowed slice stores the drift that its outputs read, and drops the rest.
+        -- Only another client's write can outdate those outputs.
+        if v_outside.stale and not v_row.permanent and v_row.narrower is null then
+            v_outside.stale := kl_internal.changed_seen(v_row) <> '{}';
+        end if;
         v_changes := kl_internal.withhold_outputs(v_row, p_run_id, v_outside.stale, v_changes);
     end if;
     v_changes.differ := v_changes.closed <> '{}' or exists (

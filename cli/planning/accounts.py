@@ -1,0 +1,117 @@
+"""Notice credentials for the wrong account or region.
+
+With such credentials, a refresh reports every object as deleted, and the plan creates them all
+again. A full plan shows that by itself. A scoped plan may have read only one object, which may
+really be gone, or none at all, because its blocks are new. So kl reads a few more before it
+decides. That takes a second plan, which is discarded.
+"""
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from cli.configuration.addresses import Node, node_of, show
+from cli.configuration.cut import Scope, cut
+from cli.configuration.items import FallbackError
+from cli.configuration.provider_graph import ProviderAddress
+from cli.output import print_output, shorten
+from cli.planning.root_module import RootModule
+from cli.planning.rounds import PlanFailedError, Round, plan_cut, plan_directory
+from cli.terraform import flags as terraform_flags
+from cli.terraform.plan_file import Plan
+
+# Their objects exist only in the state, disappear from a fresh checkout, or expire.
+_WITHOUT_ACCOUNT: Final = (
+    *("terraform.io/builtin/terraform", "hashicorp/null", "hashicorp/random"),
+    *("hashicorp/local", "hashicorp/archive", "hashicorp/time", "hashicorp/tls"),
+)
+_SAMPLE_SIZE: Final = 3  # objects of each provider configuration
+_MOST_CANDIDATES: Final = 200  # blocks whose dependencies are counted
+
+
+def find_wrong_account(root: RootModule, last: Round, flags: Sequence[str]) -> str | None:
+    """Return why the credentials of a plan that has refreshed are probably wrong."""
+    # Terraform does not refresh an object that it forgets.
+    forgotten = {change.node for change in last.plan.changes if change.actions == ("forget",)}
+    lost = set(filter(_has_account, last.plan.state.lost_providers(forgotten)))
+    samples = _choose_samples(root, last.plan, last.cut.keep, lost) if last.cut else {}
+    if sample := [address for addresses in samples.values() for address in addresses]:
+        try:
+            state = _refresh(root, sample, flags).state
+        except PlanFailedError as exc:
+            print_output(exc.output)
+            return (
+                f"kl could not read {shorten(sample)} to check the account of the credentials. To"
+                " go on without that check, apply with -accept-deletions"
+            )
+        for provider, addresses in samples.items():
+            if any(map(state.has_instance, addresses)):
+                lost.discard(provider)
+            else:
+                lost.add(provider)
+    if not lost:
+        return None
+    names = [str(ProviderAddress.parse(text) or text) for text in sorted(lost)]
+    return (
+        f"the refresh found none of the objects of {shorten(names)}; the credentials are probably"
+        " for another account or region. If the objects are really gone, apply with"
+        " -accept-deletions"
+    )
+
+
+def _has_account(text: str) -> bool:
+    provider = ProviderAddress.parse(text)
+    return provider is None or provider.source not in _WITHOUT_ACCOUNT
+
+
+def _choose_samples(
+    root: RootModule, plan: Plan, planned: set[Node], lost: set[str]
+) -> dict[str, list[str]]:
+    """Return a few unread objects of each provider that the plan uses without having found one."""
+    changed = {plan.providers.get(change.node) for change in plan.managed}
+    found = plan.state.found_providers()
+    in_doubt = {each for each in changed if each and each.source not in _WITHOUT_ACCOUNT}
+    if not (in_doubt or lost) or not root.state.read_version_no():
+        return {}
+    samples = {}
+    for row in root.state.call("stored_providers", slice=root.state.slice_name):
+        provider = row["provider"]
+        is_used = provider in lost or ProviderAddress.parse(provider) in in_doubt
+        if is_used and provider not in found:
+            blocks = set(map(node_of, row["blocks"])) - planned
+            configured = [node for node in blocks if node in root.configuration]
+            if chosen := _choose_objects(root, configured):
+                samples[provider] = chosen
+    return samples
+
+
+def _choose_objects(root: RootModule, blocks: Iterable[Node]) -> list[str]:
+    """Prefer blocks with few dependencies, which Terraform reads too, and of different types."""
+    candidates = sorted(blocks)[:_MOST_CANDIDATES]
+    candidates.sort(key=lambda node: len(root.configuration.closure([node])))
+    first_of_type = {node.type: node for node in reversed(candidates)}
+    candidates.sort(key=lambda node: node != first_of_type[node.type])
+    chosen = candidates[:_SAMPLE_SIZE]
+    if not chosen:
+        return []
+    # The address of a block finds no object below a module with keys, but its outermost call does.
+    places = {Node(node.module.partition(".")[0]) if node.module else node for node in chosen}
+    rows = root.state.call(
+        "list_resources", addresses=list(map(show, places)), slice=root.state.slice_name
+    )
+    current = (row["address"] for row in rows if not row["deposed_key"])
+    instances = [address for address in current if node_of(address) in chosen]
+    first_of_block = {node_of(address): address for address in reversed(instances)}
+    instances.sort(key=lambda address: address != first_of_block[node_of(address)])
+    return instances[:_SAMPLE_SIZE]
+
+
+def _refresh(root: RootModule, sample: Sequence[str], flags: Sequence[str]) -> Plan:
+    """Read some objects with the providers of the configuration. Raises PlanFailedError."""
+    args = terraform_flags.without(flags, "-replace", "-json")
+    args += ["-refresh-only", "-lock=false", *(f"-target={address}" for address in sample)]
+    try:
+        scope = Scope(frozenset(map(node_of, sample)))
+        last = plan_cut(root, cut(root.configuration, root.statements, scope), set(), args, None)
+    except FallbackError:
+        last = plan_directory(root, args)
+    return last.plan

@@ -1,0 +1,45 @@
+"""What the refresh of a plan has found, and which blocks read it."""
+
+from collections.abc import Iterable, Mapping
+
+from cli.configuration.addresses import Node
+from cli.configuration.fingerprints import Fingerprints
+from cli.configuration.graph import ALL, Edge
+from cli.terraform.prior_state import PriorState
+
+# For each resource block, the attributes that differ from the stored ones, or ALL.
+Drift = Mapping[Node, set[str]]
+
+
+def find_refreshed(state: PriorState) -> Drift:
+    """Return every difference. An expression can tell a null attribute from an empty one."""
+    return {node: names for node in state.resources() if (names := state.refreshed(node))}
+
+
+def find_drift(state: PriorState) -> Drift:
+    """Return the differences that are more than null against empty."""
+    return {node: names for node in state.resources() if (names := state.drifted(node))}
+
+
+def sources_among(reads: Iterable[Edge], drift: Drift) -> set[Node]:
+    """Return the blocks from which one of these reads takes an attribute that has drifted."""
+    found = set()
+    for source, attribute in reads:
+        names = drift.get(source)
+        if names and (attribute == ALL or attribute in names or ALL in names):
+            found.add(source)
+    return found
+
+
+def find_read_drift(fingerprints: Fingerprints, readers: Iterable[Node], drift: Drift) -> set[Node]:
+    """Return the blocks whose drift reaches some readers, directly or through data sources."""
+    found: set[Node] = set()
+    seen = set(readers)
+    todo = list(seen)
+    while todo:
+        reads = fingerprints.of(todo.pop()).reads
+        found |= sources_among(reads, drift)
+        data_sources = {source for source, _ in reads if source.kind == "data"} - seen
+        seen |= data_sources
+        todo += data_sources
+    return found

@@ -1,0 +1,73 @@
+create or replace function kl.match_root_receipts(
+    p_states  text[],
+    p_digests text[],
+    p_refresh boolean default false
+)
+returns boolean[]
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set jit = off
+as $$
+begin
+    return array(
+        with places as materialized (
+            select n.state, p.environment_id, p.name
+            from (select distinct unnest(p_states)) as n (state)
+            cross join lateral kl_internal.find_place(n.state, 'state:read') as p
+        )
+        select exists (
+            select
+            from kl_internal.states as s
+            join kl_internal.receipt_keys as k on k.state_id = s.id
+            join kl_internal.receipts as r
+                on r.state_id = s.id and r.inputs = kl_internal.keyed_hash(k.key, w.digest)
+            where s.environment_id = p.environment_id and s.name = p.name and s.deleted_at is null
+                and starts_with(r.address, 'root:') and r.expires_at > now()
+                and case
+                    when p_refresh is null then true
+                    when not p_refresh then not r.has_drift
+                    else kl_internal.is_root_read(s, r)
+                end
+        )
+        from unnest(p_states, p_digests) with ordinality as w (state, digest, no)
+        left join places as p on p.state = w.state
+        order by w.no
+    );
+end;
+$$;
+
+comment on function kl.match_root_receipts(text[], text[], boolean) is
+'Check for several root modules at once whether a receipt records an empty plan for their current
+inputs and state.
+
+The states are in one environment. p_digests: for each state, a hash of the root module''s inputs
+and of the result of kl.state_heads. kl.record_receipts stores them, under an address that begins
+with "root:". p_refresh: whether the plan refreshes, as for kl.unmatched_receipts. With null, the
+receipts of both kinds of plans count.
+Raises: KL001, KL101, KL102, KL206.';
+
+-- Whether providers have read all objects of a root module since their last write. The address of
+-- its receipt is "root:SLICE:NUMBER".
+create or replace function kl_internal.is_root_read(
+    p_state   kl_internal.states,
+    p_receipt kl_internal.receipts
+)
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if p_receipt.refreshed_no = p_state.version_no then
+        return true;
+    end if;
+    return not exists (
+        select
+        from kl_internal.unconfirmed_objects(
+            p_state.id,
+            (kl_internal.find_slice(p_state.id, split_part(p_receipt.address, ':', 2))).writes
+        ) as unconfirmed
+        where coalesce(p_receipt.refreshed_no, 0) < unconfirmed.needed_no
+    );
+end;
+$$;

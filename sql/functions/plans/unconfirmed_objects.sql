@@ -1,0 +1,71 @@
+-- The rule that makes a receipt safe for a plan that refreshes.
+--
+-- A stored object may differ from the real one from the moment it is written: a provider may store
+-- a value that the cloud has refused, and a rollback or a push stores anything. A plan without a
+-- refresh then finds no change, although the change is still to be made. So a receipt counts only
+-- if a provider has read each of its objects since that object's last write. Either the receipt's
+-- own plan did that, or kl refresh did.
+
+-- The objects that kl refresh has neither stored nor confirmed since their last write. A receipt
+-- for one of them counts only if its plan refreshed at version needed_no or later.
+create or replace function kl_internal.unconfirmed_objects(
+    p_state_id uuid,
+    p_paths    kl_internal.paths
+)
+returns table (config_path text, needed_no bigint)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with last_refreshes as materialized (
+        select distinct on (run.slice) run.from_no, run.to_no, run.confirmed
+        from kl_internal.refresh_runs as run
+        where run.state_id = p_state_id and run.confirmed is not null
+        order by run.slice, run.to_no desc
+    ),
+    missing as materialized (
+        select drift.path
+        from kl_internal.drift as drift
+        where drift.open_state = p_state_id and drift.kind = 'deleted'
+    ),
+    unconfirmed as (
+        select
+            object.block,
+            -- No receipt counts for an object that a refresh has looked for in vain.
+            max(case when lookup.is_missing then 9223372036854775807 else object.opened_no end)
+                as needed_no
+        from kl_internal.open_objects(p_state_id, p_paths) as object
+        cross join lateral (
+            select object.path in (select missing.path from missing)
+        ) as lookup (is_missing)
+        where lookup.is_missing or not exists (
+            select
+            from last_refreshes as run
+            where run.confirmed @> object.path
+                and (object.opened_no <= run.from_no or object.opened_no = run.to_no)
+        )
+        group by object.block
+    )
+    select block.config_path, max(unconfirmed.needed_no)
+    from unconfirmed
+    cross join lateral kl_internal.block_of(p_state_id, unconfirmed.block) as block
+    -- The objects of the built-in provider exist only in the state.
+    where block.mode = 'managed' and block.type <> 'terraform_data'
+    group by block.config_path;
+$$;
+
+-- The paths whose objects a refresh of p_paths has read. p_skipped: as for kl.commit_refresh.
+create or replace function kl_internal.confirmed_paths(
+    p_state_id uuid,
+    p_paths    kl_internal.paths,
+    p_skipped  bigint[]
+)
+returns kl_internal.paths
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select p_paths - kl_internal.exact_paths(array(
+        select object.path
+        from kl_internal.objects as object
+        where object.state_id = p_state_id and object.id = any (p_skipped)
+    ));
+$$;
