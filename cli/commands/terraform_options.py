@@ -1,6 +1,7 @@
 """The options that kl passes to Terraform, and the root module that a command works in."""
 
 from collections.abc import Mapping
+from itertools import zip_longest
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, cast
 from urllib.parse import urlsplit
@@ -22,7 +23,10 @@ _FLAGS: Final[Mapping[str, tuple[str | None, str]]] = {
     "var": ("NAME=VALUE", "Set an input variable. Can be repeated."),
     "var-file": ("FILE", "Read input variables from a file. Can be repeated."),
     "replace": ("ADDRESS", "Replace this resource instance. Can be repeated."),
-    "refresh": ("false", "Do not read resources from their providers; faster, but misses drift."),
+    "refresh": (
+        "false",
+        "Whether to read resources from their providers. An unsaved -changed plan does not.",
+    ),
     "input": ("false", "Fail instead of prompting for a missing variable."),
     "lock": ("false", "Do not lock the state; unsafe if others can write to it."),
     "lock-timeout": ("DURATION", "Wait this long for a lock, such as 5m."),
@@ -36,6 +40,7 @@ _FLAGS: Final[Mapping[str, tuple[str | None, str]]] = {
         "Only update the state to match the real resources. Cannot be combined with a scope.",
     ),
 }
+_BOOLEANS: Final = ("true", "t", "1", "false", "f", "0")
 _FLAGS_KEY: Final = "kilolock.flags"
 SELECTED: Final = "kilolock.module"  # the root module that -root has opened
 
@@ -45,6 +50,7 @@ class TerraformCommand(Command):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Keep the flags as -name=value."""
+        args = _with_switch_values(args)
         given = list(args)
         rest = super().parse_args(ctx, args)
         values, _, order = self.make_parser(ctx).parse_args(given)
@@ -57,6 +63,16 @@ class TerraformCommand(Command):
             and (name := option.name.replace("_", "-")) in _FLAGS
         ]
         return rest
+
+
+def _with_switch_values(args: list[str]) -> list[str]:
+    """Spell out the value of a switch such as -refresh, which Terraform lets a user omit."""
+    spelled = []
+    for arg, following in zip_longest(args, args[1:], fillvalue=""):
+        metavar, _ = _FLAGS.get(arg.lstrip("-"), (None, ""))
+        is_bare = arg.startswith("-") and metavar == "false" and following.lower() not in _BOOLEANS
+        spelled.append(f"{arg}=true" if is_bare else arg)
+    return spelled
 
 
 def terraform_flags(function: F) -> F:
@@ -75,7 +91,7 @@ def _add_flags(function: F, *names: str) -> F:
         function = click.option(
             f"-{name}",
             multiple=value is not None,
-            is_flag=value is None,
+            is_flag=True if value is None else None,  # False would make the value optional
             metavar=value,
             help=text,
             expose_value=False,

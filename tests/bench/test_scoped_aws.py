@@ -10,6 +10,7 @@ from tests.bench.table import SizeTable, Table
 from tests.support.cloud import running_cloud
 from tests.support.company import ALIAS, PROVIDER, cloud_variables
 from tests.support.costs import cost, in_turns, peak_memory
+from tests.support.live_cloud import LiveCloud
 from tests.support.measuring import IS_LARGE, sizes
 from tests.support.relay import CLOUDS, validating
 from tests.support.scoped_plans import install_providers, kl
@@ -28,6 +29,18 @@ resource "aws_ssm_parameter" "svc0000" {
   name  = "/svc0000/release"
   type  = "String"
   value = "1.0"
+}
+"""
+# Without a route table, so that moto takes thousands of them.
+SMALL_SERVICE = """
+resource "aws_security_group" "svc0000" {
+  name   = "svc0000"
+  vpc_id = aws_vpc.main.id
+}
+resource "aws_sns_topic" "svc0000" {
+  name         = "svc0000"
+  display_name = "release 1.0"
+  tags         = { Network = aws_vpc.main.id }
 }
 """
 TARGETS = [
@@ -95,6 +108,40 @@ def test_validate(terraform, name):
     costs = in_turns({"own": lambda: cost(terraform, "validate"), "relay": lambda: cost(relayed)})
     table = SizeTable(name)
     table.add(1, _ratios("validate", costs["own"], {"with kl and the relay": costs["relay"]}))
+    table.show()
+
+
+@pytest.mark.parametrize("size", sizes(300, larger=[3_000]))
+def test_requests_of_a_refreshing_plan(aws, size):
+    """Terraform's requests and CPU time do not depend on the edit, so it plans only once."""
+    cloud = LiveCloud(aws.variables["AWS_ENDPOINT_URL"])
+    names = [f"svc{number:04}" for number in range(size // 2)]
+    for name in names:
+        aws.write(SMALL_SERVICE.replace("svc0000", name), f"{name}.tf")
+    aws.write(VPC % "main")
+    aws.apply()
+    ours = replace(kl(aws), timeout=aws.timeout)
+    ours("refresh")
+    ours("plan", "-changed")
+
+    def measure(program, *args):
+        before = cloud.requests()
+        spent = cost(program, "plan", *args)
+        return cloud.requests() - before, spent.cpu
+
+    aws.write(VPC % "renamed")
+    own_requests, own_cpu = measure(aws)
+    measured = {"a tag of the VPC": measure(ours, "-changed", "-out=plan")}
+    aws.write(VPC % "main")
+    aws.write(SMALL_SERVICE.replace("1.0", "1.1"), "svc0000.tf")
+    measured["one leaf"] = measure(ours, "-changed", "-out=plan")
+    table = Table()
+    table.note(f"{size:,} objects: terraform plan, requests", own_requests)
+    table.note(f"{size:,} objects: terraform plan, CPU s", own_cpu)
+    for edit, (requests, cpu) in measured.items():
+        table.note(f"{edit}: requests", requests)
+        table.ratio(f"{edit}: requests / terraform plan", requests / own_requests, 30 / size)
+        table.ratio(f"{edit}: CPU / terraform plan", cpu / own_cpu, 0.3)
     table.show()
 
 

@@ -2,22 +2,53 @@
 
 moto is not thread-safe. If the first two requests for a service overlap, one can fail after it has
 created its object, and the provider's retry then fails because the object exists.
+
+/control/requests returns the number of requests so far. After /control/refuse, and until
+/control/allow, the requests that change a parameter or a policy are denied.
 """
 
+import io
+import re
 import threading
 
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication, create_backend_app
 from werkzeug.serving import run_simple
+from werkzeug.wrappers import Request, Response
 
 _MOTO = DomainDispatcherApplication(create_backend_app)
 _TURN = threading.Lock()
+_DENIED_XML = "<ErrorResponse><Error><Code>AccessDenied</Code></Error></ErrorResponse>"
+_DENIED_JSON = '{"__type": "AccessDeniedException", "message": "AccessDenied"}'
 
 
-def answer(environ, start_response):
-    with _TURN:
-        return _MOTO(environ, start_response)
+class Cloud:
+    def __init__(self):
+        self.requests = 0
+        self.refuses = False
+
+    def __call__(self, environ, start_response):
+        with _TURN:
+            return self._choose(environ)(environ, start_response)
+
+    def _choose(self, environ):
+        """Return the application that answers a request."""
+        path = environ["PATH_INFO"]
+        if path.startswith("/control/"):
+            if path != "/control/requests":
+                self.refuses = path == "/control/refuse"
+            return Response(str(self.requests))
+        self.requests += 1
+        if not self.refuses:
+            return _MOTO
+        if environ.get("HTTP_X_AMZ_TARGET", "").endswith(".PutParameter"):
+            return Response(_DENIED_JSON, 400)
+        body = Request(environ).get_data()
+        environ["wsgi.input"] = io.BytesIO(body)
+        if re.search(rb"\bAction=CreatePolicyVersion\b", body):
+            return Response(_DENIED_XML, 403)
+        return _MOTO
 
 
 if __name__ == "__main__":
     # Without threads, a client's idle connection would block all others.
-    run_simple("127.0.0.1", 0, answer, threaded=True)
+    run_simple("127.0.0.1", 0, Cloud(), threaded=True)

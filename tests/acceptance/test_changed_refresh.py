@@ -1,0 +1,213 @@
+"""An apply with -changed reads the objects that it plans, and few others."""
+
+import json
+import os
+import random
+import uuid
+
+import pytest
+
+from tests.support.cloud import running_cloud
+from tests.support.live_cloud import LiveCloud, parameter, policy, with_checksums
+from tests.support.scoped_plans import is_native, run, with_receipts
+
+IGNORES_VALUE = "lifecycle { ignore_changes = [value] }"
+APPLY = "apply -changed -auto-approve"
+
+
+@pytest.fixture(scope="module")
+def cloud():
+    with running_cloud() as url:
+        yield LiveCloud(url)
+
+
+@pytest.fixture
+def prefix():
+    return f"p{uuid.uuid4().hex[:8]}"
+
+
+@pytest.fixture
+def aws(terraform, cloud):
+    cloud.prepare(terraform)
+    return terraform
+
+
+def _apply_and_confirm(aws):
+    """Apply everything, and give every block a receipt."""
+    run(aws, "apply -changed -auto-approve")
+    run(aws, "plan -changed -refresh")
+
+
+def _stored_values(backend):
+    resources = backend.get().json()["resources"]
+    return {each["name"]: each["instances"][0]["attributes"].get("value") for each in resources}
+
+
+def test_only_an_unsaved_plan_omits_the_refresh(terraform):
+    with_receipts(terraform, 'R "a" { input = {{1=>2}} }')
+    unsaved = run(terraform, "plan -changed")
+    assert "Refreshing state" not in unsaved.out
+    assert "this plan has not refreshed" in unsaved.err
+    declined = run(terraform, "plan -changed -refresh=false -out=plan")
+    assert "Refreshing state" not in declined.out
+    assert "has not refreshed" not in declined.err
+    for line in ("plan -refresh -changed", "plan -changed -out=plan", APPLY):
+        done = run(terraform, line)
+        assert is_native(done.err)
+        assert "terraform_data.a: Refreshing state" in done.out
+        assert "terraform_data.idle" not in done.out
+
+
+@pytest.mark.slow
+def test_drift_reaches_its_readers_and_is_stored_only_if_it_is_read(aws, cloud, prefix, backend):
+    def write(description):
+        aws.write(
+            parameter(prefix, "secret", '"placeholder"', f"{description}\n{IGNORES_VALUE}")
+            + parameter(prefix, "copy", "aws_ssm_parameter.secret.value")
+            + parameter(prefix, "base", '"placeholder"', IGNORES_VALUE)
+            + parameter(prefix, "named", "aws_ssm_parameter.base.name", description)
+            + parameter(prefix, "far", '"configured"')
+            # So many readers are planned only if the plan affects them.
+            + 'resource "terraform_data" "crowd" {\ncount = 11\n'
+            "input = aws_ssm_parameter.secret.name\n}\n"
+            'output "version" { value = aws_ssm_parameter.named.version }\n'
+        )
+
+    write("")
+    _apply_and_confirm(aws)
+    for name in ("secret", "base", "far"):
+        cloud.set_parameter(f"/{prefix}/{name}", "by hand")
+    write('description = "edited"')
+    done = run(aws, APPLY)
+    assert is_native(done.err)
+    assert "aws_ssm_parameter.far" not in done.out
+    assert "terraform_data.crowd" not in done.out
+    live, stored = cloud.objects(prefix), _stored_values(backend)
+    assert live["secret"] == "by hand"
+    assert live["copy"] == "by hand"
+    assert stored["secret"] == "by hand"
+    assert stored["base"] == "placeholder"
+    assert "updated from this checkout" not in done.err
+
+
+@pytest.mark.slow
+def test_an_empty_plan_stores_what_its_own_blocks_have_become(aws, cloud, prefix, backend):
+    kept = parameter(prefix, "kept", '"old"')
+    aws.write(kept + parameter(prefix, "gone", '"x"'))
+    _apply_and_confirm(aws)
+    cloud.set_parameter(f"/{prefix}/kept", "new")
+    cloud.ssm.delete_parameter(Name=f"/{prefix}/gone")
+    aws.write(kept.replace("old", "new"))
+    done = run(aws, APPLY)
+    assert is_native(done.err)
+    assert _stored_values(backend) == {"kept": "new"}
+
+
+@pytest.mark.slow
+def test_a_refused_update_is_tried_again_and_a_skip_reads_nothing(aws, cloud, prefix, backend):
+    aws.write(policy(prefix, "s3:*"))
+    (aws.folder / ".git").mkdir()
+    (aws.folder / ".kl.toml").write_text(
+        f'skip_unedited = true\n[[root]]\naddress = "{backend.address}"\n'
+    )
+    aws.apply()
+    aws.write(policy(prefix, "s3:GetObject"))
+    run(aws, "plan -recursive -changed -out=review.json")
+    assert json.loads((aws.folder / "review.json").read_text())["refresh"] is True
+    with cloud.refusing():
+        run(aws, "apply -recursive review.json", 1)
+    # The provider has stored the refused policy, so this plan is empty and leaves receipts.
+    run(aws, "plan -recursive -changed -detailed-exitcode")
+    assert "no refresh has read" in run(aws, "apply -recursive -changed -list").out
+    run(aws, "apply -recursive review.json")
+    assert cloud.objects(prefix) == {"policy": "s3:GetObject"}
+
+    run(aws, "plan -recursive -changed -refresh")
+    before = cloud.requests()
+    assert "1 skipped" in run(aws, "apply -recursive -changed -auto-approve").out
+    assert cloud.requests() == before
+
+
+@pytest.mark.slow
+def test_the_wrong_account_stops_new_objects_but_one_deletion_does_not(aws, cloud, prefix):
+    stored = "".join(parameter(prefix, name, '"1"') for name in "abcde")
+    aws.write(stored)
+    _apply_and_confirm(aws)
+    aws.write(stored + parameter(prefix, "new", '"1"'))
+    with running_cloud() as other:
+        aws.variables["AWS_ENDPOINT_URL"] = other
+        done = run(aws, APPLY, 1)
+        assert "blocks (scoped plan)" in done.err
+        assert "the credentials are probably for another account" in done.err
+        assert LiveCloud(other).objects(prefix) == {}
+    aws.variables["AWS_ENDPOINT_URL"] = cloud.url
+    cloud.ssm.delete_parameter(Name=f"/{prefix}/a")
+    cloud.set_parameter(f"/{prefix}/b", "by hand")
+    aws.write(stored.replace('"1"', '"2"', 1))
+    assert is_native(run(aws, APPLY).err)
+    assert cloud.objects(prefix) == {"a": "2", "b": "by hand", "c": "1", "d": "1", "e": "1"}
+
+
+class _Team:
+    """One configuration, applied by kl and by plain Terraform, each with objects of its own."""
+
+    def __init__(self, cloud, sides, seed):
+        self.cloud, self.sides, self.random = cloud, sides, random.Random(seed)
+        self.values = dict.fromkeys(("a", "b", "c", "secret", "policy"), 0)
+
+    def edit(self, name):
+        self.values[name] += 1
+        values = self.values
+        for prefix, terraform in self.sides.items():
+            description = f'description = "{values["secret"]}"\n{IGNORES_VALUE}'
+            terraform.write(
+                parameter(prefix, "secret", '"placeholder"', description)
+                + parameter(prefix, "a", f'"{values["a"]}"')
+                + parameter(prefix, "b", f'"{values["b"]} ${{aws_ssm_parameter.a.value}}"')
+                + parameter(prefix, "c", f'"{values["c"]} ${{aws_ssm_parameter.secret.value}}"')
+                + policy(prefix, f"s3:Get{values['policy']}")
+            )
+
+    def change_by_hand(self, name):
+        value = self.random.choice([None, "by hand", "by another hand"])
+        for prefix in self.sides:
+            if value:
+                self.cloud.set_parameter(f"/{prefix}/{name}", value)
+            else:
+                self.cloud.ssm.delete_parameter(Name=f"/{prefix}/{name}")
+
+    def apply(self, code=0):
+        (our_prefix, ours), (their_prefix, theirs) = self.sides.items()
+        run(ours, APPLY, code)
+        assert theirs.attempt("apply", "-auto-approve").exit_code == code
+        assert self.cloud.objects(our_prefix) == self.cloud.objects(their_prefix)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(int(os.environ.get("KL_TEST_CLOUD_SEEDS", "10"))))
+def test_the_live_objects_equal_those_of_terraform(aws, folder, service, cloud, prefix, seed):
+    twin = folder(service.backend())
+    cloud.prepare(twin)
+    team = _Team(cloud, {prefix: aws, f"twin-{prefix}": twin}, seed)
+    team.edit("a")
+    team.apply()
+    events = ["drift of an edited object", "drift of a dependency", "drift elsewhere", "a refusal"]
+    for event in team.random.sample(events, len(events)):
+        run(aws, team.random.choice(["plan -changed", "plan -changed -refresh"]))
+        edited = team.random.choice(["a", "b", "c", "secret"])
+        if event == "drift of an edited object":
+            team.change_by_hand(edited)
+        elif event == "drift of a dependency":
+            edited, dependency = team.random.choice([("b", "a"), ("c", "secret")])
+            team.change_by_hand(dependency)
+        elif event == "drift elsewhere":
+            team.change_by_hand(team.random.choice(["a", "b", "c", "secret"]))
+            with with_checksums(aws):
+                run(aws, "refresh")
+        team.edit(edited)
+        if event == "a refusal":
+            team.edit("policy")
+            with cloud.refusing():
+                team.apply(1)
+            run(aws, "plan -changed")
+        team.apply()
