@@ -35,10 +35,10 @@ _FIRST = ("test_scoped_company.py", "test_large_states.py", "test_openapi.py")
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Start with the longest files. Thorough tests are slow, except on the newest PostgreSQL."""
+    """Start with the longest files. The repeat of a test on an older PostgreSQL is slow."""
     items.sort(key=lambda item: item.path.name not in _FIRST)
     for item in items:
-        if item.get_closest_marker("thorough") and isinstance(item, pytest.Function):
+        if isinstance(item, pytest.Function):
             callspec = getattr(item, "callspec", None)
             params = callspec.params if callspec else {}
             if any(params.get(name, NEWEST) != NEWEST for name in _VERSION_PARAMS):

@@ -130,6 +130,7 @@ def test_who_needs_the_same_is_told_who_has_it_or_waits(
     assert names(backend) == ["first", "other", "slow"]
 
 
+@pytest.mark.slow
 def test_terraform_goes_on_if_kl_is_killed(kl: Terraform, backend: Backend) -> None:
     with working(kl) as run:
         terraform = terraform_of(run)

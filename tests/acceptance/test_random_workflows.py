@@ -46,6 +46,7 @@ def _compare(seed: int, steps: int, folder: Folders, backend: Backend) -> None:
     assert backend.server.call("verify_state", state=backend.name) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.opentofu
 def test_random_workflows(folder: Folders, backend: Backend, seed: int) -> None:

@@ -15,6 +15,7 @@ def _dynamic(form, value):
     return [json.dumps(form).encode(), value]
 
 
+@pytest.mark.slow
 def test_nested_dynamic_values(backend, terraform, tmp_path):
     a, b = _dynamic("string", "a"), _dynamic("string", "b")
     members = {

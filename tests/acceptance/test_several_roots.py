@@ -22,6 +22,7 @@ word = "NAME"
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scope", [{"files": ["main.tf"]}, {"changed": True}], ids=["f", "changed"])
 def test_two_root_modules_from_a_third_directory(folder, service, tmp_path, monkeypatch, scope):
     roots = {name: folder() for name in ("network", "app")}

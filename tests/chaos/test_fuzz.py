@@ -70,6 +70,7 @@ def _damaged(draw: st.DrawFn, samples: list[bytes]) -> bytes:
     return text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "examples", [pytest.param(300), pytest.param(10_000, marks=pytest.mark.chaos)]
 )

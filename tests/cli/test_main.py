@@ -198,6 +198,7 @@ def test_a_directory_without_configuration_suggests_recursive(kl, monkeypatch, c
     assert "-recursive" not in kl(command).err
 
 
+@pytest.mark.slow
 def test_the_first_push_creates_the_embedded_database(kl: Kl, tmp_path: Path) -> None:
     (tmp_path / "s.json").write_text('{"version": 4, "serial": 1, "lineage": "x"}')
     with short_folder() as folder:
@@ -228,6 +229,7 @@ def test_an_interrupt_ends_a_command(tmp_path: Path) -> None:
         assert process.wait() == 130
 
 
+@pytest.mark.slow
 def test_a_reader_that_goes_away_ends_a_command_quietly(cli_database: Database) -> None:
     put(cli_database, "piped", state(1, *(resource(f"n{number}") for number in range(3000))))
     env = {"KL_DATABASE_URL": cli_database.conninfo()}
@@ -241,6 +243,7 @@ def test_a_reader_that_goes_away_ends_a_command_quietly(cli_database: Database) 
         assert process.wait() == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("query", "lines"),
     [

@@ -125,6 +125,7 @@ def test_the_database_enforces_order_locks_and_dates(backend):
     assert dates == sorted(dates)
 
 
+@pytest.mark.slow
 def test_a_refresh_that_found_nothing_does_not_stop_catching_up(here, migrate, name):
     save("app.tfstate", ONE)
     migrate("from", "old")
@@ -133,6 +134,7 @@ def test_a_refresh_that_found_nothing_does_not_stop_catching_up(here, migrate, n
     assert migrate("from", "old")[0] == {"app": "imported"}
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("at")
 def test_only_refreshes_may_be_imported_over(migrate, service, name):
     app, drifted = service.backend(f"{name}/app"), resource("a", instance({"id": "drifted"}))
@@ -151,6 +153,7 @@ def test_only_refreshes_may_be_imported_over(migrate, service, name):
     assert migrate("from", "old", exit_code=1)[0] == {"app": "skipped"}
 
 
+@pytest.mark.slow
 def test_every_file_is_imported_counted_or_named(here, migrate, name):
     large = state(1, resource("a", instance({"id": "x" * 70_000})))
     for path in ("app.tfstate", "app.tfstateenv:prod", "net/lock/terraform.tfstate", "state.json"):
@@ -185,6 +188,7 @@ def test_every_file_is_imported_counted_or_named(here, migrate, name):
     migrate("from", "old", *(f"-exclude={path}" for path in left_out))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("at")
 def test_an_export_returns_to_the_file_that_was_imported(migrate):
     path = save("app.tfstate", ONE)
@@ -202,6 +206,7 @@ def test_an_export_takes_every_prefix(here, service, name):
     assert sorted(os.listdir("new")) == ["one", "two"]  # noqa: PTH208
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("here")
 def test_corruption_in_transit_fails_every_run(migrate, monkeypatch):
     write = SqlClient.write_state

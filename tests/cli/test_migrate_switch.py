@@ -178,6 +178,7 @@ LOCAL = """data "terraform_remote_state" "up" {
 WORKSPACE = "  workspace = var.space\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "space", "form", "expected"),
     [

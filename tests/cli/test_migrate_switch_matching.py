@@ -7,6 +7,8 @@ import pytest
 
 from tests.support.switching import Repository, backend, block, read, tables, tree, write
 
+pytestmark = pytest.mark.slow
+
 EMPTY = 'terraform {\n  backend "http" {}\n}\n'
 
 

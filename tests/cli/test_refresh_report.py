@@ -63,6 +63,7 @@ def test_a_pushed_refresh_is_drift(here, stub):
     assert list(row.values()) == ["terraform_data.a", None, None, None]
 
 
+@pytest.mark.slow
 def test_the_schema_call_is_repeated_unless_it_is_optional(stub):
     stub.provider(schema_optional=False)
     stub.put(widget("a"), widget("b", provider=f"{PROVIDER}.west"))
@@ -70,6 +71,7 @@ def test_the_schema_call_is_repeated_unless_it_is_optional(stub):
     assert len(stub.calls("GetProviderSchema")) == 2
 
 
+@pytest.mark.slow
 def test_a_schema_cached_by_an_earlier_release_is_fetched_once_more(stub):
     stub.provider()
     stub.put(widget("a"))
@@ -98,6 +100,7 @@ def test_analysts_see_provider_configurations_without_secrets(stub):
     assert rows == [(SOURCE, "west", shown | dict.fromkeys(hidden, "(sensitive value)"))]
 
 
+@pytest.mark.slow
 def test_a_limited_token_caches_schemas_for_its_state_only(
     kl, newest_cluster, tmp_path, monkeypatch
 ):

@@ -159,6 +159,7 @@ def test_deposed_objects_go_along(at: Kl, name: str, put: Put) -> None:
     assert _ids(at, name) == {B: "now", f"{B} 12345678": "old"}
 
 
+@pytest.mark.slow
 def test_any_key_names_one_instance(at: Kl, name: str, put: Put) -> None:
     instances = (instance({"id": key}, index_key=key) for key in (*KEYS, "other"))
     put(state(1, resource("g", *instances, each="map")))
@@ -173,6 +174,7 @@ def test_any_key_names_one_instance(at: Kl, name: str, put: Put) -> None:
     assert _ids(at, name) == {f'{G}["other"]': "other"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("args", "code"),
     [

@@ -134,6 +134,7 @@ def test_slices(at: Kl, name: str, place: Place, put: Put) -> None:
     assert at("state", "pull", name, "-slice", "net").code == "slice_not_found"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("odd", ["a/b c?d#e%25&é=+", "--x", "50%", "a;b:c@d"])
 def test_odd_names_reach_their_state(at: Kl, place: Place, put: Put, odd: str) -> None:
     odd += "http" if "KL_STATE_URL" in place.env else "sql"
@@ -143,6 +144,7 @@ def test_odd_names_reach_their_state(at: Kl, place: Place, put: Put, odd: str) -
     assert at("delete", "-yes", "--", odd).exit_code == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bad", ["", ".", "a//b", "a/../b", "x" * 513, "a\nb"])
 def test_invalid_names_are_refused(at: Kl, tmp_path: Path, bad: str) -> None:
     (tmp_path / "s.json").write_text(json.dumps(state(1)))

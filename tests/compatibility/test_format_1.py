@@ -16,7 +16,7 @@ from tests.support.documents import instance, resource, state
 from tests.support.releases import FORMAT_1, FORMAT_2, record, rows
 from tests.support.service import running_server
 
-pytestmark = [pytest.mark.thorough, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 RESERVE = """
     select from kl.begin_apply_run('native', 'ann', null, '{}') as r,

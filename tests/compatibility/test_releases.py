@@ -18,8 +18,6 @@ from tests.support.equality import canonical
 from tests.support.releases import FORMAT_1, LATEST, RELEASES, lost_fields, record, rows
 from tests.support.service import running_server
 
-pytestmark = pytest.mark.thorough
-
 # docs/upgrade-format-1.md lists these: the same command returns another structure now.
 RESTRUCTURED = ("kl verify", "kl unlock")
 # Format 1 stored this field of Terraform 0.12, which Terraform itself ignores and drops.

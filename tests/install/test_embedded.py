@@ -68,7 +68,6 @@ def _other_process(data_dir: Path) -> Iterator[subprocess.Popen[str]]:
         yield process
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_server_is_private_and_ends_with_its_use(data_dir: Path, version: int) -> None:
     async def use() -> None:
@@ -96,7 +95,6 @@ def test_a_server_is_private_and_ends_with_its_use(data_dir: Path, version: int)
         assert not private.stat().st_mode & (stat.S_IRWXO | stat.S_IRGRP | stat.S_IWGRP)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_folder_keeps_its_version_and_analysts_disturb_nobody(
     data_dir: Path, version: int

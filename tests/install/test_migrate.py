@@ -11,8 +11,6 @@ from pyengine.install import tree
 from pyengine.install.tree import SqlTree
 from tests.support.clusters import Cluster, Database
 
-pytestmark = pytest.mark.thorough
-
 
 def _migrate(database: Database, sql: SqlTree | None = None, **options: int) -> install.Outcome:
     return asyncio.run(install.migrate(database.conninfo("postgres"), sql=sql, **options))

@@ -207,6 +207,7 @@ def test_secrets_are_masked(at: Refreshing) -> None:
     play(at, steps)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_drift_follows_each_object(at: Refreshing, seed: int) -> None:
     """Random refreshes and applies that change, make, remove, rename and swap objects."""

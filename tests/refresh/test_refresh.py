@@ -71,6 +71,7 @@ def test_a_whole_type_that_is_gone_stays(at: Refreshing) -> None:
     assert at.drift() == {"widget_thing.b": "deleted", "widget_thing.c": "deleted"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", [f"{PROVIDER}.west", f"module.net.{PROVIDER}"])
 def test_a_provider_block_is_not_replaced_by_the_environment(at: Refreshing, place: str) -> None:
     """The block may name another region."""
@@ -93,6 +94,7 @@ def test_null_against_empty_changes_nothing(at: Refreshing) -> None:
     assert at.document() == before
 
 
+@pytest.mark.slow
 def test_unusual_values(at: Refreshing) -> None:
     odd = {"secret": "nul \0, <b> & \u2028 \U0001f600", "size": 10**30, "tags": ["\0"]}
     at.provider(reads_by_id={"b": {"new_state_json": thing("b", **odd)}})
@@ -103,6 +105,7 @@ def test_unusual_values(at: Refreshing) -> None:
     assert at.refresh().changes == []
 
 
+@pytest.mark.slow
 def test_half_a_surrogate_pair(at: Refreshing) -> None:
     at.provider(reads_by_id={"b": {"new_state_json": thing("b", size=2)}})
     half = json.dumps(
@@ -131,6 +134,7 @@ def test_schemas_are_cached(at: Refreshing) -> None:
     assert len(calls) == 6
 
 
+@pytest.mark.slow
 def test_a_provider_that_was_built_again(at: Refreshing) -> None:
     """Case 65: the same version has another schema."""
 
@@ -164,6 +168,7 @@ def test_deposed_objects(at: Refreshing) -> None:
     assert at.instances()["a"]["attributes"]["id"] == "new"
 
 
+@pytest.mark.slow
 def test_private_data(at: Refreshing) -> None:
     answer = {"new_state_json": thing("a")}
     at.provider(reads=[answer | {"private_b64": "bmV3"}])
@@ -217,6 +222,7 @@ def test_sensitive_paths(at: Refreshing) -> None:
     assert paths == ["id", "size"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_marks", [True, False])
 def test_marks_of_the_schema_follow_the_last_writer(at: Refreshing, has_marks: bool) -> None:
     """Terraform 1.5 records none and plans an update for each. Newer ones record all."""
@@ -234,6 +240,7 @@ def test_marks_of_the_schema_follow_the_last_writer(at: Refreshing, has_marks: b
     assert "1234" not in str(at.rows("select * from kl.drift where state_name = %(name)s"))
 
 
+@pytest.mark.slow
 def test_each_provider_block_has_its_own_arguments(at: Refreshing) -> None:
     arguments = [
         {"name": "region", "type": "string", "required": True},
@@ -270,6 +277,7 @@ def test_each_provider_block_has_its_own_arguments(at: Refreshing) -> None:
     assert "t0p" not in str(missing)
 
 
+@pytest.mark.slow
 def test_one_provider_and_one_object_at_a_time(at: Refreshing) -> None:
     other = "registry.terraform.io/acme/other"
     slow = {name: {"new_state_json": thing(name), "delay": 0.1} for name in "abc"}
@@ -285,6 +293,7 @@ def test_one_provider_and_one_object_at_a_time(at: Refreshing) -> None:
     assert [call["call"] for call in calls] == one * 2
 
 
+@pytest.mark.slow
 def test_a_provider_that_is_not_ready_fails_its_own_objects(at: Refreshing) -> None:
     at.provider()
     arguments = {"block": {"attributes": [{"name": "key", "type": "string", "optional": True}]}}
@@ -323,6 +332,7 @@ def test_schema_upgrades(at: Refreshing) -> None:
     assert (call["version"], json.loads(call["json"])) == (0, {"id": "a", "length": 5})
 
 
+@pytest.mark.slow
 def test_a_newer_provider_elsewhere(at: Refreshing) -> None:
     """Case 63: the team may have the older one, which refuses newer schema versions."""
     at.provider(
@@ -342,6 +352,7 @@ def test_a_newer_provider_elsewhere(at: Refreshing) -> None:
     assert changes(at.refresh(upgrade=True)) == {"widget_thing.b": "changed"}
 
 
+@pytest.mark.slow
 def test_attributes_that_the_schema_lacks_are_not_sent(at: Refreshing) -> None:
     at.provider()
     at.put(widget("a", instance(thing("a") | {"removed": {"x": 1}}, **PLAIN)))
@@ -350,6 +361,7 @@ def test_attributes_that_the_schema_lacks_are_not_sent(at: Refreshing) -> None:
     assert json.loads(call["json"]) == thing("a")
 
 
+@pytest.mark.slow
 def test_an_object_of_a_newer_provider_is_not_sent(at: Refreshing) -> None:
     at.provider()
     newer = instance(thing("newer"), schema_version=4, sensitive_attributes=[SECRET])
@@ -360,6 +372,7 @@ def test_an_object_of_a_newer_provider_is_not_sent(at: Refreshing) -> None:
     assert len(at.calls("UpgradeResourceState")) == 1
 
 
+@pytest.mark.slow
 def test_flat_attributes_of_old_terraform(at: Refreshing) -> None:
     at.provider(upgrades=[{"upgraded_state_json": thing("a")}])
     flat = {"schema_version": 0, "attributes_flat": {"id": "a", "tags.#": "1"}}
@@ -384,6 +397,7 @@ def test_dry_run(at: Refreshing) -> None:
     assert (run["status"], run["to_version_no"], run["resources_checked"]) == ("succeeded", None, 2)
 
 
+@pytest.mark.slow
 def test_many_objects(at: Refreshing) -> None:
     at.provider(reads_by_id={"w123": GONE})
     at.put(*(widget(f"w{n:03}") for n in range(230)))

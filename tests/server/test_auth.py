@@ -177,6 +177,7 @@ def test_a_prefix_hides_all_other_names(guarded: Guarded) -> None:
     assert [answer.status_code for answer in answers] == [403, 403]
 
 
+@pytest.mark.slow
 def test_a_refresh_needs_the_permission_to_write(guarded: Guarded) -> None:
     """Also with a body that is no larger than a state may be, and larger than other arguments."""
     run = {"state": "other", "run_id": None, "gone": [], "upgraded": [], "checked": 1}

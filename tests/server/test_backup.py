@@ -57,7 +57,6 @@ def _write_until(done: Event, server: Server) -> int:
     return number
 
 
-@pytest.mark.thorough
 def test_a_backup_is_complete_while_others_write(
     kld: Kld, migrated: Database, cluster: Cluster, tmp_path: Path
 ) -> None:

@@ -16,6 +16,7 @@ def call(backend, function, **arguments):
     return backend.server.call(function, state=backend.name, **arguments)
 
 
+@pytest.mark.slow
 def test_two_applies_on_slices(each_service):
     backend = each_service.backend()
     backend.post(state(1, thing("one", "early", "old")))

@@ -131,7 +131,7 @@ def test_scopes_have_the_fields_of_format_1(run):
     assert [[one[name] for name in flags] for one in fetched] == [[None, False], ["tainted", True]]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_too_many_addresses_are_refused(run):
     many = ["a.b"] * 100_001
     run.acquire(A)

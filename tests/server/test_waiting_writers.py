@@ -81,6 +81,7 @@ def reserve(backend, number):
     return backend.server.client.post("/v1/state-engine/reservations/acquire", json=body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("write", "states"),
     [

@@ -12,8 +12,6 @@ from tests.support.readers import marks
 from tests.support.waiting import wait_for
 from tests.support.writing import put
 
-pytestmark = pytest.mark.thorough
-
 SECRET = "made-up-Passw0rd-78"
 MASK = "(sensitive value)"
 _MOVE = "select kl.move_resources(%s, %s, %s, true)"
@@ -128,6 +126,7 @@ def test_the_migration_masks_what_an_earlier_scrub_exposed(database):
     assert history(database)[0]["users"] == [{"db_(scrubbed)": MASK, "name": "n"}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["mv", "to-state", "rollback", "terraform state mv"])
 def test_what_terraform_before_1_8_wrote_stays_masked(database, how):
     put(database, "s", state(1, thing("a"), terraform_version="1.5.7"), state(2, thing("a")))

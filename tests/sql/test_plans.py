@@ -73,7 +73,7 @@ def _scans(database: Database, query: str) -> list[str]:
     return found
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "call",
     [

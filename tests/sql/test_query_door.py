@@ -235,6 +235,7 @@ def test_large_answers_are_cut(filled: Database) -> None:
     assert _ask(filled, work, bytes=1 << 20) == [(10_000, True), (10_000, False), (10, True)]
 
 
+@pytest.mark.slow
 def test_questions_are_limited_in_time_and_number(filled: Database) -> None:
     async def work(door: QueryDoor) -> set[str]:
         endless = "select set_config('statement_timeout', '0', false), pg_sleep(600)"

@@ -327,7 +327,6 @@ def linked(database):
     return [("aws_vpc.a", "uses", "user", "thing.a", "vpc")]
 
 
-@pytest.mark.thorough
 @pytest.mark.quick
 def test_the_cache_never_changes_the_result(database, root, linked):
     indexed = "select from kl_internal.identifier_cache where identifier is not null"

@@ -12,8 +12,6 @@ from tests.support.documents import instance, resource, state
 from tests.support.readers import marks
 from tests.support.writing import put
 
-pytestmark = pytest.mark.thorough
-
 MASK = "(sensitive value)"
 _BLOCK = {"block": {"attributes": [{"name": "arn", "sensitive": True}], "block_types": []}}
 _SCHEMA = "select kl.cache_provider_schema('p', 'h', '{}', %s, p_state => %s)"

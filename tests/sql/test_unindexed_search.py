@@ -46,6 +46,7 @@ def test_other_objects_are_not_taken_apart(database, root, is_cached):
         assert root.execute("select from kl.resource_identifiers").rowcount == 52
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["Net", "Büro-Ö", "100%_sure", "a\ttab", "{a b}"])
 def test_unusual_identifiers_are_found(database, root, name):
     put(database, "owner", state(1, owners("azurerm_resource_group", f"{GROUP}/{name}")))
@@ -53,7 +54,6 @@ def test_unusual_identifiers_are_found(database, root, name):
     assert users(root) == [("thing.a[0]",)]
 
 
-@pytest.mark.thorough
 def test_more_identifiers_than_the_filter_takes(database, root):
     identifiers = [f"vpc-{no:017}" for no in range(501)]
     put(database, "owner", state(1, owners("aws_vpc", *identifiers)))

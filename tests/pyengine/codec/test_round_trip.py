@@ -5,6 +5,7 @@ from decimal import Decimal
 from typing import Any
 
 import msgpack
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -42,6 +43,7 @@ def test_numbers_keep_all_digits(number: int | Decimal) -> None:
     assert json.loads(text, parse_int=Decimal, parse_float=Decimal)["n"] == number
 
 
+@pytest.mark.slow
 @MANY
 @given(st.binary(max_size=60), schemas_and_values())
 def test_damaged_answers_are_errors(data: bytes, case: tuple[dict[str, Any], bytes]) -> None:
