@@ -64,14 +64,15 @@ def terraform(tmp_path):
     return Terraform(tmp_path.resolve(), next(iter(programs().values())), timeout=3600)
 
 
+@pytest.mark.skipif(not IS_LARGE, reason="set KL_BENCH_LARGE=1")
 def test_roots_with_the_aws_provider(terraform, server):
     """Each root has 20 resources. KL_BENCH_SIZES names the numbers of roots, at least 5."""
-    limits = {NO_CHANGE: 0.02, EDIT: 0.12} if IS_LARGE else {}  # they hold for 30 roots
+    limits = {NO_CHANGE: 0.02, EDIT: 0.12}  # they hold for 30 roots
     pinned, unedited = SizeTable("with lock files", limits), SizeTable("skip_unedited", limits)
     install_providers(terraform, "aws")
     with running_cloud() as url:
         terraform.variables.update(cloud_variables(url))
-        for size in sizes(5, larger=[30]):
+        for size in sizes(30):
             repository = _new_repository(terraform, server, f"aws-{size}")
             for number in range(size):
                 repository.root(f"r{number}", _aws_root(f"{size}-{number}", number))
