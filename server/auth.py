@@ -35,8 +35,16 @@ _PUBLIC: Final = (
     "/ui/sign-in",
     "/ui/files/",
 )
-# Here the database may let an expired token finish an apply under its own lock.
-_FINISHING: Final = (STATES_PATH, UNLOCK_PATH, "/v1/state-engine/")
+# Here the database may let an expired token finish an apply under its own lock, and end its run.
+_FINISHING: Final = (
+    STATES_PATH,
+    UNLOCK_PATH,
+    "/v1/state-engine/",
+    "/v1/call/apply_has_saved",
+    "/v1/call/finish_scoped_apply",
+    "/v1/call/record_inventory",
+    "/v1/call/record_state_reads",
+)
 _KNOWN_SECONDS: Final = 60
 _MOST_KNOWN: Final = 10_000  # every CI job has a token of its own
 _FREE_GUESSES: Final = 100

@@ -7,11 +7,13 @@ locks, saves and unlocks by itself, and continues if `kl` is killed.
 import os
 import subprocess
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from cli.applying import apply_run
 from cli.applying.saved_plan import Manifest
+from cli.applying.staleness import StalePlanError, run_noticing_staleness
 from cli.applying.withheld_outputs import WithheldOutputs
 from cli.output import print_notice, shorten
 from cli.planning import inventory, state_reads
@@ -22,34 +24,25 @@ from cli.terraform import flags as terraform_flags
 from cli.terraform.backend import RETRIES
 from pyengine.errors import EXIT_FAILED, KilolockError
 
-
-def apply_saved(root: RootModule, name: str, manifest: Manifest, flags: Sequence[str]) -> int:
-    """Apply a saved plan. Return the exit code."""
-    is_native = manifest.lane == NATIVE
-    if manifest.state not in (None, root.state.name) or not (
-        is_native or manifest.slice == root.state.slice_name
-    ):
-        raise KilolockError(
-            "invalid_request",
-            f"{name} was planned for another backend; apply it in its own root module",
-        )
-    root.runs.lock_directory()
-    if is_native and not root.state.call("list_slices", slice=manifest.slice):
-        raise KilolockError(
-            "invalid_request", f"{name} was applied already, or is over 30 days old; plan again"
-        )
-    require_saved(root)
-    run = root.runs.start(manifest.slice) if is_native else root.runs.new()
-    return apply_plan(root, run, root.directory / name, manifest, flags)
+_NOT_SAVED: Final = "the apply succeeded, but the server received no new version of the state"
 
 
 def apply_plan(
-    root: RootModule, run: Run, plan: Path, manifest: Manifest, flags: Sequence[str]
+    root: RootModule,
+    run: Run,
+    plan: Path,
+    manifest: Manifest,
+    flags: Sequence[str],
+    *,
+    may_plan_again: bool = False,
 ) -> int:
-    """Apply a plan file as a row of kl.apply_runs. Return the exit code."""
+    """Apply a plan file as a row of kl.apply_runs. Return the exit code.
+
+    may_plan_again: raise StalePlanError if another run has written the state since the plan.
+    """
     root.runs.lock_directory()
     require_saved(root)
-    is_saved, name = plan != run.plan, root.binary.name
+    is_saved = plan != run.plan
     locks = terraform_flags.is_on(flags, "-lock", default=True)
     try:
         if manifest.destroys:
@@ -63,38 +56,77 @@ def apply_plan(
     run.apply_id.write_text(apply_id, encoding="ascii")
     state_reads.record(root, manifest.reads, is_applied=False)  # the apply may end halfway
     print_notice(f"applying as run {apply_id}")
+    apply = partial(_run, root, plan, manifest, flags)
     with apply_run.watching(root, apply_id) as watch:
-        code = _run(root, plan, manifest, flags, watch=watch)
+        if may_plan_again:
+            code, is_stale = run_noticing_staleness(apply, watch, run, flags)
+        else:
+            code, is_stale = apply(watch=watch), False
+    if is_stale:
+        apply_run.finish(root, apply_id, "aborted", "the plan was stale")
+        root.runs.end(run)
+        raise StalePlanError
     if _is_unsaved(root, run):
         return EXIT_FAILED
+    return _conclude(root, run, apply_id, manifest, flags, code=code, is_saved=is_saved)
+
+
+def _conclude(
+    root: RootModule,
+    run: Run,
+    apply_id: str,
+    manifest: Manifest,
+    flags: Sequence[str],
+    *,
+    code: int,
+    is_saved: bool,
+) -> int:
+    """Check and record the end of an apply whose Terraform has exited with `code`."""
+    name = root.binary.name
     if code < 0:
         print_notice(
             f"{name} was killed; the state may lack resources created in the last 20 seconds"
         )
+    error = f"{name} exited with status {code}" if code else None
     try:
+        if code == 0 and manifest.changes_state and not apply_run.has_saved(root, apply_id):
+            error = _NOT_SAVED
+            print_notice(
+                f"{_NOT_SAVED}; a proxy may have answered the upload itself, or a provider may"
+                " have ignored the change; import any created objects before you apply again"
+            )
         outputs = WithheldOutputs(root)
         if manifest.lane == NATIVE:
             outputs.read(run.name)
-        if code == 0 or (manifest.outputs and apply_run.has_written(root, apply_id)):
+        if not error or (manifest.outputs and apply_run.has_saved(root, apply_id)):
             outputs.add_left_out(manifest)
-        if code == 0:
+        if not error:
             state_reads.record(root, manifest.reads)
             inventory.record(root, manifest.inventory)
             _compute_outputs(root, apply_id, outputs, manifest, flags)
         outputs.report()
-        error = f"{name} exited with status {code}" if code else None
-        apply_run.finish(root, apply_id, "failed" if code else "committed", error)
-        if code > 0:
-            root.print_locks()  # another run may have taken the lock first
+        apply_run.finish(root, apply_id, "failed" if error else "committed", error)
         # If the state was locked, a saved plan is still good.
-        root.runs.end(run, keep_slice=is_saved and code > 0)
+        _clean_up(root, run, has_failed=code > 0, keep_slice=is_saved and code > 0)
     except KilolockError as exc:  # the state is saved, so the exit code is still Terraform's
         root.runs.abandon(run)
         with run.apply_id.open("a", encoding="ascii") as file:
-            file.write(" failed" if code else " committed")
+            file.write(" failed" if error else " committed")
         recover = root.command("recover")
         print_notice(f"cannot record the end of the run: {exc.message}; later, run: {recover}")
-    return EXIT_FAILED if code else 0
+    return EXIT_FAILED if error else 0
+
+
+def _clean_up(root: RootModule, run: Run, *, has_failed: bool, keep_slice: bool) -> None:
+    """Delete a run that has ended on the server."""
+    try:
+        if has_failed:
+            root.print_locks()  # another run may have taken the lock first
+        root.runs.end(run, keep_slice=keep_slice)
+    except KilolockError as exc:
+        if exc.code != "unauthenticated":
+            raise
+        root.runs.end(run, keep_slice=True)  # the token has expired, and so will the slice
 
 
 def require_saved(root: RootModule) -> None:
@@ -133,7 +165,7 @@ def _run(
         variables |= {f"TF_VAR_{name}": value for name, _, value in given}
         args = terraform_flags.without(args, "-var", "-var-file")
     return root.binary.run(
-        ["apply", *args, str(plan)],
+        ["apply", *args, root.path_for_terraform(plan)],
         variables=variables,
         pass_fds=[root.runs.lock_directory()],
         **options,

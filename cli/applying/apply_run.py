@@ -7,70 +7,25 @@ import socket
 import subprocess
 import threading
 import uuid
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from typing import Final
 
-import msgspec
-
 from cli import client
 from cli.applying.saved_plan import Manifest
 from cli.output import print_notice
-from cli.planning import git
 from cli.planning.root_module import RootModule
-from cli.planning.rounds import FALLBACK
-from cli.planning.state_reads import BlockRead, configured_reads
-from cli.terraform import flags
 from pyengine.errors import KilolockError
 
 _POLL_SECONDS: Final = 1
 
 
-def run_whole_apply(root: RootModule, args: Sequence[str]) -> int:
-    """Run Terraform's own `apply` as a row of kl.apply_runs. Return its exit code."""
-    given = [*flags.from_environment("apply"), *args[1:]]
-    manifest = Manifest(FALLBACK, root.state.slice_name, commit=git.current_commit(root.directory))
-    locks = flags.is_on(given, "-lock", default=True) and root.backend.address("lock_address")
-    has_plan_file = not all(arg.startswith("-") for arg in args[1:])
-    reads = None if has_plan_file else configured_reads(root)  # a plan may be older than the files
-    try:
-        apply_id = begin(root, manifest, reads, locks=bool(locks))
-    except KilolockError:  # Terraform names the problem, if it has one
-        return root.binary.run(args)
-    with watching(root, apply_id) as watch:
-        code = root.binary.run(args, watch=watch)
-    is_approved = has_plan_file or flags.is_on(given, "-auto-approve")
-    try:
-        if code == 0:
-            finish(root, apply_id, "committed")
-        elif is_approved or has_written(root, apply_id):
-            finish(root, apply_id, "failed", f"{root.binary.name} exited with status {code}")
-        else:
-            finish(root, apply_id, "aborted", "the plan failed or was not approved")
-    except KilolockError as exc:
-        print_notice(f"cannot record the end of the run: {exc.message}")
-    return code
-
-
-def begin(
-    root: RootModule,
-    manifest: Manifest,
-    reads: list[BlockRead] | None = None,
-    *,
-    locks: bool = True,
-) -> str:
-    """Record an apply, and return its ID.
-
-    reads: for Terraform's own apply. locks: whether Terraform will lock the state.
-    """
+def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:
+    """Record an apply, and return its ID. locks: whether Terraform will lock the state."""
     apply_id, settings = str(uuid.uuid4()), root.settings
     ci_run = os.environ.get("GITHUB_RUN_ID") or os.environ.get("CI_JOB_ID")
-    info = {
-        "fallback_reason": manifest.reason or None,
-        "ci_run": ci_run or None,
-        "reads": msgspec.to_builtins(reads),
-    }
+    info = {"fallback_reason": manifest.reason or None, "ci_run": ci_run or None}
     root.state.call(
         "begin_scoped_apply",
         apply_id=apply_id,
@@ -86,10 +41,15 @@ def begin(
     return apply_id
 
 
-def has_written(root: RootModule, apply_id: str) -> bool:
-    """Return whether an apply has saved a version of the state."""
-    status = root.state.call_server("apply_run_status", apply_id=apply_id)
-    return status["to_version_id"] is not None
+def has_saved(root: RootModule, apply_id: str) -> bool:
+    """Return whether the server has received a state from an apply, or cannot rule that out."""
+    try:
+        return bool(root.state.call("apply_has_saved", apply_id=apply_id))
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+    print_notice("the server is too old to confirm that the state was saved")
+    return True
 
 
 def finish(root: RootModule, apply_id: str, status: str, error: str | None = None) -> None:

@@ -1,5 +1,6 @@
 """The manifest that `kl apply` needs. A saved plan stores it in an entry that Terraform ignores."""
 
+import os
 import re
 import shutil
 import zipfile
@@ -14,11 +15,15 @@ from msgspec import Raw, Struct
 from cli.configuration.addresses import Node, addresses, is_root_output
 from cli.configuration.fingerprints import Fingerprints, Surroundings, with_values
 from cli.configuration.variables import Variables
-from cli.planning import git
+from cli.planning import git, inventory
 from cli.planning.inventory import Inventory
 from cli.planning.root_module import RootModule
-from cli.planning.rounds import NATIVE, Round
+from cli.planning.rounds import FALLBACK, NATIVE, Round
 from cli.planning.state_reads import FinalRound, Reads
+from cli.roots import environment
+from cli.terraform.state_changes import changes_state
+from pyengine.errors import KilolockError
+from pyengine.state_url import StateUrl
 
 _ENTRY: Final = "kilolock.json"
 
@@ -46,9 +51,15 @@ class Manifest(Struct, frozen=True):
     destroys: bool = False
     reads: Reads | None = None
     inventory: Inventory | None = None
+    # The plan has no scope, so its apply accepts every flag of Terraform.
+    is_plain: bool = False
+    # A successful apply must save a new version.
+    changes_state: bool = False
 
 
-def describe(root: RootModule, last: Round, reason: str | None) -> Manifest:
+def describe(
+    root: RootModule, last: Round, reason: str | None, *, is_plain: bool = False
+) -> Manifest:
     """Return the manifest of a final round. reason: why the fallback lane was used."""
     configuration = root.configuration
     return Manifest(
@@ -71,6 +82,23 @@ def describe(root: RootModule, last: Round, reason: str | None) -> Manifest:
         bool(last.cut and last.plan.destroyed),
         last.reads if isinstance(last, FinalRound) else None,
         last.inventory if isinstance(last, FinalRound) else None,
+        is_plain,
+        changes_state(last.plan),
+    )
+
+
+def describe_foreign(root: RootModule, plan: Path) -> Manifest:
+    """Return a manifest for a plan that Terraform has saved without kl.
+
+    The plan may be older than the configuration, so its reads are unknown. It also has no number of
+    changes, because the server takes that number as a sign that kl has made the plan.
+    """
+    return Manifest(
+        FALLBACK,
+        root.state.slice_name,
+        commit=git.current_commit(root.directory),
+        inventory=inventory.take(root, saved_plan=plan),
+        is_plain=True,
     )
 
 
@@ -95,11 +123,14 @@ def save(
     """Add the manifest to a plan file, and move the file to `destination`."""
     plan, written = last.run.plan, last.cut.writes if last.cut else ()
     names = [node.name for node in filter(is_root_output, written)]
-    inputs = inputs_of_outputs(root, [*names, *manifest.outputs], flags)
+    names += manifest.outputs
+    inputs = inputs_of_outputs(root, names, flags) if names else {}
     manifest = msgspec.structs.replace(manifest, output_inputs=inputs)
     if zipfile.is_zipfile(plan):
         with zipfile.ZipFile(plan, "a") as parts:
             parts.writestr(_ENTRY, msgspec.json.encode(manifest))
+            if environment.ADDED in os.environ:
+                parts.comment = _label(root)
     else:  # OpenTofu has encrypted it, and the envelope is JSON
         envelope = msgspec.json.decode(plan.read_bytes(), type=dict[str, Raw])
         public = msgspec.structs.replace(
@@ -107,7 +138,24 @@ def save(
         )
         plan.write_bytes(msgspec.json.encode({**envelope, _ENTRY: public}))
     plan.chmod(0o600)  # it has secrets
-    shutil.move(plan, destination)
+    if destination.exists() and not destination.is_file():  # such as /dev/null
+        destination.write_bytes(plan.read_bytes())
+    else:
+        shutil.move(plan, destination)
+
+
+def require_own_label(root: RootModule, name: str) -> None:
+    """Raise if a saved plan is labelled for another state or server."""
+    with suppress(zipfile.BadZipFile), zipfile.ZipFile(root.directory / name) as parts:
+        if parts.comment not in (b"", _label(root)):
+            state = parts.comment.decode(errors="replace")
+            raise KilolockError("invalid_request", f"{name} was planned for the state {state}")
+
+
+def _label(root: RootModule) -> bytes:
+    """Terraform saves no address that comes from the environment, so kl labels such a plan."""
+    address = StateUrl.read(str(root.settings.state_url))
+    return f"{address} on {address.server}".encode()
 
 
 def read_manifest(plan: Path) -> Manifest | None:

@@ -2,9 +2,12 @@
 
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
+from typing import Final
 
 from cli.applying import apply_run, saved_plan
 from cli.applying.apply import apply_plan, require_saved
+from cli.applying.staleness import StalePlanError
 from cli.configuration.cut import find_encryption
 from cli.output import print_notice
 from cli.planning import git
@@ -16,6 +19,9 @@ from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import FALLBACK, NATIVE, PlanFailedError
 from pyengine.errors import EXIT_FAILED, KilolockError
+
+# Of several applies that wait for one lock, one succeeds in each round.
+_MOST_PLANS: Final = 10
 
 
 def apply_request(
@@ -31,8 +37,28 @@ def apply_request(
     approve: called before anything is applied. is_attended: `approve` prompts the user, who can
     therefore overrule an objection of -changed.
     """
+    planner = Planner(root, is_plain=request.is_plain)
+    attempt = partial(_plan_and_apply, planner, request, prompt, approve, is_attended=is_attended)
+    # `terraform apply` keeps its lock from the plan to the apply, so it never has a stale plan.
+    if request.is_plain and not is_attended:
+        for _ in range(_MOST_PLANS - 1):
+            with suppress(StalePlanError):
+                return attempt(may_plan_again=True)
+            print_notice("another run wrote the state after the plan; planning again")
+    return attempt(may_plan_again=False)
+
+
+def _plan_and_apply(
+    planner: Planner,
+    request: Request,
+    prompt: Prompt,
+    approve: Callable[[Planned], bool],
+    *,
+    is_attended: bool,
+    may_plan_again: bool,
+) -> tuple[int, Planned | None]:
+    root, manifest = planner.root, None
     require_saved(root)
-    planner, manifest = Planner(root), None
 
     def end_unapplied(status: str, error: str | None) -> int:
         lane, commit = FALLBACK if planner.fallback else NATIVE, git.current_commit(root.directory)
@@ -50,12 +76,12 @@ def apply_request(
             end_unapplied("failed", exc.message)
         raise
     last = planned.last
-    manifest = saved_plan.describe(root, last, planner.fallback)
+    manifest = saved_plan.describe(root, last, planner.fallback, is_plain=request.is_plain)
     if planned.objection and not (is_attended and request.changed):
         end_unapplied("failed", planned.objection)
         raise KilolockError("invalid_request", planned.objection)
     followed = set(planned.moves) - set(planned.links)
-    if not (last.needs_apply or _has_hidden_write(root, request, planned)):
+    if not (request.is_plain or last.needs_apply or _has_hidden_write(root, request, planned)):
         settle_moves(root.state, followed, planned.version_no)
         return end_unapplied("committed", None), planned
     if root.binary.interrupts:  # Terraform has finished the plan regardless
@@ -67,7 +93,10 @@ def apply_request(
         print_notice("nothing was applied")
         return end_unapplied("aborted", "the plan was not approved"), planned
     settle_moves(root.state, followed, planned.version_no)
-    return apply_plan(root, last.run, last.run.plan, manifest, request.flags), planned
+    code = apply_plan(
+        root, last.run, last.run.plan, manifest, request.flags, may_plan_again=may_plan_again
+    )
+    return code, planned
 
 
 def _has_hidden_write(root: RootModule, request: Request, planned: Planned) -> bool:

@@ -41,7 +41,10 @@ class WithheldOutputs:
         try:
             slices = self._root.state.call("list_slices", slice=slice_name)
         except KilolockError as exc:
-            if exc.code != "state_not_found":
+            if exc.code == "unauthenticated":
+                declared = set(self._root.configuration.root("output"))
+                self._give_up(declared, "the token expired during the apply")
+            elif exc.code != "state_not_found":
                 raise
             return
         for found in slices:

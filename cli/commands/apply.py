@@ -1,6 +1,5 @@
 """kl apply, kl abort and kl recover."""
 
-from functools import partial
 from pathlib import Path
 from typing import Any, Final
 from uuid import UUID
@@ -8,11 +7,18 @@ from uuid import UUID
 import click
 
 from cli.applying import guard, recovery, saved_plan
-from cli.applying.apply import apply_saved
+from cli.applying.from_file import apply_file
 from cli.applying.scope import apply_request
 from cli.client import call
 from cli.commands.env import root_option
-from cli.commands.plan import prompt_variable, request_of, run_plain, scope_options, summary_option
+from cli.commands.plan import (
+    pass_through,
+    prompt_variable,
+    request_of,
+    scope_options,
+    summary_option,
+    with_lasting_files,
+)
 from cli.commands.recursive import (
     is_recursive,
     is_review,
@@ -20,26 +26,27 @@ from cli.commands.recursive import (
     run_recursive,
 )
 from cli.commands.terraform_options import (
+    PlanningCommand,
     TerraformCommand,
     find_root_module,
     flags_of,
     refuse_other_state,
+    refuse_unknown_flags,
     root_module_of,
     terraform_flags,
 )
 from cli.configuration.expressions import CONFIGURATION
 from cli.options import TEXT, Command, format_of, shared_options
-from cli.output import kl_command, print_json, print_notice
+from cli.output import kl_command, print_json
 from cli.planning.entry import Planned
 from cli.planning.links import OVERRIDE
-from cli.planning.planner import Planner
 from cli.planning.request import Request
-from cli.planning.rounds import NATIVE
+from cli.planning.root_module import RootModule
 from cli.terraform import flags
 from pyengine.errors import KilolockError
 
 
-@click.command(cls=TerraformCommand)
+@click.command(cls=PlanningCommand)
 @click.argument("names", metavar="[PLANFILE]", nargs=-1)
 @scope_options
 @recursive_options
@@ -73,10 +80,11 @@ def apply(
 ) -> int:
     """Apply the changes of a root module, of a scope of it, or of a whole repository.
 
-    Without -changed, -f, -target and -recursive, this is terraform apply: it applies everything.
-    With them, kl shows the plan and, after confirmation, applies exactly that plan. Others can
-    apply other scopes of the state at the same time. Outputs that also read resources outside the
-    scope may be computed afterward, from this checkout.
+    kl shows the plan and, after confirmation, applies exactly that plan. Without -changed, -f,
+    -target and -recursive, it applies everything, and passes other flags on to Terraform; write
+    them as -name=value. With a scope, others can apply other scopes of the state at the same time.
+    Outputs that also read resources outside the scope may be computed afterward, from this
+    checkout.
 
     PLANFILE is a plan that kl plan -out saved. It is applied without confirmation. With
     -recursive, it is a review file: each root module is planned again, and is applied only if all
@@ -91,6 +99,7 @@ def apply(
       kl apply -recursive review.json # only the changes that were reviewed
     """
     if is_recursive(ctx):
+        refuse_unknown_flags(ctx)
         if len(names) > 1 or "" in names or plan_spec is not None:
             raise click.UsageError("-recursive takes at most one review file", ctx)
         approve = None if auto_approve else _is_approved
@@ -107,34 +116,27 @@ def apply(
             )
         return _apply_saved(ctx, plans[0], is_forced=ignore_other_states)
     request = request_of(ctx, names, scope, will_apply=True)
-    if request is None:
-        return _apply_whole(ctx, auto_approve=auto_approve, is_forced=ignore_other_states)
+    root = find_root_module(ctx) if request.is_plain else root_module_of(ctx)
+    if root is None:
+        own = ["-auto-approve"] if auto_approve else []
+        return pass_through(ctx, "apply", *own)
     auto_approve = auto_approve or flags.is_on(request.flags, "-auto-approve")
     if flags.is_on(request.flags, "-json") and not auto_approve:
-        raise click.UsageError("-json needs -auto-approve or a saved plan", ctx)
-    return _apply_scope(ctx, request, auto_approve=auto_approve, is_forced=ignore_other_states)
+        problem = "-json needs -auto-approve or a saved plan"
+        if request.is_plain:  # Terraform exits with status 1
+            raise KilolockError("invalid_request", problem)
+        raise click.UsageError(problem, ctx)
+    if request.is_plain:
+        request = with_lasting_files(root, request)
+    return _apply_scope(root, request, auto_approve=auto_approve, is_forced=ignore_other_states)
 
 
-def _apply_whole(ctx: click.Context, *, auto_approve: bool, is_forced: bool) -> int:
-    run = partial(run_plain, ctx, "apply", *["-auto-approve"] * auto_approve)
-    root = find_root_module(ctx)
-    if root is None:
-        return run()
-    given = [*flags.from_environment("apply"), *flags_of(ctx)]
-    is_unattended = auto_approve or flags.is_on(given, "-auto-approve")
-    return guard.run_whole(root, given, run, may_stop=is_unattended and not is_forced)
-
-
-def _apply_scope(
-    ctx: click.Context, request: Request, *, auto_approve: bool, is_forced: bool
-) -> int:
+def _apply_scope(root: RootModule, request: Request, *, auto_approve: bool, is_forced: bool) -> int:
     def approve(planned: Planned) -> bool:
-        if auto_approve and not is_forced and any(link.stops_apply for link in planned.links):
-            print_notice(guard.STOPPED)
+        if auto_approve and not is_forced and guard.stops_unattended(planned.links):
             return False
         return auto_approve or not planned.last.has_changes or _is_approved()
 
-    root = root_module_of(ctx)
     return apply_request(root, request, prompt_variable, approve, is_attended=not auto_approve)[0]
 
 
@@ -160,17 +162,14 @@ def _apply_saved(ctx: click.Context, name: str, *, is_forced: bool) -> int:
         raise click.UsageError(f"to apply a review file, add -recursive: {command}", ctx)
     manifest = saved_plan.read_manifest(Path(name))
     root = root_module_of(ctx) if manifest else find_root_module(ctx)
-    run = partial(run_plain, ctx, "apply", name)
-    if root and manifest:
-        if (reason := Planner(root).fallback) and manifest.lane == NATIVE:
-            raise KilolockError(
-                "invalid_request", f"{name} is a scoped plan, but {reason}; plan again"
-            )
-        run = partial(apply_saved, root, name, manifest, flags.collect("apply", flags_of(ctx)))
-    if root is None or (manifest and manifest.state not in (None, root.state.name)):
-        return run()  # which refuses a plan for another state
-    given = [*flags.from_environment("apply"), *flags_of(ctx)]
-    return guard.run_saved(root, root.directory / name, given, run, may_stop=not is_forced)
+    if root is None:
+        return pass_through(ctx, "apply", name)
+    if manifest is None or manifest.is_plain:
+        given = [*flags.from_environment("apply"), *flags_of(ctx)]
+    else:
+        refuse_unknown_flags(ctx)
+        given = flags.collect("apply", flags_of(ctx))
+    return apply_file(root, name, manifest, given, is_forced=is_forced)
 
 
 @click.command(cls=Command)

@@ -1,18 +1,14 @@
-"""kl plan and kl show: run the real terraform or tofu for a scope of a configuration."""
+"""kl plan and kl show: run the real terraform or tofu for a root module or a scope of it."""
 
-import os
 import sys
-import tempfile
-import zipfile
 from collections.abc import Sequence
-from contextlib import suppress
-from functools import partial
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
 import click
 
-from cli.applying import apply_run, saved_plan
+from cli.applying import saved_plan
 from cli.commands.env import root_option
 from cli.commands.recursive import (
     is_recursive,
@@ -23,11 +19,13 @@ from cli.commands.recursive import (
     show_review,
 )
 from cli.commands.terraform_options import (
+    PlanningCommand,
     TerraformCommand,
     binary_of,
     find_root_module,
     flags_of,
     refuse_other_state,
+    refuse_unknown_flags,
     root_module_of,
     terraform_flags,
 )
@@ -35,18 +33,16 @@ from cli.configuration.addresses import parse_target
 from cli.options import F
 from cli.output import escaped, print_notice, print_output
 from cli.planning.entry import Planned, plan_request
-from cli.planning.plain import run_whole
+from cli.planning.foreground import run_command
 from cli.planning.planner import Planner
+from cli.planning.relaying import texts_of_file
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import CHANGES, PlanFailedError, Round
-from cli.planning.state_reads import read_plan_file, run_observed
 from cli.planning.summary import Section, as_markdown, code, records_of, totals
-from cli.roots import environment
 from cli.terraform import flags
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.module_directory import configuration_files
-from pyengine.state_url import StateUrl
 
 _SWITCHES: Final = {
     "-with-dependents": "With -f or -target: also plan the blocks that the changes affect.",
@@ -81,8 +77,8 @@ def scope_options(function: F) -> F:
 
 def request_of(
     ctx: click.Context, more_files: Sequence[str], scope: dict[str, Any], *, will_apply: bool
-) -> Request | None:
-    """Build a request from the values of `scope_options`. Return None if they select no scope."""
+) -> Request:
+    """Build a request from the values of `scope_options`."""
     refuse_other_state(ctx)
     is_named = bool(scope["files"] or scope["targets"])
     if is_named and scope["changed"]:
@@ -92,7 +88,10 @@ def request_of(
     if not scope["changed"] and (scope["explain"] or scope["allow_removed"]):
         raise click.UsageError("-explain and -allow-removed need -changed", ctx)
     if not is_named and not scope["changed"]:
-        return None
+        command = str(ctx.command.name)
+        given = [*flags.from_environment(command), *flags_of(ctx)]
+        return Request(command, given, will_apply=will_apply, is_plain=True)
+    refuse_unknown_flags(ctx)
     parsed: dict[str, Any] = {
         "command": ctx.command.name,
         "files": [name.removeprefix("=") for name in (*scope["files"], *more_files)],
@@ -131,7 +130,7 @@ def prompt_variable(name: str, description: str, is_secret: bool) -> str | None:
         return None  # Terraform reports the missing variable
 
 
-@click.command(cls=TerraformCommand)
+@click.command(cls=PlanningCommand)
 @click.argument("more_files", metavar="", nargs=-1)
 @scope_options
 @recursive_options
@@ -168,6 +167,8 @@ def plan(
     -target limit the plan to a scope: the resources that it may change. -recursive plans many root
     modules, and previews how their changed outputs affect the root modules that read them.
 
+    A plan without a scope passes other flags on to Terraform; write them as -name=value.
+
     Examples:
       kl plan                                    # the whole root module
       kl plan -changed                           # only the blocks that changed
@@ -181,19 +182,27 @@ def plan(
     if more_files and not scope["files"]:
         raise click.UsageError(f"unexpected argument {more_files[0]!r}; a file needs -f", ctx)
     if is_recursive(ctx):
+        refuse_unknown_flags(ctx)
         return run_recursive(
             ctx, scope, summary, verify=verify, detailed_exitcode=detailed_exitcode
         )
     request = request_of(ctx, more_files, scope, will_apply=bool(out))
-    if request is None:
+    if request.is_plain:
         if verify or summary:
             raise click.UsageError("-verify and -summary need -changed, -f or -target", ctx)
-        own = [f"-out={out}"] if out else []
-        if detailed_exitcode:
-            own.append("-detailed-exitcode")
-        return run_plain(ctx, "plan", *own)
+        root = find_root_module(ctx)
+        if root is None:
+            own = [f"-out={out}"] if out else []
+            if detailed_exitcode:
+                own.append("-detailed-exitcode")
+            return pass_through(ctx, "plan", *own)
+        if not out and (names := flags.values(request.flags, "-out")):  # from TF_CLI_ARGS
+            out = names[-1]
+        request = replace(with_lasting_files(root, request), will_apply=bool(out))
+    else:
+        root = root_module_of(ctx)
     detailed_exitcode = detailed_exitcode or flags.is_on(request.flags, "-detailed-exitcode")
-    code = _plan_scope(root_module_of(ctx), request, out, summary, verify=verify)
+    code = _plan_scope(root, request, out, summary, verify=verify)
     return 0 if code == CHANGES and not detailed_exitcode else code
 
 
@@ -201,7 +210,7 @@ def _plan_scope(
     root: RootModule, request: Request, out: str | None, summary: str | None, *, verify: bool
 ) -> int:
     """Return the exit code of -detailed-exitcode."""
-    planner, planned = Planner(root), None
+    planner, planned = Planner(root, is_plain=request.is_plain), None
     try:
         planned = plan_request(planner, request, prompt_variable)
         if summary:
@@ -216,7 +225,7 @@ def _plan_scope(
     if planned.objection:
         print_notice(f"kl apply would stop: {planned.objection}")
     if out:
-        _save(root, planned.last, planner.fallback, request.flags, out)
+        _save(root, planned.last, planner.fallback, request, out)
     return CHANGES if planned.last.has_changes else 0
 
 
@@ -226,74 +235,42 @@ def _summary_of(root: RootModule, planned: Planned) -> str:
     return as_markdown(f"Plan for {code(root.state.name)}", totals(changes).capitalize(), [section])
 
 
-def _save(root: RootModule, last: Round, reason: str | None, args: Sequence[str], out: str) -> None:
-    saved_plan.save(root, last, saved_plan.describe(root, last, reason), args, Path(out))
+def _save(root: RootModule, last: Round, reason: str | None, request: Request, out: str) -> None:
+    manifest = saved_plan.describe(root, last, reason, is_plain=request.is_plain)
+    saved_plan.save(root, last, manifest, request.flags, Path(out))
     root.runs.end(last.run, keep_slice=True)
     apply = root.command("apply", f"./{out}" if out.startswith("-") else out)
     print_notice(f"saved the plan; to apply it, run: {apply}")
 
 
-def run_plain(ctx: click.Context, name: str, *args: str) -> int:
-    """Run Terraform's own command for the whole configuration."""
+def with_lasting_files(root: RootModule, request: Request) -> Request:
+    """Replace each -var-file that can be read only once, such as a pipe, by a copy.
+
+    Terraform needs it again for the apply, and for a plan that is repeated. The copy is in the
+    private directory of a run, which ends with the command.
+    """
+    given = []
+    for flag in request.flags:
+        name, _, value = flag.partition("=")
+        path = root.directory / value
+        is_stream = name == "-var-file" and (path.is_fifo() or path.is_char_device())
+        if is_stream:
+            copy = root.runs.new().directory / f"variables{path.suffix}"
+            copy.write_bytes(path.read_bytes())
+            given.append(f"-var-file={root.path_for_terraform(copy)}")
+        else:
+            given.append(flag)
+    return replace(request, flags=given)
+
+
+def pass_through(ctx: click.Context, name: str, *args: str) -> int:
+    """Run Terraform's own command, for a directory whose backend is not Kilolock."""
     binary = binary_of(ctx)
     print_notice(f"running {binary.name} {name}")
-    code = _run_relayed(ctx, (name, *flags_of(ctx), *args))
+    code = binary.run((name, *flags_of(ctx), *args))
     if code and not configuration_files(Path.cwd()):
         print_notice("this directory is not a root module; for those below it, use -recursive")
     return code
-
-
-def _run_relayed(ctx: click.Context, args: Sequence[str]) -> int:
-    root = find_root_module(ctx)
-    if root is None:
-        return binary_of(ctx).run(args)
-    if args[0] == "show":
-        return run_whole(root, args)
-    if args[0] == "apply":
-        if len(args) > 1 and not args[-1].startswith("-"):
-            _prepare_saved(root, Path(args[-1]))
-        return run_observed(root, args, partial(apply_run.run_whole_apply, root))
-    code = run_observed(root, args, partial(_plan_whole, root))
-    for name in flags.values(args, "-out"):
-        if environment.ADDED in os.environ and code != EXIT_FAILED and zipfile.is_zipfile(name):
-            with zipfile.ZipFile(name, "a") as parts:
-                parts.comment = _label(root)
-    return code
-
-
-def _prepare_saved(root: RootModule, plan: Path) -> None:
-    """Terraform saves no address that comes from the environment, so kl labels such a plan."""
-    with suppress(zipfile.BadZipFile), zipfile.ZipFile(plan) as parts:
-        if parts.comment not in (b"", _label(root)):
-            state = parts.comment.decode(errors="replace")
-            raise KilolockError("invalid_request", f"{plan} was planned for the state {state}")
-    if (own := environment.leaving()) and root.binary.refuses_variables:
-        environment.change({"TF_CLI_ARGS_apply": own["TF_CLI_ARGS_apply"]})
-
-
-def _label(root: RootModule) -> bytes:
-    address = StateUrl.read(str(root.settings.state_url))
-    return f"{address} on {address.server}".encode()
-
-
-def _plan_whole(root: RootModule, args: Sequence[str]) -> int:
-    """Run Terraform's own plan. A wrapper may turn the exit code 2 into 0, so check the plan."""
-    binary, given = root.binary, [*flags.from_environment("plan"), *args[1:]]
-    if not flags.is_on(given, "-detailed-exitcode"):
-        return run_whole(root, args)
-    with tempfile.TemporaryDirectory(prefix="kl-") as place:
-        saved = flags.values(given, "-out")
-        path = root.directory / saved[-1] if saved else Path(place, "plan")
-        if not saved:
-            binary.variables["TF_IN_AUTOMATION"] = "1"  # without hints about the file
-        code = run_whole(root, args if saved else [*args, f"-out={path}"])
-        if code or not path.is_file():
-            return code
-        plan = read_plan_file(root, path, given)
-    if plan.is_errored:
-        return EXIT_FAILED
-    is_refreshed = plan.has_drift and flags.is_on(given, "-refresh-only")
-    return CHANGES if plan.has_changes or is_refreshed else 0
 
 
 @click.command(cls=TerraformCommand)
@@ -308,7 +285,11 @@ def show(ctx: click.Context, file: str, *, as_json: bool, no_color: bool) -> int
         show_review(Path(file), as_json=as_json)
         return 0
     flags = {"-json": as_json, "-no-color": no_color}
-    return _run_relayed(ctx, ["show", *(name for name in flags if flags[name]), file])
+    args = ["show", *(name for name in flags if flags[name]), file]
+    root = find_root_module(ctx)
+    if root is None:
+        return binary_of(ctx).run(args)
+    return run_command(root, args, lambda: texts_of_file(root.directory / file))
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (plan, show)

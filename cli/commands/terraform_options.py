@@ -1,6 +1,7 @@
 """The options that kl passes to Terraform, and the root module that a command works in."""
 
 from collections.abc import Mapping
+from difflib import get_close_matches
 from itertools import zip_longest
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, cast
@@ -42,6 +43,10 @@ _FLAGS: Final[Mapping[str, tuple[str | None, str]]] = {
 }
 _BOOLEANS: Final = ("true", "t", "1", "false", "f", "0")
 _FLAGS_KEY: Final = "kilolock.flags"
+_UNKNOWN_KEY: Final = "kilolock.unknown_flags"
+# Other commands of kl take these. Terraform would accept -state, and use its backend all the same.
+_NEVER_PASSED: Final = ("-state", "-state-url", "-database-url", "-data-dir", "-format")
+_TYPO_SIMILARITY: Final = 0.8
 SELECTED: Final = "kilolock.module"  # the root module that -root has opened
 
 
@@ -73,6 +78,44 @@ def _with_switch_values(args: list[str]) -> list[str]:
         is_bare = arg.startswith("-") and metavar == "false" and following.lower() not in _BOOLEANS
         spelled.append(f"{arg}=true" if is_bare else arg)
     return spelled
+
+
+class PlanningCommand(TerraformCommand):
+    """A command that also passes on the flags of releases that are newer than kl."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Set the unknown flags aside. A command with a scope calls `refuse_unknown_flags`."""
+        args, unknown = _with_switch_values(args), []
+        while (position := self._find_unknown(ctx, args)) is not None:
+            unknown.append("-" + args.pop(position).lstrip("-"))
+        rest = super().parse_args(ctx, args)
+        ctx.meta[_UNKNOWN_KEY] = unknown
+        ctx.meta[_FLAGS_KEY] += unknown
+        return rest
+
+    def _find_unknown(self, ctx: click.Context, args: list[str]) -> int | None:
+        """Return the position of the first unknown flag, unless it is meant for kl."""
+        unparsed = list(args)
+        try:
+            self.make_parser(ctx).parse_args(unparsed)
+        except click.NoSuchOption:
+            position = len(args) - len(unparsed) - 1  # Click removes parsed arguments
+            name = "-" + args[position].partition("=")[0].lstrip("-")
+            known = [each for option in self.get_params(ctx) for each in option.opts]
+            is_typo = bool(get_close_matches(name, known, 1, _TYPO_SIMILARITY))
+            return None if is_typo or name in _NEVER_PASSED else position
+        except click.UsageError:  # the real parse reports it
+            return None
+        return None
+
+
+def refuse_unknown_flags(ctx: click.Context) -> None:
+    """Raise a usage error for an unknown flag, which might contradict a scope."""
+    if unknown := ctx.meta.get(_UNKNOWN_KEY):
+        name = unknown[0].partition("=")[0]
+        raise click.UsageError(
+            f"unknown option {name}; only a plan without a scope passes it on to Terraform", ctx
+        )
 
 
 def terraform_flags(function: F) -> F:

@@ -12,6 +12,7 @@ from cli.planning.changed.strategy import ChangedScope
 from cli.planning.hints import names
 from cli.planning.links import Link, find_links, read_moves, warnings
 from cli.planning.named.strategy import NamedScope
+from cli.planning.plain import PlainScope
 from cli.planning.planner import Planner, Strategy
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
@@ -50,8 +51,7 @@ def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
     variables = Variables(root.directory, request.flags)
     if terraform_flags.allows_input(request.flags) and not variables.unreadable:
         _prompt_for_missing(root, variables, prompt)
-    strategy = (ChangedScope if request.changed else NamedScope.select)(root, variables, request)
-    version_no = strategy.outline.version_no if isinstance(strategy, ChangedScope) else 0
+    strategy, version_no = _choose_strategy(root, variables, request)
     try:
         last = planner.plan(strategy)
     except PlanFailedError as exc:
@@ -88,12 +88,27 @@ def no_input(_name: str, _description: str, _is_secret: bool) -> None:
     """Do not prompt, so that Terraform reports a variable that has no value."""
 
 
+def _choose_strategy(
+    root: RootModule, variables: Variables, request: Request
+) -> tuple[Strategy, int]:
+    """Return the strategy, and the version up to which an apply of its plan settles moves."""
+    if request.changed:
+        changed = ChangedScope(root, variables, request)
+        return changed, changed.outline.version_no
+    if not request.is_plain:
+        return NamedScope.select(root, variables, request), 0
+    settles_moves = request.command == "apply" and request.is_complete and not request.is_destroy
+    return PlainScope(root, request), root.state.read_version_no() if settles_moves else 0
+
+
 def _prompt_for_missing(root: RootModule, variables: Variables, prompt: Prompt) -> None:
     """Prompt once for the variables that Terraform would prompt for in every round."""
     configuration = root.configuration
     for node in sorted(configuration.root("var")):
         name = node.name
-        if name not in variables.texts and configuration.fact(node, "default") is None:
+        is_answered = f"TF_VAR_{name}" in root.binary.variables  # for a plan that became stale
+        has_value = name in variables.texts or is_answered
+        if not has_value and configuration.fact(node, "default") is None:
             is_secret = configuration.fact(node, "sensitive") == "true"
             value = prompt(name, configuration.fact(node, "description") or "", is_secret)
             if value is None:

@@ -5,7 +5,7 @@ A state has none of these. Failing to record them never fails a plan or an apply
 
 import re
 import zipfile
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 from urllib.parse import unquote
@@ -71,16 +71,6 @@ def record(root: RootModule, inventory: Inventory | None) -> None:
     with bookkeeping("record the module and provider versions"):
         arguments = msgspec.to_builtins(inventory)
         root.state.call("record_inventory", slice=root.state.slice_name, **arguments)
-
-
-def run_apply(root: RootModule, args: Sequence[str], run: Callable[[Sequence[str]], int]) -> int:
-    """Run Terraform's own `apply`, and record the inventory that it began with if it succeeds."""
-    saved_plan = next((root.directory / arg for arg in args[1:] if not arg.startswith("-")), None)
-    inventory = take(root, saved_plan=saved_plan)
-    code = run(args)
-    if code == 0:
-        record(root, inventory)
-    return code
 
 
 def describe_module(module: InstalledModule) -> ModuleVersion:

@@ -81,25 +81,6 @@ def settle_moves(state: RemoteState, moves: Iterable[Link], version_no: int) -> 
             )
 
 
-def find_possible(root: RootModule) -> list[Link]:
-    """Return the links that any plan of a root module could have."""
-    try:
-        found = read_moves(root.state) + _search(root, None)
-        if imports := set(root.statements.imports):
-            imports -= _read_addresses(root.state)  # those are done
-        found += [Link(Relation.REPLACES, address) for address in imports]
-    except KilolockError as exc:
-        return [_failed_search(exc)]
-    return found
-
-
-def _read_addresses(state: RemoteState) -> set[str]:
-    try:
-        return {row["address"] for row in state.call("list_resources", slice=state.slice_name)}
-    except KilolockError:
-        return set()
-
-
 def find_links(root: RootModule, plan: Plan, moves: Iterable[Link]) -> list[Link]:
     """Return the moves that a plan would undo, and the other states of what it destroys."""
     deleted = {c.stored_address for c in plan.managed if c.actions == ("delete",) and not c.deposed}
@@ -122,8 +103,7 @@ def find_links(root: RootModule, plan: Plan, moves: Iterable[Link]) -> list[Link
     return found + (_search(root, stored) if stored else [])
 
 
-def _search(root: RootModule, addresses: list[str] | None) -> list[Link]:
-    """addresses: None for all objects."""
+def _search(root: RootModule, addresses: list[str]) -> list[Link]:
     state = root.state
     try:
         # The other slices of a state belong to other root modules.

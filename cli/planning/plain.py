@@ -1,94 +1,54 @@
-"""Terraform's own `plan` and `show` of the whole configuration, through the provider relay.
+"""The strategy of a plain `kl plan` or `kl apply`: the whole root module, with the user's flags."""
 
-The user must not see the errors of a run that is then repeated without the relay. So the stream
-with the errors is buffered, and everything else appears as Terraform prints it.
-"""
+from typing import Final
 
-import os
-import sys
-import tempfile
-import termios
-import tty
-from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
-from pathlib import Path
-from typing import Any, BinaryIO
-
-from cli.output import print_output
-from cli.planning.relaying import run_relayed, texts_of_file, texts_of_plan
+from cli.configuration.addresses import Node
+from cli.configuration.cut import Cut
+from cli.configuration.items import FallbackError
+from cli.planning.request import FULL_BY_CHOICE, Request
 from cli.planning.root_module import RootModule
-from cli.planning.rounds import CHANGES, pass_progress, reports_error
-from cli.terraform import flags
-from pyengine.errors import EXIT_FAILED
+from cli.planning.rounds import Round
+from cli.terraform import flags as terraform_flags
+
+_GENERATE: Final = "-generate-config-out"
 
 
-def run_whole(root: RootModule, args: Sequence[str]) -> int:
-    """Run `plan FLAGS` or `show FLAGS FILE`. Return the exit code."""
-    is_show = args[0] == "show"
-    given = [] if is_show else [*flags.from_environment("plan"), *args]
-    is_json = flags.is_on(given, "-json")
-    variables = {name: os.environ.get(name) for name in flags.VARIABLES}
-    code, buffered = 0, bytearray()
+class PlainScope:
+    """See `planner.Strategy`. It has one round, whose plan is Terraform's own."""
 
-    def attempt(attach: Mapping[str, str]) -> bytes:
-        nonlocal code
-        buffered.clear()
-        if is_show and not attach:
-            code = root.binary.run(args, variables=variables)
-            return b""
-        with (_buffering_json if is_json else _buffering_stderr)(buffered) as options:
-            code = root.binary.run(args, variables=variables | dict(attach), **options)
-        if code in (0, CHANGES) and reports_error(bytes(buffered)):
-            code = EXIT_FAILED
-            for name in flags.values(given, "-out")[-1:]:  # Terraform would apply it
-                (root.directory / name).unlink(missing_ok=True)
-        return b"" if code in (0, CHANGES) else bytes(buffered)
+    def __init__(self, root: RootModule, request: Request) -> None:
+        """Keep the flags as they are, even those that narrow the plan."""
+        self._root = root
+        self.flags = list(request.flags)
+        self.held: set[Node] = set()
 
-    def texts() -> list[bytes] | None:
-        if is_show:
-            return texts_of_file(root.directory / args[-1])
-        return texts_of_plan(root, root.configuration, root.state.slice_name)
+    def cut(self) -> Cut:
+        """Raise FallbackError: nothing is cut."""
+        raise FallbackError(FULL_BY_CHOICE)
 
-    stream = sys.stdout if is_json else sys.stderr
-    if not stream:  # it is closed
-        return root.binary.run(args, variables=variables)
-    run_relayed(root, attempt, texts, variables=variables)
-    stream.buffer.write(buffered)
-    stream.flush()
-    return code
+    def targets(self, *, native: bool) -> list[str]:  # noqa: ARG002
+        """Return none."""
+        return []
 
+    def revise(self, last: Round) -> bool:  # noqa: ARG002
+        """Return False: the first plan is final."""
+        return False
 
-@contextmanager
-def _buffering_json(buffered: bytearray) -> Iterator[dict[str, Any]]:
-    """Pass on the progress lines of standard output, and collect the others."""
-    # Not a pipe: if kl is killed, Terraform must still be able to release its lock.
-    with tempfile.NamedTemporaryFile() as file, Path(file.name).open("rb") as unread:
-        yield {"stdout": file, "watch": lambda _: pass_progress(unread, print_output)}
-        buffered.extend(unread.read())
+    def notices(self, last: Round) -> list[str]:  # noqa: ARG002
+        """Name a generated file, which Terraform does only together with its other hints."""
+        names = terraform_flags.values(self.flags, _GENERATE)
+        if names and (self._root.directory / names[-1]).exists():
+            return [f"the generated configuration is in {names[-1]}; review it before you apply"]
+        return []
 
+    def failure_notices(self) -> list[str]:
+        """Return none: the errors are Terraform's own."""
+        return []
 
-@contextmanager
-def _buffering_stderr(buffered: bytearray) -> Iterator[dict[str, Any]]:
-    """Collect standard error. Terraform wraps its errors at the width of that terminal."""
-    if not sys.stderr.isatty():
-        with tempfile.TemporaryFile() as file:
-            yield {"stderr": file}
-            file.seek(0)
-            buffered.extend(file.read())
-        return
-    ours, theirs = os.openpty()
-    with open(ours, "rb", buffering=0) as terminal, ThreadPoolExecutor(1) as thread:  # noqa: PTH123
-        try:
-            tty.setraw(theirs)
-            termios.tcsetwinsize(theirs, termios.tcgetwinsize(sys.stderr))
-            thread.submit(_read_to_end, terminal, buffered)
-            yield {"stderr": theirs}
-        finally:
-            os.close(theirs)
+    def objection(self, last: Round) -> str | None:  # noqa: ARG002
+        """Return None: nothing is left out."""
+        return None
 
-
-def _read_to_end(terminal: BinaryIO, buffered: bytearray) -> None:
-    with suppress(OSError):  # Linux reports the end of a terminal as an error
-        while data := terminal.read(1 << 16):
-            buffered.extend(data)
+    def verify(self, last: Round) -> bool:  # noqa: ARG002
+        """Return True: this is the full plan."""
+        return True

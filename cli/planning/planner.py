@@ -1,6 +1,6 @@
-"""The one planner of `-f`, `-target` and `-changed`.
+"""The one planner of `kl plan` and `kl apply`, with or without a scope.
 
-1. A strategy chooses the first scope (`named`, `changed`).
+1. A strategy chooses the first scope (`plain`, `named`, `changed`).
 2. Terraform plans the cut configuration over a slice, or else the real directory (`rounds`).
 3. The strategy reads the plan. If it widens the scope or holds a dependency, Terraform plans again.
 
@@ -19,7 +19,7 @@ from cli.output import print_notice, print_output
 from cli.planning.remote_state import bookkeeping
 from cli.planning.request import FULL_BY_CHOICE
 from cli.planning.root_module import RootModule
-from cli.planning.rounds import Progress, Round, plan_cut, plan_directory
+from cli.planning.rounds import Progress, Round, plan_cut, plan_directory, plan_plain
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
 
@@ -65,11 +65,11 @@ class Strategy(Protocol):
 class Planner:
     """Runs the rounds of one plan. `fallback` is the reason if it has left the native lane."""
 
-    def __init__(self, root: RootModule, *, quiet: bool = False) -> None:
-        """Raise `invalid_configuration` for an unknown protocol."""
-        self.root, self._quiet = root, quiet
+    def __init__(self, root: RootModule, *, quiet: bool = False, is_plain: bool = False) -> None:
+        """Raise `invalid_configuration` for an unknown protocol. is_plain: as in the request."""
+        self.root, self._quiet, self._is_plain = root, quiet, is_plain
         self._has_printed = False
-        self.fallback = _find_obstacle(root)
+        self.fallback = FULL_BY_CHOICE if is_plain else _find_obstacle(root)
 
     def plan(self, strategy: Strategy) -> Round:
         """Return the final round. Raises PlanFailedError."""
@@ -88,6 +88,8 @@ class Planner:
         def flags(*, native: bool) -> list[str]:
             return strategy.flags + [f"-target={each}" for each in strategy.targets(native=native)]
 
+        if self._is_plain:
+            return plan_plain(self.root, strategy.flags, progress)
         if self.fallback is None:
             try:
                 cut = strategy.cut()

@@ -7,9 +7,8 @@ from typing import Final
 from cli.configuration.addresses import Node, Target
 from cli.terraform import flags as terraform_flags
 
-PARTIAL: Final = ("-target", "-target-file", "-exclude", "-exclude-file", "-refresh-only")
-FULL_BY_CHOICE: Final = "-changed is not given"  # the reason for a plan with `Request.full`
 NOT_REFRESHED: Final = "this plan has not refreshed; to read the planned objects, add -refresh"
+FULL_BY_CHOICE: Final = "-changed is not given"  # the reason for `Request.full` and `is_plain`
 
 
 @dataclass(frozen=True)
@@ -33,6 +32,8 @@ class Request:
     will_apply: bool = False
     full: bool = False
     is_recursive: bool = False
+    # No scope is given, so the plan is Terraform's own. Its flags may still narrow it.
+    is_plain: bool = False
     # With `changed`: Terraform reads the planned objects from their providers.
     refreshes: bool = False
     # With `changed`: the blocks that a review file lists. They are planned despite any receipt.
@@ -51,3 +52,15 @@ class Request:
     def omits_refresh(self) -> bool:
         """Return whether a plan with `changed` does not refresh, although no flag says so."""
         return not self.refreshes and not terraform_flags.values(self.flags, "-refresh")
+
+    @property
+    def is_destroy(self) -> bool:
+        """Return whether the plan destroys the objects instead of applying the configuration."""
+        return terraform_flags.is_on(self.flags, "-destroy")
+
+    @property
+    def is_complete(self) -> bool:
+        """Return whether the plan speaks for every block of the root module."""
+        if self.is_plain:
+            return not terraform_flags.narrows_plan(self.flags)
+        return self.changed

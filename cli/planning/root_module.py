@@ -62,9 +62,19 @@ class RootModule:
         """Return the configuration as the binary reads it."""
         return Configuration(self.directory, self.binary.data, tofu=self.binary.is_tofu)
 
-    def show_command(self, plan: Path, given: Sequence[str]) -> list[str]:
-        """Return the arguments of `show -json` for a plan that had the flags `given`."""
-        return ["show", "-json", *self.variable_flags(given), str(plan)]
+    def path_for_terraform(self, path: Path) -> str:
+        """Return a relative path if possible. A Terraform in a container has another root."""
+        if path.is_relative_to(self.directory):
+            return f"./{path.relative_to(self.directory)}"
+        return str(path)
+
+    def show_command(self, plan: Path, given: Sequence[str], *, in_copy: bool = False) -> list[str]:
+        """Return the arguments of `show -json` for a plan that had the flags `given`.
+
+        in_copy: the command runs in a scratch directory.
+        """
+        path = str(plan) if in_copy else self.path_for_terraform(plan)
+        return ["show", "-json", *self.variable_flags(given), path]
 
     def variable_flags(self, given: Sequence[str]) -> list[str]:
         """Return those flags of a plan that a command needs to read its plan file or its state.

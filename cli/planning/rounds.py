@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -18,6 +19,7 @@ from cli.configuration.provider_graph import ProviderAddress
 from cli.configuration.scratch import CUT_PROVIDER, Scratch
 from cli.output import print_notice
 from cli.planning import scratch_checks
+from cli.planning.foreground import buffering_errors, print_errors
 from cli.planning.relaying import Attempt, Texts, run_relayed, texts_of_file, texts_of_plan
 from cli.planning.root_module import RootModule
 from cli.planning.runs import Run
@@ -92,6 +94,15 @@ def plan_directory(
     workplace.plan(progress)
     last = workplace.read()
     return replace(last, outdated=_find_outdated(root, last.plan, root.state.slice_name))
+
+
+def plan_plain(root: RootModule, flags: Sequence[str], progress: Progress) -> Round:
+    """Plan the real directory in the user's terminal. Raises PlanFailedError."""
+    # With -json, Terraform neither prompts nor wraps lines, and reports errors on standard output.
+    in_foreground = not terraform_flags.is_on(flags, "-json")
+    workplace = Workplace(root, root.runs.new(), flags, in_foreground=in_foreground)
+    workplace.plan(progress)
+    return workplace.read()
 
 
 def plan_cut(
@@ -175,10 +186,13 @@ class Workplace:
         *,
         relayed: bool = True,
         texts: Texts | None = None,
+        in_foreground: bool = False,
     ) -> None:
+        """in_foreground: Terraform prompts and prints by itself, so its rounds have no output."""
+        self._in_foreground = in_foreground
         self._texts = texts or self._read_texts
         self.run, self._root, self._scratch, self._relayed = run, root, scratch, relayed
-        self._flags = terraform_flags.without(flags, "-auto-approve", "-detailed-exitcode")
+        self._flags = terraform_flags.of_plan(flags)
         self._directory = scratch.mirror.root if scratch else None
         self._variables = {"TF_IN_AUTOMATION": "1"}  # without hints about the plan file
         if scratch:
@@ -188,19 +202,19 @@ class Workplace:
 
     def plan(self, progress: Progress = None) -> None:
         """Run `terraform plan`. Raises PlanFailedError."""
-        args = [
-            "plan",
-            f"-out={self.run.plan}",
-            *self._flags,
-            "-input=false",
-            "-detailed-exitcode",
-        ]
+        out = str(self.run.plan) if self._scratch else self._root.path_for_terraform(self.run.plan)
+        args = ["plan", f"-out={out}", *self._flags, "-detailed-exitcode"]
+        if not self._in_foreground:
+            args.append("-input=false")
 
         def attempt(attach: Mapping[str, str]) -> bytes:
             self._code, self._output = self._run_plan(args, attach, progress)
             return self._output if self._code is None else b""
 
         self._run(attempt, self._texts)
+        if self._in_foreground:
+            print_errors(self._output)
+            self._output = b""
         if self._code is None:
             raise PlanFailedError(self._output)
 
@@ -209,24 +223,33 @@ class Workplace:
     ) -> tuple[int | None, bytes]:
         """Return the exit code, or None for a failure, and the output."""
         self.run.plan.unlink(missing_ok=True)
-        # Not a pipe: if kl is killed, Terraform must still be able to release its lock.
-        printed = self.run.directory / "output"
-        with printed.open("wb") as file, printed.open("rb") as unread:
-            code = self._root.binary.run(
-                args,
-                self._directory,
-                self._variables | dict(attach),
-                progress and (lambda _: pass_progress(unread, progress)),
-                stdin=subprocess.DEVNULL,
-                stdout=file,
-                stderr=None if terraform_flags.is_on(args, "-json") else subprocess.STDOUT,
-                pass_fds=[self._root.runs.lock_of(self.run)],
-            )
-            output = (
-                self._scratch.with_real_paths(unread.read()) if self._scratch else unread.read()
-            )
+        run = partial(
+            self._root.binary.run,
+            args,
+            self._directory,
+            self._variables | dict(attach),
+            pass_fds=[self._root.runs.lock_of(self.run)],
+        )
+        if self._in_foreground:
+            errors = bytearray()
+            with buffering_errors(errors) as options:
+                code = run(**options)
+            output = printed = bytes(errors)
+        else:
+            # Not a pipe: if kl is killed, Terraform must still be able to release its lock.
+            with self.run.output.open("wb") as file, self.run.output.open("rb") as unread:
+                code = run(
+                    watch=progress and (lambda _: pass_progress(unread, progress)),
+                    stdin=subprocess.DEVNULL,
+                    stdout=file,
+                    stderr=None if terraform_flags.is_on(args, "-json") else subprocess.STDOUT,
+                )
+                output = unread.read()
+            printed = self.run.output.read_bytes()
+        if self._scratch:
+            output = self._scratch.with_real_paths(output)
         has_planned = code in (0, CHANGES) and self.run.plan.exists()  # a crash exits with 2, too
-        if has_planned and reports_error(printed.read_bytes()):
+        if has_planned and reports_error(printed):
             print_notice(f"{self._root.binary.name} reported an error, so kl discards its plan")
             has_planned = False
         return code if has_planned else None, output
@@ -238,12 +261,14 @@ class Workplace:
             raise PlanFailedError(self._output)
         # A wrapper may change the exit code, so it counts only where kl may overlook a change.
         has_changes = plan.has_changes or (self._code == CHANGES and not plan.is_tested)
+        if terraform_flags.is_on(self._flags, "-refresh-only"):
+            has_changes = has_changes or plan.has_drift or self._code == CHANGES
         return Round(self.run, self._output, has_changes, plan, set())
 
     def show(self) -> bytes:
         """Return the plan as `terraform show -json` describes it."""
         binary = self._root.binary
-        args = self._root.show_command(self.run.plan, self._flags)
+        args = self._root.show_command(self.run.plan, self._flags, in_copy=bool(self._scratch))
         shown = b""
 
         def attempt(attach: Mapping[str, str]) -> bytes:

@@ -38,6 +38,11 @@ class Run:
         return self.directory / "plan"
 
     @property
+    def output(self) -> Path:
+        """Return the file to which Terraform prints while kl reads along."""
+        return self.directory / "output"
+
+    @property
     def lock(self) -> Path:
         """Return the file that is locked while `kl` or Terraform works on the run."""
         return self.directory / "lock"
@@ -60,6 +65,7 @@ class Runs:
         """data: the directory `.terraform`."""
         self._data, self._state = data, state
         self._active: dict[Run, BinaryIO] = {}  # with their lock files
+        self._without_slice: set[Run] = set()
         self._apply_lock: BinaryIO | None = None
 
     def new(self, cut: "Cut | None" = None) -> Run:
@@ -72,7 +78,10 @@ class Runs:
                 reads=addresses(cut.reads),
                 seen=addresses(cut.seen),
             )
-        return self.start(name)
+        run = self.start(name)
+        if cut is None:
+            self._without_slice.add(run)
+        return run
 
     def start(self, name: str) -> Run:
         """Make the directory of a run, and lock it."""
@@ -98,7 +107,7 @@ class Runs:
         keep_slice: for a saved plan, or for a state that is still to be saved.
         """
         self.abandon(run)
-        if not keep_slice and not self._state.has_slice_token:
+        if not (keep_slice or run in self._without_slice or self._state.has_slice_token):
             self._state.delete_slice(run.name)
         shutil.rmtree(run.directory, ignore_errors=True)
 
@@ -113,7 +122,10 @@ class Runs:
             with suppress(KilolockError):  # the server is unreachable: `kl recover` does it later
                 self.end(run)
         if self._apply_lock:
+            # A process that a provisioner has left running would keep the inherited lock.
+            fcntl.flock(self._apply_lock, fcntl.LOCK_UN)
             self._apply_lock.close()
+            self._apply_lock = None
 
     def lock_of(self, run: Run) -> int:
         """Return a file descriptor. A Terraform that inherits it keeps the run alive without kl."""
@@ -136,7 +148,7 @@ def unfinished_runs(data: Path) -> list[Run]:
 
 
 def is_applying(data: Path) -> bool:
-    """Return whether a scoped apply runs in the directory that has this `.terraform`."""
+    """Return whether a kl apply runs in the directory that has this `.terraform`."""
     return _is_locked(data / _APPLY_LOCK)
 
 

@@ -5,12 +5,9 @@ So `kl` records both: the addresses as Terraform has evaluated them, and the out
 configuration. Failing to do so never fails a plan or an apply.
 """
 
-import os
-import tempfile
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -23,13 +20,11 @@ from cli.configuration.state_reads import reading_blocks
 from cli.output import print_notice, shorten
 from cli.planning import inventory
 from cli.planning.inventory import Inventory
-from cli.planning.links import find_links, read_moves, warnings
 from cli.planning.remote_state import bookkeeping
-from cli.planning.request import PARTIAL, Request
+from cli.planning.request import Request
 from cli.planning.root_module import RootModule
-from cli.planning.rounds import CHANGES, Round
-from cli.terraform import flags
-from cli.terraform.plan_file import Plan, read_plan
+from cli.planning.rounds import Round
+from cli.terraform.plan_file import Plan
 from cli.terraform.prior_state import PriorState
 from pyengine.errors import KilolockError
 from pyengine.settings import split_state_url
@@ -72,28 +67,42 @@ def conclude(root: RootModule, request: Request, last: Round) -> FinalRound:
     if request.will_apply or not last.has_changes:
         with _never_failing():
             reads = _reads_of(root, request, last)
-        scope = last.cut.writes if last.cut else last.plan.evaluated
-        installed = inventory.take(root, None if request.changed else scope)
+        installed = _inventory_of(root, request, last)
     if not last.has_changes:
         record(root, reads)
         inventory.record(root, installed)
     return FinalRound(**vars(last), reads=reads, inventory=installed)
 
 
+def _inventory_of(root: RootModule, request: Request, last: Round) -> Inventory | None:
+    if request.is_destroy:
+        return None
+    if request.is_complete:
+        return inventory.take(root)
+    if request.is_plain:  # Terraform's flags have narrowed it, perhaps to the refresh
+        return None
+    return inventory.take(root, last.cut.writes if last.cut else last.plan.evaluated)
+
+
 def _reads_of(root: RootModule, request: Request, last: Round) -> Reads | None:
-    nodes = remote_states(root.configuration)
+    nodes, is_complete = remote_states(root.configuration), request.is_complete
+    if request.is_plain and not is_complete:  # any of them may have been read, or none
+        return _describe(root, nodes, last.plan.state, set(), complete=False) if nodes else None
+    if request.is_destroy:  # its apply leaves no instance of a data source
+        nothing = PriorState({}, {}, has_types=True)
+        return _describe(root, nodes, nothing, set(nodes), complete=True)
     if last.cut:
         evaluated = last.cut.keep
-    elif request.changed or not nodes:
+    elif is_complete or not nodes:
         evaluated = set(nodes)
     else:  # the plan also has stored data sources that -target has left alone
         targets = [n for n in last.plan.evaluated if n in root.configuration and n.is_object]
         evaluated = root.configuration.closure(targets, guesses=False)
     known = evaluated - {change.node for change in last.plan.changes}  # not read during apply
-    blocks = [node for node in nodes if request.changed or node in evaluated]
-    if not (blocks or request.changed or (nodes and last.cut)):
+    blocks = [node for node in nodes if is_complete or node in evaluated]
+    if not (blocks or is_complete or (nodes and last.cut)):
         return None  # only a cut proves that the scope reads none of them
-    return _describe(root, blocks, last.plan.state, known, complete=request.changed)
+    return _describe(root, blocks, last.plan.state, known, complete=is_complete)
 
 
 @contextmanager
@@ -116,15 +125,6 @@ def record(root: RootModule, reads: Reads | None, *, is_applied: bool = True) ->
             complete=reads.complete and is_applied,
             slice=root.state.slice_name,
         )
-
-
-def configured_reads(root: RootModule) -> list[BlockRead] | None:
-    """Return the outputs that each block uses, without addresses. None: they are not known."""
-    with suppress(Exception):  # the record after the apply reports it
-        nodes, state = remote_states(root.configuration), PriorState({}, {}, has_types=True)
-        reads = _describe(root, nodes, state, set(), complete=True)
-        return reads.blocks if reads.complete else None
-    return None
 
 
 def reader_notices(root: RootModule, plan: Plan) -> list[str]:
@@ -163,81 +163,6 @@ def reader_notices(root: RootModule, plan: Plan) -> list[str]:
     if len(lines) > _MOST_READERS:
         lines[_MOST_READERS:] = ["more states read these outputs; see kl.output_consumers"]
     return lines
-
-
-def run_observed(root: RootModule, args: Sequence[str], run: Callable[[Sequence[str]], int]) -> int:
-    """Run Terraform's own `plan` or `apply`, record what it uses, and list affected states."""
-    root.binary.variables.update({name: os.environ.get(name) for name in flags.VARIABLES})
-    try:
-        given = [*flags.from_environment(args[0]), *args[1:]]
-        nodes = remote_states(root.configuration)
-        outline = root.state.call("state_outline", slice=root.state.slice_name)
-    except Exception:  # noqa: BLE001 - Terraform names the problem, if it has one
-        return run(args)
-    is_recorded = outline["may_write"] and bool(nodes or outline.get("has_reads"))
-    # A plan file of Terraform may be older than the configuration, or have targets.
-    complete = not flags.values(given, *PARTIAL) and all(arg.startswith("-") for arg in args[1:])
-    takes_inventory = outline["may_write"] and not flags.values(given, *PARTIAL, "-destroy")
-    if args[0] == "apply":
-        code = inventory.run_apply(root, args, run) if takes_inventory else run(args)
-        if code == 0 and is_recorded:
-            with _never_failing():
-                _record_stored(root, nodes, complete=complete)
-        return code
-    if not (is_recorded or takes_inventory or outline["version_no"]):
-        return run(args)
-    with _saving_plan(root, args, given) as (saving_args, path):
-        code = run(saving_args)
-        with _never_failing():
-            if code in (0, CHANGES) and path and path.is_file():
-                plan = read_plan_file(root, path, given)
-                if is_recorded and not (plan.changes or flags.is_on(given, "-destroy")):
-                    known = set() if flags.values(given, *PARTIAL) else set(nodes)
-                    record(root, _describe(root, nodes, plan.state, known, complete=complete))
-                if takes_inventory and not plan.has_changes:
-                    inventory.record(root, inventory.take(root))
-                links = find_links(root, plan, read_moves(root.state))
-                for notice in reader_notices(root, plan) + warnings(links):
-                    print_notice(notice)
-    return code
-
-
-@contextmanager
-def _saving_plan(
-    root: RootModule, args: Sequence[str], given: Sequence[str]
-) -> Iterator[tuple[Sequence[str], Path | None]]:
-    """Yield the arguments of a plan that is saved, if need be temporarily, and its file."""
-    with ExitStack() as stack:
-        path = None
-        if saved := flags.values(given, "-out"):
-            path = root.directory / saved[-1]
-        elif not flags.values(given, "-generate-config-out"):  # one of the hints names that file
-            with _never_failing():
-                # A Terraform in a container shares only the root module with kl.
-                place = tempfile.TemporaryDirectory(prefix="kl-", dir=root.binary.data)
-                path = Path(stack.enter_context(place), "plan")
-                args = [*args, f"-out={os.path.relpath(path, root.directory)}"]
-                root.binary.variables["TF_IN_AUTOMATION"] = "1"  # without hints about the file
-        yield args, path
-
-
-def read_plan_file(root: RootModule, path: Path, given: Sequence[str]) -> Plan:
-    """Read a saved plan. given: the flags of the command."""
-    binary = root.binary
-    shown = root.show_command(path, given)
-    return read_plan(
-        path, lambda: binary.output(shown, variables={"TF_CLI_ARGS": None}), tofu=binary.is_tofu
-    )
-
-
-def _record_stored(root: RootModule, nodes: Sequence[Node], *, complete: bool) -> None:
-    """Record the reads after Terraform's own apply, which stores every data source."""
-    state, known = PriorState({}, {}, has_types=True), set()
-    with suppress(KilolockError, msgspec.DecodeError):  # the latter if it is encrypted
-        if nodes:
-            state = PriorState.from_documents(root.state.read(root.state.slice_name))
-            known = set(nodes) if complete else set()
-    record(root, _describe(root, nodes, state, known, complete=complete))
 
 
 def _describe(

@@ -1,4 +1,4 @@
-"""Terraform's flags for a scoped run, from the command line and from TF_CLI_ARGS."""
+"""Terraform's flags for a plan or an apply, from the command line and from TF_CLI_ARGS."""
 
 import os
 import shlex
@@ -8,18 +8,21 @@ from typing import Final
 from pyengine.errors import KilolockError
 
 VARIABLES: Final = ("TF_CLI_ARGS", "TF_CLI_ARGS_plan", "TF_CLI_ARGS_apply")
+_TARGETING: Final = ("-target", "-target-file", "-exclude", "-exclude-file", "-invoke")
+_FILES_OF_PLAN: Final = ("-out", "-generate-config-out")
+# `terraform plan` refuses these.
+_ONLY_OF_APPLY: Final = ("-auto-approve", "-backup", "-state-out")
+# A plan file has the result of these. Any other flag, even an unknown one, is also for the apply.
+_ONLY_OF_PLAN: Final = (
+    *(*_TARGETING, *_FILES_OF_PLAN),
+    *("-refresh", "-refresh-only", "-replace", "-detailed-exitcode"),
+)
 _WITH_VALUE: Final = (
     *("-var", "-var-file", "-replace", "-lock-timeout", "-parallelism", "-backend-config"),
-)
-_OF_APPLY: Final = (
-    *("-lock", "-lock-timeout", "-input", "-parallelism", "-compact-warnings", "-no-color"),
-    *("-json", "-concise", "-show-sensitive", "-consolidate-warnings", "-consolidate-errors"),
+    *(*_TARGETING, *_FILES_OF_PLAN, "-state", "-state-out", "-backup"),
 )
 # These flags would widen or narrow the scope.
-_REFUSED: Final = (
-    *("-target", "-target-file", "-exclude", "-exclude-file", "-destroy", "-refresh-only"),
-    *("-out", "-state", "-invoke", "-generate-config-out"),
-)
+_REFUSED: Final = (*_TARGETING, *_FILES_OF_PLAN, "-destroy", "-refresh-only", "-state")
 _FALSE: Final = ("0", "f", "false")
 
 
@@ -73,10 +76,20 @@ def without(flags: Sequence[str], *names: str) -> list[str]:
     return [flag for flag in flags if flag.partition("=")[0] not in names]
 
 
+def narrows_plan(flags: Sequence[str]) -> bool:
+    """Return whether Terraform leaves some changes of the configuration out of its plan."""
+    return bool(values(flags, *_TARGETING)) or is_on(flags, "-refresh-only")
+
+
+def of_plan(flags: Sequence[str]) -> list[str]:
+    """Return the flags for `terraform plan`, except those that kl sets itself."""
+    return without(flags, *_ONLY_OF_APPLY, "-out", "-detailed-exitcode")
+
+
 def of_apply(flags: Sequence[str], *, variables: bool) -> list[str]:
     """Return the flags for `terraform apply PLAN`. variables: the plan lacks some values."""
-    names = (*_OF_APPLY, "-var", "-var-file") if variables else _OF_APPLY
-    return [flag for flag in flags if flag.partition("=")[0] in names]
+    kept = without(flags, *_ONLY_OF_PLAN, "-auto-approve")
+    return kept if variables else without(kept, "-var", "-var-file")
 
 
 def allows_input(flags: Sequence[str]) -> bool:

@@ -270,9 +270,7 @@ def read_shown(
         after = change.get("after")
         if "output_type" in entry:
             kind, unknown = entry["output_type"], change.get("after_unknown")
-            kind, value = (
-                (kind, _with_unknown(after, unknown)) if kind else _evident(after, unknown)
-            )
+            kind, value = (kind, with_unknown(after, unknown)) if kind else _evident(after, unknown)
             after = [msgspec.json.encode(kind), value]
         changes.append(
             PlannedChange(
@@ -305,12 +303,12 @@ def read_shown(
     )
 
 
-def _with_unknown(value: Json, marks: Json) -> Json:
+def with_unknown(value: Json, marks: Json) -> Json:
     """Return a value of `show -json` with its unknown parts, as a plan file has them."""
     if isinstance(marks, dict):
-        return {key: _with_unknown(value.get(key), marks.get(key)) for key in sorted(value | marks)}
+        return {key: with_unknown(value.get(key), marks.get(key)) for key in sorted(value | marks)}
     if isinstance(marks, list):
-        return [_with_unknown(*pair) for pair in zip(value, marks, strict=True)]
+        return [with_unknown(*pair) for pair in zip(value, marks, strict=True)]
     return _UNKNOWN if marks else value
 
 

@@ -193,6 +193,17 @@ class PriorState:
         for instance in self._fresh.get(node, {}).values():
             yield _VALUES.decode(instance.attributes)
 
+    @property
+    def has_stored_values(self) -> bool:
+        """Return whether the stored values of drifted objects are known. `show -json` has none."""
+        return self._has_types
+
+    def stored_values(self, address: str) -> dict[str, Any] | None:
+        """Return the attributes of an object before the refresh, or None if it is not stored."""
+        node, key = _node_and_key(address, "")
+        instance = self._stored.get(node, {}).get(key)
+        return _VALUES.decode(instance.attributes) if instance else None
+
     def lost_objects(self) -> Iterator[tuple[Node, dict[str, Any]]]:
         """Yield the block and the stored attributes of each object that the refresh has lost."""
         for node, instance, is_found in self._fates:

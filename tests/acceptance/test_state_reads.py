@@ -273,7 +273,7 @@ def test_a_plan_says_where_it_generated_configuration(terraform, hubs):
     terraform.variables["TF_CLI_ARGS_plan"] = "-generate-config-out=made.tf"
     done = _by_hand(kl(terraform)).attempt("plan")
     assert done.exit_code == 0
-    assert "made.tf" in done.out
+    assert "the generated configuration is in made.tf" in done.err
 
 
 def test_a_failure_to_record_keeps_the_exit_status(terraform, hubs):

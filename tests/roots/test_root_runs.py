@@ -147,6 +147,15 @@ def test_sigterm_lets_terraform_end_in_order(repository, service):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("signalled", ["$$", "$PPID"], ids=["provisioner", "terraform"])
+def test_no_root_starts_after_a_signal_for_a_child(repository, signalled):
+    command = f"kill -TERM {signalled}; exec tail -f /dev/null"
+    repository.root("a", f'R "a" {{\nprovisioner "local-exec" {{ command = "{command}" }}\n}}')
+    repository.root("b", 'R "a" {}')
+    assert repository.apply("-jobs=1", 1).results == {"a": "failed", "b": "not run"}
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["init", "plan"])
 @pytest.mark.real_executables
 def test_nothing_is_applied_after_an_interrupt_that_terraform_misses(repository, service, command):

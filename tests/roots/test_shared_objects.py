@@ -285,7 +285,7 @@ def test_a_deposed_object_that_another_root_imports_is_not_destroyed(repository)
     assert "imports: terraform_data.db" in repository.apply("", 1).table["a"][1]
 
 
-def test_a_checked_plain_apply_is_still_terraform_s_own(repository, backend):
+def test_a_plain_apply_stores_an_empty_plan_and_reads_a_pipe(repository, backend):
     condition = 'condition = fileexists("ok") && terraform_data.db.id != ""'
     check = f'check "c" {{\nassert {{\n{condition}\nerror_message = "m"\n}}\n}}\n'
     repository.write("a/ok", "")
@@ -293,12 +293,12 @@ def test_a_checked_plain_apply_is_still_terraform_s_own(repository, backend):
     repository.apply()
     (repository.top / "a/ok").unlink()
     done = inside(repository, "a", "apply -auto-approve")
-    assert "plans it first" in done.err
+    assert done.out.count("No changes.") == 1
     assert "Apply complete!" in done.out
     query = "select failing from kl.check_results where state_name = %(name)s || '/a'"
     assert backend.rows(query) == [(True,)]
 
-    # A pipe can be read only once, so the apply gets it.
+    # A pipe can be read only once, although the plan and the apply may both need it.
     repository.root("a", KEEP + DB + 'variable "v" { default = 0 }\noutput "v" { value = var.v }')
     client = repository.client()
     piped = 'echo v=7 | "$@" -var-file=/dev/stdin'
@@ -330,9 +330,9 @@ def test_an_import_is_previewed_through_other_roots_and_keeps_its_secret_key(rep
     assert done.results == {"a": "stopped", "m": "not run", "b": "not run"}
 
 
-def test_an_import_that_is_done_costs_no_plan_but_an_unreadable_one_stops_the_apply(repository):
+def test_an_import_that_is_done_is_no_conflict_but_an_unreadable_one_stops_the_apply(repository):
     start(repository, b="READ(a)\n" + importing(uuid.uuid4()))
-    assert "plans it first" not in inside(repository, "b", "apply -auto-approve").err
+    assert "warning" not in inside(repository, "b", "apply -auto-approve").err
     repository.root("a", KEEP)
     repository.write("b/broken.tf", "import {")
     assert "may import" in repository.apply(MERGE, 1).table["a"][1]

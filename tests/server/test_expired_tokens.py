@@ -1,5 +1,6 @@
 """An expired token can finish under its own lock, and do nothing else."""
 
+import uuid
 from contextlib import ExitStack
 from dataclasses import replace
 
@@ -125,6 +126,27 @@ def test_time_and_revocation_end_it(users, change):
     ann.lock(MINE)
     expire(ann, change)
     assert [ann.post(state(2), "mine").status_code, ann.unlock(MINE).status_code] == [401, 401]
+
+
+def test_it_ends_only_its_own_apply_run(users):
+    def call(user, function, **arguments):
+        body = {"state": user.name, **arguments}
+        return user.request("POST", f"/v1/call/{function}", json=body).status_code
+
+    ann, bob = users
+    own, other = str(uuid.uuid4()), str(uuid.uuid4())
+    run = {"lane": "full-trunk-fallback", "slice": "", "actor": "a"}
+    assert call(ann, "begin_scoped_apply", apply_id=own, **run) == 200
+    assert call(bob, "begin_scoped_apply", apply_id=other, **run) == 200
+    expire(ann)
+    assert ann.post(state(2)).status_code == 401
+    assert ann.get().status_code == 401
+    assert call(ann, "finish_scoped_apply", apply_id=other, status="failed") == 401
+    assert call(ann, "apply_has_saved", apply_id=other) == 403
+    assert call(ann, "apply_has_saved", apply_id=own) == 200
+    assert call(ann, "record_state_reads", reads=[]) == 200
+    assert call(ann, "finish_scoped_apply", apply_id=own, status="committed") == 200
+    assert call(ann, "record_state_reads", reads=[]) == 401
 
 
 def test_a_protocol_run_finishes(users):

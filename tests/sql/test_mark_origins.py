@@ -111,17 +111,16 @@ def test_a_fallback_without_reads_keeps_what_is_known(known):
     assert masked(known) == set()
 
 
-def test_malformed_reads_fail_no_write(known):
-    locked_run(known, app(2, a=SECRET), p_info='{"reads": ["db"]}')
+def test_the_reads_in_the_run_of_an_older_client_vouch_for_no_write(known):
+    locked_run(known, app(2, a=SECRET), p_info=f'{{"reads": {reads("host", known=False)}}}')
     assert masked(known) == {"a"}
 
 
 def test_a_run_without_a_lock_vouches_for_no_write(known):
     """Its kl may have been killed long ago."""
-    begin = (
-        "select kl.begin_scoped_apply('app', %s, 'full-trunk-fallback', '', 'ann', p_info => %s)"
-    )
-    rows(known, begin, uuid.uuid4(), f'{{"reads": {reads("host", known=False)}}}')
+    begin = "select kl.begin_scoped_apply('app', %s, 'full-trunk-fallback', '', 'ann')"
+    rows(known, begin, uuid.uuid4())
+    record(known, "host", complete=False)
     put(known, "app", app(2, a=SECRET), source="http_backend")
     assert "a" in masked(known)
 

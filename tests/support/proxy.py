@@ -14,6 +14,7 @@ class Proxy(ThreadingHTTPServer):
     lose: list[str]
     target: str
     unavailable: str | None = None  # a path that gets status 503
+    swallows_uploads = False  # it answers the upload of a state itself, with status 200
 
     @property
     def url(self) -> str:
@@ -52,6 +53,11 @@ class _Handler(BaseHTTPRequestHandler):
         if self.path == self.server.unavailable:
             self.send_response(503)
             self.send_header("Retry-After", "0")
+            self.end_headers()
+            return
+        is_upload = self.command == "POST" and self.path.startswith("/v1/states/")
+        if is_upload and self.server.swallows_uploads:
+            self.send_response(200)
             self.end_headers()
             return
         connection = http.client.HTTPConnection(self.server.target)

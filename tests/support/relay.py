@@ -20,10 +20,13 @@ _VALIDATE = """
 import sys
 from pathlib import Path
 from cli.main import _show_log
-from cli.planning.plain import run_whole
+from cli.planning.foreground import run_command
+from cli.planning.relaying import texts_of_plan
 from cli.planning.root_module import RootModule
 _show_log("info")
-sys.exit(run_whole(RootModule.open(Path.cwd(), Path.cwd()), ["validate", *sys.argv[1:]]))
+root = RootModule.open(Path.cwd(), Path.cwd())
+texts = lambda: texts_of_plan(root, root.configuration, "")
+sys.exit(run_command(root, ["validate", *sys.argv[1:]], texts))
 """
 _READER = """
 provider "restapi" {

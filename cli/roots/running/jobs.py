@@ -2,9 +2,15 @@
 
 A process has its own directory, environment and signal handlers, as `kl plan` has. It writes to a
 file, so that Terraform continues if `kl` is killed. The oldest job's output is streamed.
+
+A cancellation may reach `kl` last: GitLab signals the newest process first, and waits for each.
+The providers and provisioners then die while `kl` has no signal yet. A root that started now would
+be killed with the container, before it has saved. So a signal for any process of a job counts as a
+cancellation, too. It is not forwarded, because a second signal stops Terraform without saving.
 """
 
 import os
+import re
 import signal
 import sys
 import tempfile
@@ -27,6 +33,19 @@ from pyengine.errors import KilolockError
 Confirm = Callable[[], bool]
 Work = Callable[[Confirm], RootOutcome]
 
+INTERRUPTED: Final = "it was interrupted"
+
+_TAIL_BYTES: Final = 1 << 16
+_COLOR: Final = re.compile(rb"\x1b\[[0-9;]*m")
+_TERRAFORM_SIGNALLED: Final = re.compile(rb"(?m)^Interrupt received\.")
+# Terraform's errors, as one line, after a provider, a provisioner or a program was terminated.
+_CHILD_SIGNALLED: Final = re.compile(
+    rb"Error: (?:Plugin did not respond|Request cancelled)|rpc error: code = Unavailable desc ="
+    rb" (?:error reading from server|connection error: .{0,60}dial unix)"
+    rb"|signal: (?:terminated|interrupt)|exit status 143"
+)
+# A provider that has crashed does not respond either.
+_CRASH: Final = b"Stack trace from the"
 _POLL_SECONDS: Final = 0.2
 # Short, because a job could start an apply meanwhile. Each job waits longer for its Terraform.
 _SAME_SIGNAL_SECONDS: Final = 0.05
@@ -49,6 +68,20 @@ class _Job:
         ):
             self.unprinted += text
             self.position += len(text)
+
+    def was_signalled(self, outcome: RootOutcome | None) -> bool:
+        """Return whether a process of the job has had a signal. outcome: None while it runs."""
+        size = os.fstat(self.output.fileno()).st_size
+        tail = os.pread(self.output.fileno(), _TAIL_BYTES, max(0, size - _TAIL_BYTES))
+        text = _COLOR.sub(b"", tail)
+        if _TERRAFORM_SIGNALLED.search(text):
+            return True
+        if outcome is None or outcome.status is not Status.FAILED:
+            return False
+        if outcome.detail == INTERRUPTED:
+            return True
+        errors = b" ".join(text.replace("│".encode(), b"").split())
+        return _CRASH not in errors and _CHILD_SIGNALLED.search(errors) is not None
 
 
 class Jobs:
@@ -125,12 +158,24 @@ class Jobs:
                 if outcome is not None:
                     os.waitpid(job.pid, 0)
                     job.read()
+                    self._notice_signal(job, outcome)
                     job.output.close()
                     job.pipe.close()
                     job.is_done = True
                     ended.append((job.root, outcome))
             self._print()
+        for job in self._jobs:  # the caller is about to start further roots
+            if not job.is_done:
+                self._notice_signal(job, None)
         return ended
+
+    def _notice_signal(self, job: _Job, outcome: RootOutcome | None) -> None:
+        if not self.is_interrupted and job.was_signalled(outcome):
+            self.is_interrupted = True
+            print_notice(
+                f"a process of {job.root.name} was stopped from outside, as in a cancelled CI job,"
+                " so no further root module starts"
+            )
 
     def _forward(self, number: int) -> None:
         for job in self._jobs:
@@ -184,7 +229,7 @@ def _serve(work: Work, pipe: Connection, output: IO[bytes]) -> NoReturn:
             print_notice(str(exc))
             outcome = RootOutcome(Status.FAILED, " ".join(str(exc).split()))
         except (KeyboardInterrupt, EOFError, click.Abort, click.exceptions.Exit):
-            outcome = RootOutcome(Status.FAILED, "it was interrupted")
+            outcome = RootOutcome(Status.FAILED, INTERRUPTED)
         except Exception:  # noqa: BLE001 - the other roots continue
             traceback.print_exc()
             outcome = RootOutcome(

@@ -33,6 +33,7 @@ from cli.roots.reviewing.preview import changed_outputs
 from cli.roots.reviewing.review_file import Review
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running import initialization
+from cli.roots.running.jobs import INTERRUPTED
 from cli.roots.running.opening import open_root
 from cli.roots.skipping.receipts import NoReceiptError, receipts_for
 from cli.roots.skipping.survey import Survey
@@ -177,7 +178,7 @@ class RootTask:
                 f"its changes are not saved in the state; first run: {module.command('recover')}"
             )
         elif module.binary.interrupts or b"Interrupt received" in printed:
-            cause = "it was interrupted"
+            cause = INTERRUPTED
         if cause:
             return RootOutcome(Status.FAILED, cause)
         if applied:

@@ -1,6 +1,7 @@
 -- By the time an apply saves, the infrastructure has changed. So a token that expires during an
 -- apply keeps the internal permission "finish" for a while; state:write includes it. A function
--- that requires this permission must also call kl_internal.require_own_lock.
+-- that requires this permission must also call kl_internal.require_own_lock or require_own_run, or
+-- compare the principal of the run that it is given.
 
 -- Raises: KL101 if the token has expired and does not hold this lock or run.
 create or replace function kl_internal.require_own_lock(p_state_id uuid, p_holder text)
@@ -17,8 +18,36 @@ begin
 end;
 $$;
 
--- An expired token reaches only a state in which it holds a lock. It can read only an unwritten
--- one: before the first save, Terraform checks again that there is no state. Raises: KL101.
+-- Raises: KL101 if the token has expired and has no unfinished kl apply in this state.
+create or replace function kl_internal.require_own_run(p_state_id uuid)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if kl_internal.is_expired() and not kl_internal.has_own_run(p_state_id) then
+        perform kl_internal.refuse_token();
+    end if;
+end;
+$$;
+
+-- kl ends its run after Terraform has released the lock.
+create or replace function kl_internal.has_own_run(p_state_id uuid)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select exists (
+        select
+        from kl_internal.apply_runs as a
+        where a.state_id = p_state_id and a.slice is not null
+            and a.principal = (kl_internal.caller()).principal
+    );
+$$;
+
+-- An expired token reaches only a state in which it holds a lock, or has an unfinished kl apply. It
+-- can read only an unwritten one, under its lock: before the first save, Terraform checks again
+-- that there is no state. Raises: KL101.
 create or replace function kl_internal.require_locked_state(
     p_environment_id uuid,
     p_name           text,
@@ -32,9 +61,12 @@ begin
     if not exists (
         select
         from kl_internal.states as s
-        cross join lateral kl_internal.held_by(s.id)
         where s.environment_id = p_environment_id and s.name = p_name and s.deleted_at is null
             and (p_permission = 'finish' or s.version_no = 0)
+            and (
+                exists (select from kl_internal.held_by(s.id))
+                or (p_permission = 'finish' and kl_internal.has_own_run(s.id))
+            )
     ) then
         perform kl_internal.refuse_token();
     end if;

@@ -12,8 +12,8 @@ comment on function kl.require_access(text, text) is
 'Check that the caller has a permission for a state, which may not exist yet.
 
 The server calls this before reading a body. p_permission: a token permission, or "finish", which is
-state:write but also admits a recently expired token that holds a lock in the state. A token for a
-slice passes if the state has that slice.
+state:write but also admits a recently expired token that holds a lock, or has an unfinished
+kl apply, in the state. A token for a slice passes if the state has that slice.
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.require_admin()

@@ -29,13 +29,12 @@ begin
     end if;
     insert into kl_internal.apply_runs (
         state_id, id, from_no, actor, principal, source_serial, info, resources_planned, lane,
-        slice, who, git_commit, blocks, has_reads
+        slice, who, git_commit, blocks
     )
     values (
         v_state.id, p_apply_id, v_state.version_no, p_actor, (kl_internal.caller()).principal,
         (kl_internal.current_version(v_state.id)).serial, coalesce(p_info, '{}'),
-        p_resources_planned, p_lane, p_slice, p_who, p_git_commit, p_blocks,
-        coalesce(json_typeof(p_info -> 'reads') = 'array', false)
+        p_resources_planned, p_lane, p_slice, p_who, p_git_commit, p_blocks
     )
     on conflict (state_id, id) do nothing;  -- the first response was lost
 end;
@@ -48,8 +47,7 @@ comment on function kl.begin_scoped_apply(
 
 p_slice: the slice in Terraform''s backend address. p_who: the Who of Terraform''s lock, or null if
 Terraform does not lock. That lock and its versions then belong to this run. p_blocks: the blocks
-that the plan changes. p_info.reads: blocks as for kl.record_state_reads, if Terraform will store
-all data sources. They count for masking once the run writes.
+that the plan changes.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL309.';
 
 create or replace function kl.continue_scoped_apply(p_state text, p_apply_id uuid, p_slice text)

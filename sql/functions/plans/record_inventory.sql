@@ -12,11 +12,12 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state_id uuid := (kl_internal.lock_state_row(p_state, p_slice => p_slice)).id;
+    v_state_id uuid := (kl_internal.lock_state_row(p_state, false, 'finish', p_slice)).id;
     v_paths    kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
     v_slice    text := case p_slice when 'rest' then '' else p_slice end;
     v_kept     jsonb;
 begin
+    perform kl_internal.require_own_run(v_state_id);
     perform kl_internal.require_release();
     if jsonb_typeof(p_modules) <> 'object' or jsonb_typeof(p_providers) <> 'object' then
         raise exception using

@@ -10,11 +10,12 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_state kl_internal.states%rowtype := kl_internal.lock_state_row(
-        p_state, p_create => true, p_slice => p_slice
+        p_state, p_create => true, p_permission => 'finish', p_slice => p_slice
     );
     v_paths kl_internal.paths := (kl_internal.find_slice(v_state.id, p_slice)).writes;
     v_slice text := case p_slice when 'rest' then '' else p_slice end;
 begin
+    perform kl_internal.require_own_run(v_state.id);
     perform kl_internal.require_release();
     with blocks as materialized (
         select b.*

@@ -165,37 +165,9 @@ begin
             where k.state_id = p_version.state_id
         );
     elsif (kl_internal.writing_run(p_version)).has_reads then
-        perform kl_internal.record_applied_objects(kl_internal.writing_run(p_version), p_opened);
+        insert into kl_internal.known_objects (state_id, id)
+        select p_version.state_id, unnest(p_opened);
     end if;
-end;
-$$;
-
--- Record the objects that a run of kl apply wrote as known. A run without a scope has the outputs
--- that it uses in info.reads; the stored data sources show which upstreams those belong to.
-create or replace function kl_internal.record_applied_objects(
-    p_run    kl_internal.apply_runs,
-    p_opened bigint[]
-)
-returns void
-language plpgsql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-    insert into kl_internal.known_objects (state_id, id) select p_run.state_id, unnest(p_opened);
-    perform kl_internal.add_used_outputs(p_run.state_id, jsonb_agg(b.block || jsonb_build_object(
-        'instances', (
-            select jsonb_object_agg(c.address, c.reads_state)
-            from kl_internal.computed_resources as c
-            where c.state_id = p_run.state_id and c.type = 'terraform_remote_state'
-                and kl_internal.path_address(c.config_path) = b.block ->> 'block'
-                and c.reads_state is not null
-        )
-    )))
-    from jsonb_array_elements(p_run.info::jsonb -> 'reads') as b (block)
-    having count(*) > 0;
-exception
-    when data_exception then  -- malformed reads must not fail the write; its objects stay unknown
-        return;
 end;
 $$;
 

@@ -1,0 +1,69 @@
+"""Run Terraform in the user's terminal, through the provider relay.
+
+The user must not see the errors of a run that is then repeated without the relay. So standard error
+is buffered, and everything else appears as Terraform prints it.
+"""
+
+import os
+import sys
+import tempfile
+import termios
+import tty
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from typing import Any, BinaryIO
+
+from cli.planning.relaying import Texts, run_relayed
+from cli.planning.root_module import RootModule
+from cli.terraform import flags
+
+
+def run_command(root: RootModule, args: Sequence[str], texts: Texts) -> int:
+    """Run a command that neither plans nor applies, such as `show`. Return the exit code."""
+    variables = {name: os.environ.get(name) for name in flags.VARIABLES}
+    code, errors = 0, bytearray()
+
+    def attempt(attach: Mapping[str, str]) -> bytes:
+        nonlocal code
+        errors.clear()
+        with buffering_errors(errors) as options:
+            code = root.binary.run(args, variables=variables | dict(attach), **options)
+        return bytes(errors) if code else b""
+
+    run_relayed(root, attempt, texts, variables=variables)
+    print_errors(bytes(errors))
+    return code
+
+
+def print_errors(errors: bytes) -> None:
+    """Write Terraform's buffered errors to standard error, unless that is closed."""
+    if sys.stderr:
+        sys.stderr.buffer.write(errors)
+        sys.stderr.flush()
+
+
+@contextmanager
+def buffering_errors(buffered: bytearray) -> Iterator[dict[str, Any]]:
+    """Collect standard error. Terraform wraps its errors at the width of that terminal."""
+    if not (sys.stderr and sys.stderr.isatty()):
+        with tempfile.TemporaryFile() as file:
+            yield {"stderr": file}
+            file.seek(0)
+            buffered.extend(file.read())
+        return
+    ours, theirs = os.openpty()
+    with open(ours, "rb", buffering=0) as terminal, ThreadPoolExecutor(1) as thread:  # noqa: PTH123
+        try:
+            tty.setraw(theirs)
+            termios.tcsetwinsize(theirs, termios.tcgetwinsize(sys.stderr))
+            thread.submit(_read_to_end, terminal, buffered)
+            yield {"stderr": theirs}
+        finally:
+            os.close(theirs)
+
+
+def _read_to_end(terminal: BinaryIO, buffered: bytearray) -> None:
+    with suppress(OSError):  # Linux reports the end of a terminal as an error
+        while data := terminal.read(1 << 16):
+            buffered.extend(data)

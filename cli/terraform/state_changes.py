@@ -1,0 +1,98 @@
+"""Tell whether the apply of a plan must end in a new version of the state.
+
+Terraform saves only a state that differs from the stored one. A plan with changes may end in the
+same state: it may revert drift, or replace an object by an equal one. So the plan is compared with
+the stored objects, and not with the refreshed ones. In doubt, the answer is no, because a wrong yes
+would fail a good apply.
+"""
+
+from decimal import Decimal
+
+import msgpack
+
+from cli.terraform.plan_file import Json, Plan, PlannedChange, with_unknown
+
+
+def changes_state(plan: Plan) -> bool:
+    """Return whether a plan adds or removes an address, or has a known value that is not stored."""
+    return any(_changes_object(plan, change) for change in plan.managed) or any(
+        _changes_output(change) for change in plan.changes if change.node.kind == "output"
+    )
+
+
+def _changes_object(plan: Plan, change: PlannedChange) -> bool:
+    if change.moved_from or change.is_tainted or change.actions in (("delete",), ("forget",)):
+        return True
+    if plan.has_drift and not plan.state.has_stored_values:
+        return False
+    stored = plan.state.stored_values(change.address)
+    return stored is None or _differs(_planned_values(change), stored)
+
+
+def _planned_values(change: PlannedChange) -> Json:
+    """Return the planned attributes. `show -json` lists the unknown ones separately."""
+    if isinstance(change.detail, dict):
+        return with_unknown(change.after, change.detail.get("after_unknown"))
+    return change.after
+
+
+def _changes_output(change: PlannedChange) -> bool:
+    if change.actions == ("delete",):
+        return change.before is not None
+    planned = change.after[1] if isinstance(change.after, list) else change.after
+    if change.actions == ("create",):  # an unknown value may become null, which is not stored
+        return planned is not None and not isinstance(planned, msgpack.ExtType)
+    return _differs(planned, change.before)
+
+
+def _differs(planned: Json, stored: Json) -> bool:
+    """Return whether the known parts of a planned value contradict a stored value."""
+    planned, stored = _without_type(planned), _without_type(stored)
+    if isinstance(planned, msgpack.ExtType):  # it is unknown
+        return False
+    if planned is None or stored is None:  # older providers mix up null and empty values
+        return bool(planned or stored)
+    if isinstance(planned, dict) and isinstance(stored, dict):
+        return any(_differs(planned.get(key), stored.get(key)) for key in planned | stored)
+    if isinstance(planned, list) and isinstance(stored, list):
+        return _elements_differ(planned, stored)
+    if _is_number(planned) or _is_number(stored):
+        return bool(_as_number(planned) != _as_number(stored))
+    return bool(planned != stored)
+
+
+def _elements_differ(planned: list[Json], stored: list[Json]) -> bool:
+    if _has_unknown(planned):  # in a set, the order and the number of elements can still change
+        return any(all(_differs(new, old) for old in stored) for new in planned)
+    return len(planned) != len(stored) or any(map(_differs, planned, stored))
+
+
+def _has_unknown(value: Json) -> bool:
+    if isinstance(value, dict):
+        return any(map(_has_unknown, value.values()))
+    if isinstance(value, list):
+        return any(map(_has_unknown, value))
+    return isinstance(value, msgpack.ExtType)
+
+
+def _without_type(value: Json) -> Json:
+    """Return a value of any type without the type, which a plan and a state put beside it."""
+    while True:
+        if isinstance(value, list) and len(value) == 2 and isinstance(value[0], bytes):
+            value = value[1]
+        elif isinstance(value, dict) and value.keys() == {"value", "type"}:
+            value = value["value"]
+        else:
+            return value
+
+
+def _is_number(value: Json) -> bool:
+    return isinstance(value, int | float | Decimal) and not isinstance(value, bool)
+
+
+def _as_number(value: Json) -> Json:
+    """Return a float. Both a plan and `PriorState` have some numbers as strings."""
+    try:
+        return float(value)
+    except (TypeError, ValueError, OverflowError):
+        return str(value)
