@@ -15,7 +15,7 @@ _ONLY_OF_APPLY: Final = ("-auto-approve", "-backup", "-state-out")
 # A plan file has the result of these. Any other flag, even an unknown one, is also for the apply.
 _ONLY_OF_PLAN: Final = (
     *(*_TARGETING, *_FILES_OF_PLAN),
-    *("-refresh", "-refresh-only", "-replace", "-detailed-exitcode"),
+    *("-destroy", "-refresh", "-refresh-only", "-replace", "-detailed-exitcode"),
 )
 _WITH_VALUE: Final = (
     *("-var", "-var-file", "-replace", "-lock-timeout", "-parallelism", "-backend-config"),

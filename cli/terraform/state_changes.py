@@ -6,11 +6,16 @@ the stored objects, and not with the refreshed ones. In doubt, the answer is no,
 would fail a good apply.
 """
 
-from decimal import Decimal
+from decimal import Context, InvalidOperation
+from numbers import Number
+from typing import Final
 
 import msgpack
 
 from cli.terraform.plan_file import Json, Plan, PlannedChange, with_unknown
+
+# A plan has some fractions in binary form, whose further digits may differ from the state's text.
+_COMPARED_DIGITS: Final = Context(prec=15)
 
 
 def changes_state(plan: Plan) -> bool:
@@ -87,12 +92,12 @@ def _without_type(value: Json) -> Json:
 
 
 def _is_number(value: Json) -> bool:
-    return isinstance(value, int | float | Decimal) and not isinstance(value, bool)
+    return isinstance(value, Number) and not isinstance(value, bool)
 
 
 def _as_number(value: Json) -> Json:
-    """Return a float. Both a plan and `PriorState` have some numbers as strings."""
+    """Return a rounded number. Both a plan and `PriorState` have some numbers as strings."""
     try:
-        return float(value)
-    except (TypeError, ValueError, OverflowError):
+        return _COMPARED_DIGITS.create_decimal(str(value))
+    except InvalidOperation:
         return str(value)

@@ -50,7 +50,7 @@ def test_modes_and_flags_of_terraform(terraform, backend):
     del terraform.variables["TF_CLI_ARGS_apply"]
     run(terraform, "plan -out=saved -detailed-exitcode", 2)
     terraform("apply", "saved")
-    assert "Destroy complete!" in run(terraform, "apply -destroy -auto-approve").out
+    assert "2 destroyed" in run(terraform, "apply -destroy -auto-approve").out
     assert inputs(backend) == {}
 
 
