@@ -31,8 +31,19 @@ as $$
             on b.state_id = o.state_id and b.digest = o.block and b.mode = 'managed'
         left join unnest(p_gone) as g (id) on g.id = o.id
         where p_gone <> '{}' and o.id not in (select unnest(p_skipped))
+            and kl_internal.needs_witness(coalesce(o.provider, b.provider))
     ) as a
     where a.closed_no is null and (a.all_gone or a.id in (select unnest(p_doubtful)));
+$$;
+
+-- The providers time and tls have no account, region or directory that could be wrong. They report
+-- an object as gone when it has expired, and only its removal makes Terraform create the next one.
+create or replace function kl_internal.needs_witness(p_provider text)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select coalesce(kl_internal.common_name(p_provider), '')
+        !~ 'provider\["registry\.terraform\.io/hashicorp/(time|tls)"\]';
 $$;
 
 -- List objects as deleted although they stay in the state: their drift has kind "deleted" and an
