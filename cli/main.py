@@ -53,7 +53,7 @@ TASKS: Final[Mapping[str, Mapping[str, tuple[str, str]]]] = {
     },
     "Change a state": {
         "state": ("resources", "List, show, move or remove resources; pull or push a state."),
-        "rollback": ("resources", "Roll a state, or some resources, back to an earlier version."),
+        "rollback": ("resources", "Restore an earlier version of the state, but not of the cloud."),
         "unlock": ("unlock", "Force-release the lock of a state."),
         "slice": ("slices", "Split a state between several root modules."),
     },

@@ -37,7 +37,7 @@ def state() -> None:
     """Inspect and modify the resources in a state.
 
     An ADDRESS is an instance, a resource or a module. Nothing in the cloud is touched. Each change
-    creates a new version, so kl rollback can undo it.
+    creates a new version, so kl rollback can undo it, which also changes only the state.
 
     Examples:
       kl state list module.network
@@ -227,10 +227,11 @@ def rollback(ctx: click.Context, addresses: tuple[str, ...], to: str, *, dry_run
     """Roll a state back to an earlier version, with its outputs.
 
     With ADDRESS, only these resources, modules or outputs are rolled back. The result is a new
-    version of the state. Nothing in the cloud is touched.
+    version of the state. Only the state changes: nothing in the cloud is touched. To undo an apply,
+    revert the configuration and apply that.
 
     Examples:
-      kl rollback -to previous -dry-run          # preview undoing the last change
+      kl rollback -to previous -dry-run          # preview undoing the state's last change
       kl rollback -to v7 aws_db_instance.main    # only one resource
     """
     state, slice_name = slice_of(ctx)

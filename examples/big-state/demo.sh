@@ -81,7 +81,7 @@ sed 's/^/ann: /' "$work/ann.log"
 wait "$carol"
 sed 's/^/carol: /' "$work/carol.log"
 
-say "Bob renames one resource in the state, and removes another. Then he rolls both back."
+say "Bob renames one resource in the state, and removes another. Then he rolls the state back."
 as bob kl state mv terraform_data.cache terraform_data.redis
 as bob kl state rm terraform_data.service_004_task_1
 as bob kl rollback -to @2

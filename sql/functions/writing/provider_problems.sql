@@ -78,7 +78,7 @@ as $$
             when v.before_no = 0
                 then 'run "kl state pull", correct the document, then run "kl state push"'
             else format(
-                'to repair it: kl rollback -state %s -to v%s %s',
+                'a rollback changes only the state; to repair it: kl rollback -state %s -to v%s %s',
                 kl_internal.shell_word(kl_internal.short_name(s)), v.before_no, (
                     select string_agg(kl_internal.shell_word(a.address), ' ')
                     from (
