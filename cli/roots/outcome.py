@@ -5,6 +5,8 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
+from msgspec import UNSET, UnsetType
+
 from cli.configuration.addresses import Node
 from cli.output import shorten
 from cli.planning.summary import ChangeRecord
@@ -79,6 +81,8 @@ class RootOutcome:
     failed_to_destroy: bool = False
     could_skip: bool = False
     refreshed: Any = None
+    # For a review file: the version of the state before the plan, as in `ReviewedRoot`.
+    version_id: str | UnsetType | None = UNSET
 
     @property
     def changes_objects(self) -> bool:

@@ -9,6 +9,7 @@ from cli.planning.request import NOT_REFRESHED, Request
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import Status
 from cli.roots.reviewing import plan_json, report
+from cli.roots.reviewing.later_changes import name_unchecked
 from cli.roots.reviewing.review_file import digest_of, find_missing, review_of
 from cli.roots.reviewing.shared_objects import add_warnings
 from cli.roots.running.decisions import Decisions
@@ -60,6 +61,8 @@ def run_repository(
         idle = {root.name for root, each in outcomes.items() if each.status is Status.UNCHANGED}
         if names := [root.name for root in reviewed if root.name in idle]:
             notes.append(f"the reviewed changes of {shorten(names)} were not needed")
+        applied = [root.name for root, each in outcomes.items() if each.status is Status.APPLIED]
+        notes += name_unchecked(options.review, applied)
     named = {root.name: outcome for root, outcome in outcomes.items()}
     report.print_outcomes(request.command, named, explain=request.explain)
     for note in missing + warnings + notes:

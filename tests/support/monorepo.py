@@ -110,6 +110,13 @@ class Monorepo:
                 runs.setdefault(str(Path(directory).relative_to(self.top)), []).append(command)
         return Result(done.exit_code, done.out, done.err, runs)
 
+    def kl_in(self, name, line):
+        """Run kl in one root, and require that it succeeds."""
+        client = replace(self.client(), program=(KL, f"-chdir={self.top / name}"))
+        done = client.attempt(*shlex.split(line))
+        assert done.exit_code == 0, f"kl {line}\n{done.out}{done.err}"
+        return done
+
     def plan(self, flags="", code=0, **variables):
         return self.kl(f"plan -recursive -changed {flags}", code, **variables)
 

@@ -41,6 +41,9 @@ class ReviewedRoot(Struct, frozen=True):
     detail: str
     changes: list[ChangeRecord]
     notices: list[str] = []
+    # The version of the state before the plan, or None if there was no state. It is unset for a
+    # root without a plan, and in the files of 0.5.2, whose checksum holds since it is not encoded.
+    version_id: str | UnsetType | None = UNSET
 
     def find_unreviewed(self, changes: Iterable[ChangeRecord]) -> list[ChangeRecord]:
         """Return the changes that go beyond this root's review."""
@@ -104,6 +107,7 @@ def review_of(
             "" if outcome.status.is_failure else outcome.detail,
             outcome.changes,
             outcome.notices,
+            outcome.version_id,
         )
         for root, outcome in outcomes.items()
     ]

@@ -12,6 +12,7 @@ from cli.planning.summary import records_of
 from cli.roots.effects import Effects
 from cli.roots.outcome import RootOutcome, Status
 from cli.roots.reviewing import guards
+from cli.roots.reviewing.later_changes import name_later_changes
 from cli.roots.reviewing.shared_objects import root_names, with_imports
 from cli.roots.running.jobs import Confirm
 from cli.roots.running.work import RootTask, outcome_of
@@ -58,7 +59,7 @@ def _find_refusal(
 ) -> RootOutcome | None:
     """Run the guards. For an attended apply they only warn, because the user can overrule them."""
     options, repository, last = task.options, task.repository, planned.last
-    if options.confirm is None and (reason := wrong_account or _check_review(task, last)):
+    if options.confirm is None and (reason := wrong_account or _check_review(task, module, last)):
         return RootOutcome(Status.STOPPED, reason)
     if options.confirm is None and options.ignore_other_states:
         return None
@@ -83,10 +84,15 @@ def _find_refusal(
     return None
 
 
-def _check_review(task: RootTask, last: Round) -> str | None:
+def _check_review(task: RootTask, module: RootModule, last: Round) -> str | None:
     review, root = task.options.review, task.root
     if review is None or not last.needs_apply:
         return None
     # An upstream apply, or anyone else, may have written a file since the run began.
-    difference = guards.find_difference(root, task.repository.read_again(root), review)
-    return difference or guards.name_unreviewed(records_of(last.plan), review.by_name[root.name])
+    if difference := guards.find_difference(root, task.repository.read_again(root), review):
+        return difference
+    changes, reviewed = records_of(last.plan), review.by_name[root.name]
+    unreviewed = guards.name_unreviewed(changes, reviewed)
+    if later := name_later_changes(module.state, changes, review, reviewed):
+        return f"{later}; {unreviewed or 'review again'}"
+    return unreviewed

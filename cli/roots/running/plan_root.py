@@ -4,6 +4,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 
+from msgspec import UNSET
+
 from cli.configuration.addresses import Node
 from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.items import FallbackError
@@ -18,6 +20,7 @@ from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Workplace
 from cli.roots.outcome import RootOutcome, Status, name_unfinished
 from cli.roots.reviewing.failures import Pending
+from cli.roots.reviewing.later_changes import read_version_id
 from cli.roots.reviewing.lookups import find_changing
 from cli.roots.reviewing.masking import mask_keys, without_secrets
 from cli.roots.reviewing.plan_json import write_plan
@@ -42,12 +45,14 @@ class RootPlan:
     def run(self) -> RootOutcome:
         """Return the outcome, which is incomplete if the apply may do more than it shows."""
         gap = name_unfinished(self.unfinished, self.task.outcomes)
+        version_id = read_version_id(self.module.state) if self.task.options.out else UNSET
         try:
             outcome = self._preview() or self._plan_stored()
         except _NoPreviewError as reason:
             gap = str(reason)
             print_notice(f"{gap}; planning on the stored outputs, so its review is incomplete")
             outcome = self._plan_stored()
+        outcome.version_id = version_id
         if gap:
             outcome.mark_incomplete(gap)
             outcome.effects = outcome.effects and replace(outcome.effects, imported=None)

@@ -1,0 +1,100 @@
+"""Stop an apply that would undo what another run has changed since the review.
+
+The rule is in sql/functions/plans/changes_since_review.sql.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import Any
+
+from msgspec import UNSET, UnsetType
+
+from cli.output import cell, shorten
+from cli.planning.remote_state import RemoteState
+from cli.planning.summary import ChangeRecord
+from cli.roots.reviewing.review_file import Review, ReviewedRoot
+from pyengine.errors import KilolockError
+
+
+def read_version_id(state: RemoteState) -> str | UnsetType | None:
+    """Return the `version_id` of a root's review. Call it before the plan, to miss no change."""
+    try:
+        version_id: str | None = state.call("current_version_id", slice=state.slice_name)
+    except KilolockError as exc:
+        if exc.code == "state_not_found":
+            return None
+        if exc.code == "server_too_old":
+            return UNSET
+        raise
+    return version_id
+
+
+def name_later_changes(
+    state: RemoteState, changes: Iterable[ChangeRecord], review: Review, reviewed: ReviewedRoot
+) -> str | None:
+    """Name the runs that have changed reviewed objects which a plan still changes."""
+    objects = _still_changed(changes, reviewed)
+    if not objects or reviewed.version_id is UNSET:
+        return None
+    try:
+        rows = state.call(
+            "changes_since_review",
+            version_id=reviewed.version_id,
+            review=review.checksum,
+            objects=objects,
+            slice=state.slice_name,
+        )
+    except KilolockError as exc:
+        if exc.code != "state_not_found":
+            raise
+        return None
+    by_run = defaultdict(list)
+    for row in rows:
+        by_run[_name_run(row), row["is_certain"]].append(row["address"])
+    phrases = [
+        f"{run} changed {shorten(addresses)}"
+        if is_certain
+        else f"{run} may have changed {shorten(addresses)} (the history is encrypted or pruned)"
+        for (run, is_certain), addresses in by_run.items()
+    ]
+    if not phrases:
+        return None
+    return f"since the review, {shorten(phrases, 3)}; this apply could undo that"
+
+
+def name_unchecked(review: Review, applied: Iterable[str]) -> list[str]:
+    """Return a notice for the applied roots whose review does not say which version it saw."""
+    reviewed = (review.by_name[name] for name in applied if name in review.by_name)
+    names = [root.name for root in reviewed if root.changes and root.version_id is UNSET]
+    if not names:
+        return []
+    notice = (
+        "the review is from an earlier release, so kl could not check whether another run has"
+        f" changed {shorten(names)} since"
+    )
+    return [notice]
+
+
+def _still_changed(changes: Iterable[ChangeRecord], reviewed: ReviewedRoot) -> list[dict[str, Any]]:
+    """Return the reviewed objects that a plan changes. A mere move or import undoes nothing."""
+    earlier_addresses = {change.address: change.moved_from for change in reviewed.changes}
+    return [
+        {
+            "address": change.address,
+            "deposed": change.deposed or None,
+            # Another run may have made the reviewed move already.
+            "moved_from": change.moved_from or earlier_addresses[change.address],
+        }
+        for change in changes
+        if change.kind == "resource"
+        and change.actions != ("no-op",)
+        and change.address in earlier_addresses
+    ]
+
+
+def _name_run(row: dict[str, Any]) -> str:
+    """Describe a version with the columns of `kl history`."""
+    details = [f"v{row['version_no']}", row["source"], cell(row["created_at"])]
+    if row["run_id"]:
+        details.append(f"run {row['run_id']}")
+    return f"{row['actor']} ({', '.join(details)})"

@@ -1,0 +1,232 @@
+-- A review names attributes, but no values. If a colleague changes a reviewed attribute before the
+-- review is applied, undoing that change stays within the review, although no reviewer saw it. So
+-- the review records the version that it saw, and the apply looks for later changes of its objects.
+
+create or replace function kl.changes_since_review(
+    p_state      text,
+    p_version_id uuid,
+    p_review     text,
+    p_objects    json,
+    p_slice      text default ''
+)
+returns table (
+    address     text,
+    is_certain  boolean,
+    version_no  bigint,
+    source      text,
+    actor       text,
+    run_id      text,
+    created_at  timestamptz
+)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+#variable_conflict use_column
+declare
+    v_state_id uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
+    v_slice    kl_internal.slice_paths := kl_internal.find_slice(v_state_id, p_slice);
+    -- A state that was created since, or created again, lacks that version: all its versions count.
+    v_from_no  bigint := coalesce((
+        select seen.version_no
+        from kl_internal.state_versions as seen
+        where seen.state_id = v_state_id and seen.id = p_version_id
+    ), 0);
+begin
+    return query
+    with later as materialized (
+        select other.* from kl_internal.writes_of_others(v_state_id, v_from_no, p_review) as other
+    ),
+    reviewed as materialized (
+        select given.address, named.paths, named.blocks
+        from json_to_recordset(p_objects) as given (address text, deposed text, moved_from text)
+        cross join lateral (
+            select
+                array_agg(kl_internal.object_path(spelled.address, given.deposed)) as paths,
+                array_agg(kl_internal.config_path(spelled.address)) as blocks
+            from (values (given.address), (given.moved_from)) as spelled (address)
+            where (v_slice.writes + v_slice.reads + v_slice.seen)
+                @> kl_internal.object_path(spelled.address, given.deposed)
+        ) as named
+        where exists (select from later) and named.paths is not null
+    ),
+    -- An apply has stored these changes, but did not make them.
+    drifted as materialized (
+        select drift.found_no, drift.path
+        from kl_internal.drift as drift
+        where drift.state_id = v_state_id and drift.found_no > v_from_no
+    ),
+    suspects as (
+        select reviewed.address, reviewed.paths, later.version_no, later.can_compare
+        from reviewed
+        cross join later
+        where coalesce(later.blocks && reviewed.blocks, true) and case
+            when later.can_compare then
+                kl_internal.changes_object(v_state_id, later.version_no, reviewed.paths)
+            else later.encrypted
+                or not kl_internal.outlives(v_state_id, later.version_no, reviewed.paths)
+        end
+    )
+    select distinct on (suspect.address)
+        suspect.address, suspect.can_compare, version.version_no, version.source, version.actor,
+        version.run_id, version.created_at
+    from suspects as suspect
+    join kl_internal.state_versions as version
+        on version.state_id = v_state_id and version.version_no = suspect.version_no
+    where not exists (
+        select
+        from drifted
+        where drifted.found_no = suspect.version_no and drifted.path = any (suspect.paths)
+    )
+    order by suspect.address, suspect.can_compare desc, suspect.version_no desc;
+end;
+$$;
+
+comment on function kl.changes_since_review(text, uuid, text, json, text) is
+'Find the reviewed objects that other runs have changed since the review, each with the last such
+version.
+
+p_version_id: the result of kl.current_version_id before the reviewed plan. p_review: the checksum
+of the review file; runs that have it as "review" in their info do not count. Nor do refreshes,
+values that kl apply only refreshed, or changes of form, dependencies and computed values.
+p_objects: [{"address", "deposed", "moved_from"}]; a move between these two addresses is no change.
+is_certain: false if the version is encrypted or pruned, so that it may have left the object alone.
+Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+
+create or replace function kl.current_version_id(p_state text, p_slice text default '')
+returns uuid
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state_id uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
+begin
+    return (kl_internal.current_version(v_state_id)).id;
+end;
+$$;
+
+comment on function kl.current_version_id(text, text) is
+'Find the ID of the current version of a state. Unlike its number, an ID is never used again.
+
+p_slice: the slice that the caller may read. Returns null if the state has only a slice so far.
+Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- The versions after p_from_no, except those of refreshes and of applies of this review.
+-- blocks: the configuration paths that the plan of a kl apply changed. Null: they are unknown.
+create or replace function kl_internal.writes_of_others(
+    p_state_id uuid,
+    p_from_no  bigint,
+    p_review   text
+)
+returns table (version_no bigint, encrypted boolean, can_compare boolean, blocks text[])
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select
+        version.version_no, version.encrypted or coalesce(previous.encrypted, false),
+        kl_internal.can_compare(p_state_id, version.version_no - 1, version.version_no, '{}'),
+        -- An encrypted saved plan names no blocks, but counts its changes.
+        case when run.lane is not null and (run.blocks <> '{}' or run.resources_planned = 0) then
+            array(select kl_internal.config_path(block) from unnest(run.blocks) as block)
+        end
+    from kl_internal.state_versions as version
+    left join kl_internal.state_versions as previous
+        on previous.state_id = p_state_id and previous.version_no = version.version_no - 1
+    left join kl_internal.apply_runs as run
+        on run.state_id = p_state_id and run.id = kl_internal.uuid_or_null(version.run_id)
+    where version.state_id = p_state_id and version.version_no > p_from_no
+        and version.source <> 'refresh'
+        and version.operation is distinct from 'OperationTypeRefresh'  -- terraform refresh
+        and (run.info ->> 'review' = p_review) is not true;
+$$;
+
+-- Whether a version created, changed or removed the object that is at one of these paths.
+create or replace function kl_internal.changes_object(
+    p_state_id   uuid,
+    p_version_no bigint,
+    p_paths      text[]
+)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with history as materialized (
+        select object.opened_no, object.closed_no, object.block, object.provider, object.body
+        from kl_internal.objects_ever_at(p_state_id, p_paths) as object
+        where p_version_no in (object.opened_no, object.closed_no)
+    )
+    select case
+        when not exists (select from history as opened where opened.opened_no = p_version_no)
+            then exists (select from history)
+        else exists (
+            select
+            from history as opened
+            cross join lateral kl_internal.block_of(p_state_id, opened.block) as block
+            where opened.opened_no = p_version_no and not exists (
+                select
+                from history as closed
+                where closed.closed_no = p_version_no and kl_internal.has_same_arguments(
+                    p_state_id, closed.body, opened.body, block.type,
+                    coalesce(opened.provider, block.provider)
+                )
+            )
+        )
+    end;
+$$;
+
+-- Whether two contents are of the same object in the cloud, with the same arguments and taint.
+create or replace function kl_internal.has_same_arguments(
+    p_state_id uuid,
+    p_old      json,
+    p_new      json,
+    p_type     text,
+    p_provider text
+)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select
+        (earlier.body #> '{attributes,id}', earlier.body -> 'status')
+            is not distinct from (later.body #> '{attributes,id}', later.body -> 'status')
+        and kl_internal.drift_kind(p_state_id, p_old, p_new, p_type, p_provider) <> 'changed'
+    from kl_internal.object_values(p_old) as earlier (body)
+    cross join kl_internal.object_values(p_new) as later (body);
+$$;
+
+-- Whether an object at one of these paths was there before a version, and still after it.
+create or replace function kl_internal.outlives(
+    p_state_id   uuid,
+    p_version_no bigint,
+    p_paths      text[]
+)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select exists (
+        select
+        from kl_internal.objects_ever_at(p_state_id, p_paths) as object
+        where object.opened_no < p_version_no and coalesce(object.closed_no > p_version_no, true)
+    );
+$$;
+
+-- Open and closed objects have an index each. Inlined.
+create or replace function kl_internal.objects_ever_at(p_state_id uuid, p_paths text[])
+returns setof kl_internal.objects
+language sql stable
+as $$
+    select object.*
+    from unnest(p_paths) as wanted (path)
+    cross join lateral (
+        select o.*
+        from kl_internal.objects as o
+        where o.state_id = p_state_id and o.path = wanted.path and o.closed_no is null
+        union all
+        select o.*
+        from kl_internal.objects as o
+        where o.state_id = p_state_id and o.path = wanted.path and o.closed_no is not null
+        offset 0  -- forces index lookups, whatever the row estimates
+    ) as object;
+$$;
