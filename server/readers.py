@@ -35,6 +35,7 @@ REPORTS: Final = frozenset(
         "health_checks",
         "holders_of",
         "known_path",
+        "last_refreshes",
         "list_current_drift",
         "list_deleted_states",
         "list_drift",

@@ -4,11 +4,14 @@ from itertools import groupby, islice
 from typing import Any, Final
 
 import click
+import msgspec
 
 from cli.client import call
+from cli.commands.drift_age import LastRefresh, describe_all, describe_one, name_empty_result
 from cli.options import TEXT, Group, exact_option, format_of, shared_options, with_formats
 from cli.output import cell, print_csv, print_json, print_notice, print_table, title
 from cli.state_options import ADDRESS, state_argument, state_of, state_option, state_or_all
+from pyengine.errors import KilolockError
 from pyengine.wording import count
 
 _HEADINGS: Final = ("state", "address", "kind", "changed", "serial", "detected")
@@ -32,7 +35,8 @@ def drift() -> None:
     """List, accept or ignore the changes made outside Terraform.
 
     kl drift is short for kl drift list. It shows the results of earlier refreshes and calls no
-    provider, so run kl refresh first.
+    provider, so run kl refresh first. It says when the last one was, and names the states that were
+    never refreshed.
 
     Examples:
       kl drift                     # this root module's state, or else all states
@@ -69,7 +73,33 @@ def list_(
     STATE defaults to the root module's state, or to all states outside a root module. Secrets are
     masked.
     """
-    found = call(ctx, "list_drift", state=state_or_all(ctx, name), all=with_all)
+    state = state_or_all(ctx, name)
+    # Read the ages first, so that a refresh in between cannot make the list look newer than it is.
+    if_empty, notices = _describe_age(ctx, state)
+    found = call(ctx, "list_drift", state=state, all=with_all)
+    if found or format_of(ctx) in ("json", "csv"):
+        _print_drift(ctx, found, limit, exact=exact)
+    else:
+        click.echo(if_empty)
+    for notice in notices:
+        print_notice(notice)
+
+
+def _describe_age(ctx: click.Context, state: str | None) -> tuple[str, list[str]]:
+    """Return the line for an empty list, and the notices that follow any list."""
+    try:
+        states = msgspec.convert(call(ctx, "last_refreshes", state=state), list[LastRefresh])
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+        return "none is recorded", ["this server is too old to say when a refresh last ran"]
+    notices = describe_one(states[0]) if state and states else describe_all(states)
+    return name_empty_result(states, is_named=state is not None), notices
+
+
+def _print_drift(
+    ctx: click.Context, found: list[dict[str, Any]], limit: int | None, *, exact: bool
+) -> None:
     total = len(found)
     if limit is not None:
         states = groupby(found, lambda item: item["state_id"])
@@ -92,8 +122,6 @@ def list_(
         ]
         print_csv(_HEADINGS, cells, exact=exact)
         return
-    if not found:
-        click.echo("no drift")
     for heading, rows in zip((None, _OLDER), groups, strict=True):
         if rows:
             if heading:

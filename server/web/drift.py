@@ -53,6 +53,11 @@ _NEVER_REFRESHED: Final = """
     order by s.short_name collate "C"
     limit %(most)s
 """
+_KNOWLEDGE: Final = """
+    select min(r.refreshed_at) as oldest_refresh, count(*) filter (where r.encrypted) as encrypted
+    from kl.last_refreshes(%(name)s) as r
+    where r.name ilike all (%(patterns)s)
+"""
 
 
 async def show_drift(reader: Reader, arguments: Arguments) -> Page:
@@ -71,6 +76,7 @@ async def show_drift(reader: Reader, arguments: Arguments) -> Page:
     for row in page:
         if found := details.get((row.state_id, row.path)):  # unless it was just settled
             groups.setdefault((row.is_older, row.state, row.in_group), []).append(found)
+    [knowledge] = await reader.rows(_KNOWLEDGE, name=name or None, **selected)
     return "drift.html" if state is None else "state_drift.html", {
         "state": state,
         "groups": groups,
@@ -81,5 +87,7 @@ async def show_drift(reader: Reader, arguments: Arguments) -> Page:
         "page_size": _PAGE_OBJECTS,
         "accepted": await reader.rows(_ACCEPTED_DRIFT, most=_ACCEPTED, **selected),
         "ignored": (await reader.rows(_IGNORED, **selected))[0].total,
+        "oldest_refresh": knowledge.oldest_refresh,
+        "encrypted": knowledge.encrypted,
         "never_refreshed": await reader.rows(_NEVER_REFRESHED, most=_NAMED_STATES, **selected),
     }

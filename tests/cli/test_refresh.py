@@ -206,8 +206,12 @@ def test_drift(at: Kl, stub: Refreshing) -> None:
         }
     )
     stub.put(widget("a"), widget("b"))
-    assert at("drift", stub.name).out == b"no drift\n"
+    never = at("drift", stub.name)
+    assert never.out == b"drift is unknown\n"
+    assert never.err.startswith(f"kl: {stub.name} was never refreshed; run: kl refresh ")
+    assert at("drift", stub.name, "-json").json == []
     stub.refresh()
+    assert at("drift", stub.name).err.startswith(f"kl: {stub.name} was last refreshed ")
     lines = at("drift", stub.name).out.decode().splitlines()
     assert lines[1].split()[:5] == [stub.name, "widget_thing.a", "changed", "secret,", "size"]
     assert lines[2].split()[1:4] == ["widget_thing.b", "deleted", "-"]

@@ -134,3 +134,26 @@ def test_ignored_changes_and_relative_paths_send_no_webhook(
     assert at.drift() == {"widget_thing.w": ["size"]}
     for words in (("-all",), ("web",)):
         assert kl("refresh", *words, "-var", "a=b").exit_code == 2
+
+
+def test_drift_counts_the_states_that_it_knows_nothing_about(
+    kl: Kl, database: Database, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("KL_DATABASE_URL", database.conninfo())
+    web, new = (Refreshing(database, tmp_path, name) for name in ("web", "new"))
+    web.put(widget("w"))
+    new.put(widget("w"))
+    Refreshing(database, tmp_path, "empty").put()
+    put(database, "secret", ENCRYPTED)
+    assert kl("drift").lines == ["drift is unknown"]
+    assert kl("drift", "secret").lines == ["drift is unknown"]
+
+    web.put(widget("w"), serial=2, source="refresh")
+    done = kl("drift")
+    assert (done.exit_code, done.lines) == (0, ["no drift in 1 refreshed state"])
+    oldest, *unknown = done.err.splitlines()
+    assert oldest.startswith("kl: the oldest results are from a refresh ")
+    assert unknown == [
+        "kl: drift is unknown for 1 state (never refreshed): new",
+        "kl: drift is unknown for 1 state (encrypted by the client): secret",
+    ]

@@ -138,3 +138,15 @@ def test_numbers_in_names_sort_by_value(backend: Backend) -> None:
     ):
         page = _get(backend.server, f"/ui/{path}state={backend.name}")
         assert re.findall(pattern, page) == numbers, path
+
+
+@pytest.mark.parametrize(
+    ("name", "reason"), [("x/b", "was never refreshed"), ("y/d", "cannot be refreshed")]
+)
+def test_the_drift_of_a_state_without_a_refresh_is_unknown(
+    server: Server, name: str, reason: str
+) -> None:
+    page = _get(server, f"/ui/drift?state={name}")
+    assert "Drift is unknown" in page
+    assert reason in page
+    assert not re.search("No (new )?drift", page)
