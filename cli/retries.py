@@ -22,6 +22,7 @@ READS: Final = frozenset(
     resource_timeline sibling_roots slice_access stale_states state_heads state_history state_id
     state_outline state_status stored_providers unconfigured_resources unmatched_receipts
     verify_state version_no
+    changes_since_review current_version_id last_refreshes
     """.split()  # noqa: SIM905 - one name per line would hide the rest of the module
 )
 # Steps of a plan, apply or refresh. A second call changes nothing, or the server refuses it. At
@@ -31,7 +32,7 @@ REPEATABLE_WRITES: Final = frozenset(
     begin_refresh begin_scoped_apply cache_provider_schema commit_refresh continue_scoped_apply
     create_slice delete_slice drop_receipts finish_refresh finish_scoped_apply narrow_slice
     record_destroyed record_inventory record_receipts record_root record_state_reads renew_refresh
-    settle_moves
+    announce_drift settle_moves
     """.split()  # noqa: SIM905
 )
 _LONGEST_WAIT_SECONDS: Final = 300

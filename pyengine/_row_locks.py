@@ -6,6 +6,7 @@ LOCK_THE_STATE: Final = frozenset(
     {
         "acquire_native_lock",
         "acquire_reservations",
+        "announce_drift",
         "begin_apply_run",
         "begin_scoped_apply",
         "commit_refresh",

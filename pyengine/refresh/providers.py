@@ -206,6 +206,16 @@ class Providers:
             schemas = await self._schemas(found, [], client)
         return ProviderConfig(bytes(schemas.provider))
 
+    async def cache_for_state(self, source: str, types: list[str]) -> None:
+        """Cache the schemas of some resource types for the state, unless the database has them.
+
+        The provider is not configured, so it needs no credentials. Raises ProviderError.
+        """
+        found = await asyncio.to_thread(self._search.find, source)
+        if not await self._cached_schemas(found, types):
+            async with await Provider.start(found.executable) as client:
+                await self._fetch_schemas(found, types, client, for_all_states=False)
+
     async def _find(self, address: ConfigAddress) -> FoundProvider:
         # In a thread, since the plugin may have to be hashed.
         return await asyncio.to_thread(self._search.find, str(address.source))
@@ -252,14 +262,7 @@ class Providers:
     async def _schemas(self, found: FoundProvider, types: list[str], client: Provider) -> Schemas:
         """Return schemas from the cache, or from the provider on a cache miss."""
         async with self._locks[found.hash]:
-            cached = await self._session.call(
-                list[Schemas],
-                "provider_schema",
-                source=str(found.address),
-                hash=found.hash,
-                types=types,
-                state=self._state,
-            )
+            cached = await self._cached_schemas(found, types)
             if not cached:
                 return await self._fetch_schemas(found, types, client)
         # Older providers register their resource types during this call.
@@ -267,8 +270,23 @@ class Providers:
             await client.get_schema()
         return cached[0]
 
+    async def _cached_schemas(self, found: FoundProvider, types: list[str]) -> list[Schemas]:
+        return await self._session.call(
+            list[Schemas],
+            "provider_schema",
+            source=str(found.address),
+            hash=found.hash,
+            types=types,
+            state=self._state,
+        )
+
     async def _fetch_schemas(
-        self, found: FoundProvider, types: list[str], client: Provider
+        self,
+        found: FoundProvider,
+        types: list[str],
+        client: Provider,
+        *,
+        for_all_states: bool = True,
     ) -> Schemas:
         schemas = await client.get_schema()
         identities = await client.identity_schemas()
@@ -289,13 +307,15 @@ class Providers:
             provider=msgspec.json.decode(schemas.provider)
             | {_CALL_OPTIONAL: schemas.is_call_optional},
         )
-        try:
-            await cache(resources=resources)
-        except KilolockError as exc:
-            if exc.code != "forbidden":
-                raise
-            if self._state is not None:
-                await cache(resources=needed, state=self._state)
+        if for_all_states:
+            try:
+                await cache(resources=resources)
+            except KilolockError as exc:
+                if exc.code != "forbidden":
+                    raise
+                for_all_states = False
+        if not for_all_states and self._state is not None:
+            await cache(resources=needed, state=self._state)
         return Schemas(Raw(schemas.provider), needed)
 
 

@@ -22,7 +22,9 @@ HARMLESS = {
     "unqualified_name",
 }  # fmt: skip
 # They read through views, which check the caller only once there is a row.
-FILTERED = {"find_resources", "output_consumers", "search_resources", "list_drift"}
+FILTERED = {
+    "find_resources", "output_consumers", "search_resources", "list_drift", "last_refreshes",
+}  # fmt: skip
 VIEW = {
     "blast_radius", "changed_modules", "count_resources", "dependencies_of", "dependency_graph",
     "diff_versions", "drift_history", "holders_of", "known_path", "list_current_drift",
@@ -35,7 +37,7 @@ SLICE = {
     "begin_scoped_apply", "force_unlock", "list_resources", "list_slices", "lock_state",
     "read_outputs", "record_state_reads", "slice_access", "state_outline", "stored_providers",
     "unconfigured_resources", "unlock_state", "open_drift", "pending_moves", "settle_moves",
-    "record_inventory",
+    "record_inventory", "changes_since_review", "current_version_id",
 }  # fmt: skip
 PUBLIC = ("/healthz", "/readyz", "/versionz", "/v1/openapi.json", "/v1/token", "/ui/sign-in")
 BY_TYPE = {
@@ -82,6 +84,8 @@ def walk_functions(guarded, token, slice_name):
             body = {"version": {"version_id": version["version_id"]}}
         if name == "record_state_reads":
             body["reads"] = []
+        if name == "changes_since_review":
+            body["objects"] = [{"address": f"terraform_data.{THEIRS}"}]
         if name == "unconfigured_resources":
             body["addresses"] = []
         responses[name] = guarded.request(token, "POST", f"/v1/call/{name}", json=body)

@@ -58,6 +58,7 @@ begin
             v_state.id, v_version.version_no, v_run.from_no, v_paths, v_unconfirmed, p_doubtful,
             p_skipped
         );
+        perform kl_internal.classify_again(v_state.id, 'apply');  -- it may have had no schema
         perform kl_internal.explain_drift(v_state.id);
         if p_ignore_changes is not null then
             perform kl_internal.record_ignore_changes(v_state.id, v_paths, p_ignore_changes);
@@ -106,9 +107,10 @@ keeps the recorded ones.
 
 With the wrong region or account, a provider reports everything as gone. So an object leaves the
 state only if the same refresh found another one of its type under the same provider address and in
-the same slice, or with p_accept_deletions. All others stay, and are listed as deleted. p_doubtful:
-gone objects that no other object can confirm; open drift of kind "changed" stays as it is.
-p_skipped: objects for which the refresh got no result.
+the same slice, or with p_accept_deletions. The providers time and tls have no account, and need no
+such witness. All other gone objects stay, and are listed as deleted. p_doubtful: gone objects that
+no other object can confirm; open drift of kind "changed" stays as it is. p_skipped: objects for
+which the refresh got no result.
 
 changes: address, deposed and kind of each changed object; kind "settled" is drift that ended;
 is_kept: the object is gone, but stays in the state. superseded: how many objects another client has

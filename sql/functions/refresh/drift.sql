@@ -13,9 +13,9 @@ comment on view kl.current_resource_drift is
 'One row for each resource object that was changed or deleted outside Terraform, with secrets
 masked.
 
-Shows only drift found since the last apply of the state. kl.drift also has older rows, and those
-that need no attention. Accepted drift is in kl.drift_history, so the acknowledged_ columns are
-always null.';
+Shows only drift found by the last apply of the state, or since. kl.drift also has older rows, and
+those that need no attention. Accepted drift is in kl.drift_history, so the acknowledged_ columns
+are always null.';
 
 create or replace view kl.drift
 with (security_barrier)
@@ -28,8 +28,8 @@ from kl.drift_history as h
 where h.settled_at is null;
 
 comment on view kl.drift is
-'One row for each resource object that a refresh found changed outside Terraform, until the drift is
-resolved.
+'One row for each resource object that a refresh or kl apply found changed outside Terraform, until
+the drift is resolved.
 
 A row disappears when a client writes, creates or removes the object, when a refresh finds its
 previous values, or with kl.accept_drift. If the object moves, the row moves with it.';
@@ -78,9 +78,9 @@ left join kl_internal.state_versions as e
     on e.state_id = d.state_id and e.version_no = d.settled_no;
 
 comment on view kl.drift_history is
-'One row for each change outside Terraform that a refresh ever found, and how it was resolved.
+'One row for each change outside Terraform that was ever found, and how it was resolved.
 
-Secrets are masked.';
+Secrets are masked. refresh_run_id: null if kl apply found the change.';
 comment on column kl.drift_history.changes is
 'The attributes that differ: [{"path", "old", "new"}]. Null for a deleted object.';
 comment on column kl.drift_history.previous_attributes is

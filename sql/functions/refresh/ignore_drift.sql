@@ -94,7 +94,7 @@ comment on view kl.drift_rules is
 'One row for each attribute whose changes get the drift kind "ignored".
 
 source: "user" for a rule of kl.ignore_drift, or "configuration" for an entry of ignore_changes, as
-the last refresh in the root module read it. The attribute * stands for all.';
+a refresh or an apply in the root module read it. The attribute * stands for all.';
 
 create or replace function kl.list_drift_rules(p_state text)
 returns setof kl.drift_rules

@@ -12,7 +12,8 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_ended bigint[];
+    v_ended         bigint[];
+    v_has_announced boolean := false;
 begin
     if p_source = 'refresh' then
         perform kl_internal.find_drift(p_state_id, p_version_no);
@@ -20,6 +21,8 @@ begin
             perform kl_internal.explain_drift(p_state_id);
             perform kl_internal.apply_drift_rules(p_state_id);
         end if;
+    else
+        v_has_announced := kl_internal.record_announced_drift(p_state_id, p_version_no);
     end if;
     if not exists (
         select from kl_internal.drift as d where d.open_state = p_state_id
@@ -42,8 +45,13 @@ begin
     update kl_internal.drift as d
     set settled_no = p_version_no, settled_by = p_source, settled_at = clock_timestamp()
     where d.state_id = p_state_id and d.id = any (v_ended);
+    if v_has_announced then
+        perform kl_internal.explain_drift(p_state_id);
+        perform kl_internal.apply_drift_rules(p_state_id);
+    end if;
 
     -- The apply may have used -target, so it settles no drift of objects that it left unchanged.
+    -- Drift that this run has found itself is not older: nobody has had a chance to see it.
     update kl_internal.drift as d
     set left_no = p_version_no
     where d.state_id = p_state_id and d.id = any (array(  -- a join may become a nested loop
@@ -53,6 +61,7 @@ begin
             select l.id
             from kl_internal.drift as l
             where l.open_state = p_state_id and l.left_no is null
+                and not (select kl_internal.saves_of_run(p_state_id, p_version_no)) @> l.found_no
                 and l.path >= coalesce(lower(r.range), '')
                 and l.path < coalesce(upper(r.range), chr(1114111))
             offset 0
@@ -69,7 +78,13 @@ $$;
 
 -- Record the drift that a refresh found. An object that had drifted before is compared with its
 -- content before that drift, unless that drift was harmless: undoing an echo is a change too.
-create or replace function kl_internal.find_drift(p_state_id uuid, p_version_no bigint)
+-- p_closed: only these objects count, and p_paths has the path of each in the new version.
+create or replace function kl_internal.find_drift(
+    p_state_id   uuid,
+    p_version_no bigint,
+    p_closed     bigint[] default null,
+    p_paths      text[] default null
+)
 returns void
 language sql volatile
 set search_path = pg_catalog, pg_temp
@@ -77,7 +92,8 @@ set enable_nestloop = off  -- the planner cannot estimate the row count
 as $$
     with found as materialized (
         select
-            o.path, o.address, o.deposed, d.id as drift_id, b.id as before_id, n.id as after_id,
+            coalesce(n.path, o.path) as path, coalesce(n.address, o.address) as address, o.deposed,
+            d.id as drift_id, b.id as before_id, n.id as after_id,
             case
                 when n.id is null then 'deleted'
                 else kl_internal.drift_kind(
@@ -86,6 +102,7 @@ as $$
             end as kind,
             d.kind <> 'normalized' as was_different
         from kl_internal.objects as o
+        left join unnest(p_closed, p_paths) as chosen (id, path) on chosen.id = o.id
         cross join lateral (
             select t.type, t.provider
             from kl_internal.blocks as t
@@ -93,9 +110,10 @@ as $$
             offset 0  -- forces an index lookup, whatever the row estimates
         ) as t
         left join lateral (
-            select n.id, n.body, n.provider
+            select n.id, n.path, n.address, n.body, n.provider
             from kl_internal.objects as n
-            where n.state_id = p_state_id and n.path = o.path and n.closed_no is null
+            where n.state_id = p_state_id and n.path = coalesce(chosen.path, o.path)
+                and n.closed_no is null
             offset 0
         ) as n on true
         left join lateral (
@@ -117,11 +135,12 @@ as $$
             offset 0
         ) as b
         where o.state_id = p_state_id and o.closed_no = p_version_no
+            and (p_closed is null or chosen.id is not null)
     ),
     known as (
         update kl_internal.drift as d
         set kind = f.kind, before_id = f.before_id, after_id = f.after_id, found_no = p_version_no,
-            left_no = null
+            left_no = null, path = f.path, address = f.address
         from found as f
         where d.state_id = p_state_id and d.id = f.drift_id
             and not (f.was_different and f.kind = 'normalized')

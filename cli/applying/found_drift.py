@@ -1,0 +1,215 @@
+"""Keep the drift that an apply stores visible in `kl drift`.
+
+An apply saves the values that its plan has refreshed, so no later refresh finds them. `kl` names
+those objects to the server before the apply, and the server lists the ones that are really stored
+(see sql/functions/refresh/announce_drift.sql).
+"""
+
+import zipfile
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from hashlib import sha256
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from google.protobuf.message import DecodeError
+from msgspec import Raw, Struct
+
+from cli.client import use_server
+from cli.configuration.addresses import node_of, show
+from cli.configuration.cut import find_encryption
+from cli.configuration.ignore_changes import find_ignore_changes
+from cli.output import print_notice, shorten
+from cli.planning.remote_state import bookkeeping
+from cli.planning.root_module import RootModule
+from cli.terraform import tfplan_pb2
+from cli.terraform.plan_file import shown_json
+from pyengine import statefile
+from pyengine.errors import KilolockError
+from pyengine.provider.address import parse_config_address
+from pyengine.provider.discovery import SearchPath
+
+# The address of an object, and its deposed key.
+_Key = tuple[str, str | None]
+
+
+class _Instance(Struct):
+    attributes: Raw = Raw(b"null")
+
+
+@dataclass(frozen=True)
+class FoundObject:
+    """An object that the refresh of a plan has changed, or has not found."""
+
+    address: str
+    deposed: str | None
+    type: str
+    # The provider's source, as HOST/NAMESPACE/TYPE.
+    source: str
+    is_gone: bool
+    # The refreshed attributes in JSON. None if the object is gone, or the plan is encrypted.
+    attributes: bytes | None = None
+    # Its address in the state, if the plan moves it.
+    moved_from: str | None = None
+
+    def without_values(self) -> dict[str, Any]:
+        """Return an element of the argument `objects` of kl.announce_drift."""
+        described: dict[str, Any] = {
+            "address": self.address,
+            "deposed": self.deposed,
+            "moved_from": self.moved_from,
+            "is_gone": self.is_gone,
+        }
+        if self.attributes is not None:
+            described["digest"] = sha256(self.attributes).hexdigest()[:32]
+            described["length"] = len(self.attributes.decode())
+        return described
+
+
+def announce(
+    root: RootModule, apply_id: str, plan: Path, flags: Sequence[str]
+) -> list[FoundObject]:
+    """Tell the server which objects the plan has found changed, and return them."""
+    with bookkeeping("record the drift that the plan found"):
+        found = _find(root, plan, flags)
+        if found:
+            root.state.call(
+                "announce_drift",
+                apply_id=apply_id,
+                objects=[each.without_values() for each in found],
+                ignore_changes=_ignore_changes(root, found),
+                slice=root.state.slice_name,
+            )
+        return found
+    return []
+
+
+def report(root: RootModule, found: Sequence[FoundObject]) -> None:
+    """After the apply, name the announced objects that `kl drift` now lists."""
+    with bookkeeping("classify the drift that the apply stored"):
+        listed = _listed(root, found)
+        # Without a provider's schema, the server takes a computed value for an argument.
+        if changed := [each for each in listed if not each.is_gone]:
+            with bookkeeping("tell computed values from drift"):
+                _cache_schemas(root, changed)
+            listed = _listed(root, found)
+        if listed:
+            names = shorten([each.address for each in listed])
+            print_notice(
+                f"the apply stored changes made outside Terraform to {names};"
+                f" to see them, run: {root.command('drift')}"
+            )
+
+
+def _find(root: RootModule, plan: Path, flags: Sequence[str]) -> list[FoundObject]:
+    if root.binary.is_tofu and find_encryption(root.configuration):
+        return []  # the server cannot read the state, and must learn nothing about it
+    if not zipfile.is_zipfile(plan):
+        return list(_read_encrypted(root.binary.output(root.show_command(plan, flags))))
+    try:
+        with zipfile.ZipFile(plan) as parts:
+            found = list(_compare(parts.read("tfstate-prev"), parts.read("tfstate")))
+            moves = _read_moves(parts.read("tfplan")) if found else {}
+    except (zipfile.BadZipFile, KeyError, DecodeError) as exc:
+        raise KilolockError("invalid_request", "the plan file has an unknown format") from exc
+    return [replace(each, moved_from=moves.get(each.address)) for each in found]
+
+
+def _read_moves(encoded: bytes) -> dict[str, str]:
+    """Return the stored address by the planned one, which both states of a plan file have."""
+    plan = tfplan_pb2.Plan.FromString(encoded)
+    return {
+        entry.address: entry.previous_address
+        for entry in (*plan.resource_changes, *plan.drift)  # a gone object may have no change
+        if entry.previous_address not in ("", entry.address)
+    }
+
+
+def _compare(stored: bytes, refreshed: bytes) -> Iterator[FoundObject]:
+    """Yield the resource objects whose attributes differ between the two states of a plan."""
+    before, after = statefile.split(stored).objects, statefile.split(refreshed).objects
+    assert before is not None
+    assert after is not None
+    bodies: dict[_Key, bytes] = {(row.address, row.deposed): row.body for row in after.rows}
+    for row in before.rows:
+        mode, type_, _, _, provider, *_ = before.blocks[row.block]
+        body = bodies.get((row.address, row.deposed))
+        if mode != "managed" or body == row.body:
+            continue
+        attributes = None if body is None else _attributes(body)
+        if attributes != _attributes(row.body):
+            source = str(parse_config_address(row.provider or provider or "").source)
+            yield FoundObject(
+                row.address, row.deposed, type_ or "", source, body is None, attributes
+            )
+
+
+def _attributes(body: bytes) -> bytes:
+    return bytes(msgspec.json.decode(body, type=_Instance).attributes)
+
+
+def _read_encrypted(output: bytes) -> Iterator[FoundObject]:
+    """Yield the drifted objects that an encrypted plan leaves alone.
+
+    `show -json` encodes values differently, so the server could not recognize those of the others.
+    """
+    shown = msgspec.json.decode(shown_json(output))
+    changed = {
+        (each["address"], each.get("deposed"))
+        for each in shown.get("resource_changes", ())
+        if each["change"]["actions"] != ["no-op"]
+    }
+    for each in shown.get("resource_drift", ()):
+        address, deposed = each["address"], each.get("deposed")
+        is_gone = each["change"]["actions"] == ["delete"]
+        if each["mode"] == "managed" and (is_gone or (address, deposed) not in changed):
+            yield FoundObject(
+                address,
+                deposed,
+                each["type"],
+                each["provider_name"],
+                is_gone,
+                moved_from=each.get("previous_address"),
+            )
+
+
+def _ignore_changes(root: RootModule, found: Sequence[FoundObject]) -> dict[str, list[str]]:
+    """Return the `ignore_changes` of the objects' blocks, as a refresh here would record them."""
+    if root.configuration.unreadable:
+        return {}
+    ignored = find_ignore_changes(root.configuration)
+    blocks = {show(node_of(each.address)) for each in found}
+    return {block: ignored.get(block, []) for block in blocks}
+
+
+def _listed(root: RootModule, found: Sequence[FoundObject]) -> list[FoundObject]:
+    if not found:
+        return []
+    rows = root.state.call("open_drift", slice=root.state.slice_name)
+    # The drift of an object that is gone stays at its stored address.
+    listed = {(row["address"], row["deposed"]) for row in rows}
+    return [
+        each
+        for each in found
+        if (each.address, each.deposed) in listed or (each.moved_from, each.deposed) in listed
+    ]
+
+
+def _cache_schemas(root: RootModule, changed: Sequence[FoundObject]) -> None:
+    """Give the server the schemas that it lacks. It then classifies the open drift again."""
+    from pyengine.refresh.providers import Providers, Session  # gRPC takes time to import
+
+    types = defaultdict(set)
+    for each in changed:
+        types[each.source].add(each.type)
+    environ = root.binary.environment()
+    search = SearchPath.from_environment(environ=environ, directory=root.directory)
+
+    async def cache(session: Session) -> None:
+        providers = Providers(session, search, environ, root.state.name)
+        for source, names in types.items():
+            await providers.cache_for_state(source, sorted(names))
+
+    use_server(root.settings, lambda client: cache(Session(client)))

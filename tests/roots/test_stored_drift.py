@@ -1,0 +1,181 @@
+"""Drift that kl's own plan finds, and that its apply stores, is listed by kl drift."""
+
+import json
+import sys
+
+import pytest
+
+from tests.provider_stub.disk import SOURCE
+from tests.provider_stub.install import install_program
+from tests.support.scoped_plans import install_providers
+from tests.support.terraform import programs
+
+pytestmark = pytest.mark.slow
+
+REQUIRED = f'terraform {{\nrequired_providers {{\ndisk = {{ source = "{SOURCE}" }}\n}}\n}}'
+
+
+class App:
+    """The root module `app`, whose objects a test can change by hand."""
+
+    def __init__(self, repository):
+        self.repository = repository
+        self.disk = repository.terraform.folder / "disk"
+        self.disk.mkdir()
+        mirror = repository.terraform.folder / "mirror"
+        install_program(mirror, [sys.executable, "-m", "tests.provider_stub.disk"], source=SOURCE)
+        repository.terraform.find_providers_in(mirror)
+        repository.terraform.variables["DISK"] = str(self.disk)
+
+    def create(self, *blocks):
+        self.repository.root("app", "\n".join(blocks))
+        self.repository.write("app/versions.tf", REQUIRED)
+        self.repository.apply()
+
+    def change(self, name, **values):
+        path = self.disk / f"{name}.json"
+        path.write_text(json.dumps(json.loads(path.read_text()) | values))
+
+    def kl(self, line):
+        return self.repository.kl_in("app", line)
+
+    def drift(self):
+        """Return the kind and the changed attributes by name."""
+        return {
+            row["address"].removeprefix("disk_item."): (
+                row["drift_kind"],
+                *(change["path"] for change in row["changes"] or ()),
+            )
+            for row in json.loads(self.kl("drift -all -json").out)
+        }
+
+
+@pytest.fixture
+def app(repository):
+    return App(repository)
+
+
+def item(name, more=""):
+    return f'resource "disk_item" "{name}" {{\nname = "{name}"\nsize = 1\n{more}\n}}'
+
+
+@pytest.mark.quick
+@pytest.mark.opentofu
+def test_stored_drift_has_the_kinds_and_masks_of_a_refresh(app):
+    names = ("open", "secret", "computed", "reverted", "recreated", "ruled", "moved", "dropped")
+    app.create(*map(item, names), item("scaled", "lifecycle { ignore_changes = [size] }"))
+    app.kl("drift ignore disk_item.ruled policy -reason expected")
+    for name in ("open", "ruled", "moved"):
+        app.change(name, policy="open <to> \u00e9veryone")
+    app.change("secret", secret="second-secret")
+    app.change("computed", etag="2")
+    app.change("reverted", size=2)
+    app.change("scaled", size=2)
+    for name in ("recreated", "dropped"):
+        (app.disk / f"{name}.json").unlink()
+    app.repository.edit("app/main.tf", 'name = "dropped"', 'name = "dropped"\ncount = 0')
+    app.repository.edit("app/main.tf", '"disk_item" "moved"', '"disk_item" "renamed"')
+    app.repository.write(
+        "app/moved.tf", "moved {\nfrom = disk_item.moved\nto = disk_item.renamed\n}"
+    )
+
+    done = app.repository.kl("apply -recursive -auto-approve")
+    expected = {
+        "open": ("changed", "policy"),
+        "renamed": ("changed", "policy"),
+        "secret": ("changed", "secret"),
+        "computed": ("computed", "etag"),
+        "ruled": ("ignored", "policy"),
+        "scaled": ("ignored", "size"),
+        "dropped": ("deleted",),
+    }
+    assert app.drift() == expected
+    assert "the apply stored changes made outside Terraform to disk_item." in done.out
+    assert "disk_item.computed" not in done.out.partition("the apply stored")[2]
+    listed = app.kl("drift -json").out
+    assert "-secret" not in listed
+    assert not any(row["is_older"] for row in json.loads(listed))
+
+    app.change("open", policy="closed")
+    app.kl("refresh")
+    del expected["open"]
+    assert app.drift() == expected
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["apply -auto-approve"],
+        ["apply -auto-approve -refresh-only"],
+        ["apply -auto-approve -f main.tf"],
+        ["plan -f main.tf -out saved", "apply saved"],
+        ["plan -out saved", "apply saved"],
+    ],
+    ids=" ".join,
+)
+def test_each_kind_of_apply_lists_it(app, lines):
+    app.create(item("a"))
+    app.change("a", policy="open")
+    app.repository.root("app", f"{item('a')}\n{item('b')}")
+    for line in lines:
+        app.kl(line)
+    assert app.drift() == {"a": ("changed", "policy")}
+
+
+def test_only_stored_values_are_listed(app):
+    app.create(item("a"))
+    app.change("a", policy="open")
+    app.repository.write("app/b.tf", item("b", "depends_on = [disk_item.a]"))
+    app.kl("apply -auto-approve -f b.tf")
+    assert '"open"' not in app.kl("state pull").out
+    assert app.drift() == {}
+
+
+def test_a_refused_revert_is_listed_until_it_succeeds(app):
+    app.create(item("a"))
+    app.change("a", size=2)
+    (app.disk / "refuse").touch()
+    app.repository.kl("apply -recursive -auto-approve", 1)
+    assert app.drift() == {"a": ("changed", "size")}
+    (app.disk / "refuse").unlink()
+    app.repository.kl("apply -recursive -auto-approve")
+    assert app.drift() == {}
+
+
+def test_further_drift_is_compared_with_the_last_applied_values(app):
+    app.create(item("a"))
+    app.change("a", policy="open")
+    app.kl("refresh")
+    app.change("a", secret="second-secret")
+    app.repository.kl("apply -recursive -auto-approve")
+    assert app.drift() == {"a": ("changed", "policy", "secret")}
+
+
+@pytest.mark.parametrize("repository", ["tofu"] if "tofu" in programs() else [], indirect=True)
+def test_an_encrypted_plan_lists_it(app):
+    app.repository.terraform.variables["TF_ENCRYPTION"] = """
+        key_provider "pbkdf2" "k" { passphrase = "correct-horse-battery-staple" }
+        method "aes_gcm" "m" { keys = key_provider.pbkdf2.k }
+        plan { method = method.aes_gcm.m }
+    """
+    app.create(item("a"), item("reverted"))
+    app.change("a", policy="open")
+    app.change("reverted", size=2)
+    app.repository.kl("apply -recursive -auto-approve")
+    assert app.drift() == {"a": ("changed", "policy")}
+
+
+@pytest.mark.opentofu
+def test_an_expired_rotation_is_planned_after_a_refresh(repository, service):
+    install_providers(repository.terraform, "time")
+    rotation = 'resource "time_rotating" "a" { rotation_days = 30 }'
+    repository.root("app", f'{rotation}\nR "b" {{ triggers_replace = time_rotating.a.id }}')
+    repository.apply()
+    backend = service.backend(f"{repository.prefix}/app")
+    document = backend.get().json()
+    [stored] = (each for each in document["resources"] if each["type"] == "time_rotating")
+    stored["instances"][0]["attributes"]["rotation_rfc3339"] = "2020-01-01T00:00:00Z"
+    assert backend.post(document | {"serial": document["serial"] + 1}).is_success
+    done = repository.kl("refresh -recursive")
+    assert "not confirmed" not in done.out
+    assert repository.plan().table == {"app": ("changes", "1 to replace, 1 to create")}
