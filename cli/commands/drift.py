@@ -7,7 +7,7 @@ import click
 import msgspec
 
 from cli.client import call
-from cli.commands.drift_age import LastRefresh, describe_all, describe_one, name_empty_result
+from cli.commands.drift_age import LastRefresh, describe_age, describe_unknown, name_empty_result
 from cli.options import TEXT, Group, exact_option, format_of, shared_options, with_formats
 from cli.output import cell, print_csv, print_json, print_notice, print_table, title
 from cli.state_options import ADDRESS, state_argument, state_of, state_option, state_or_all
@@ -93,8 +93,11 @@ def _describe_age(ctx: click.Context, state: str | None) -> tuple[str, list[str]
         if exc.code != "server_too_old":
             raise
         return "none is recorded", ["this server is too old to say when a refresh last ran"]
-    notices = describe_one(states[0]) if state and states else describe_all(states)
-    return name_empty_result(states, is_named=state is not None), notices
+    is_named = state is not None
+    notices = describe_unknown(states, is_named=is_named)
+    if format_of(ctx) not in ("json", "csv"):  # programs get only the warnings
+        notices = describe_age(states, is_named=is_named) + notices
+    return name_empty_result(states, is_named=is_named), notices
 
 
 def _print_drift(

@@ -1,5 +1,6 @@
 """Say how much `kl drift` knows: it shows only what a refresh or an apply has found."""
 
+from collections import defaultdict
 from collections.abc import Sequence
 from datetime import datetime
 
@@ -32,30 +33,35 @@ def name_empty_result(states: Sequence[LastRefresh], *, is_named: bool) -> str:
     return "no drift"
 
 
-def describe_one(state: LastRefresh) -> list[str]:
-    """Return a notice with the age of one state's results, or the reason why it has none."""
-    if state.refreshed_at:
-        return [f"{state.name} was last refreshed {ago(state.refreshed_at)}"]
-    if state.encrypted:
-        return [f"{state.name} is encrypted by its client, so it cannot be refreshed"]
-    if state.slices:
-        return [f"{state.name} was never refreshed as a whole, only in {shorten(state.slices)}"]
-    return [f"{state.name} was never refreshed; run: {kl_command('refresh', state.name)}"]
+def describe_age(states: Sequence[LastRefresh], *, is_named: bool) -> list[str]:
+    """Return a notice with the age of the oldest results, if there are any."""
+    times = [state.refreshed_at for state in states if state.refreshed_at]
+    if not times:
+        return []
+    if is_named:
+        return [f"{states[0].name} was last refreshed {ago(times[0])}"]
+    return [f"the oldest results are from a refresh {ago(min(times))}"]
 
 
-def describe_all(states: Sequence[LastRefresh]) -> list[str]:
-    """Return notices with the age of the oldest results, and the states that have none."""
-    notices = []
-    if times := [state.refreshed_at for state in states if state.refreshed_at]:
-        notices.append(f"the oldest results are from a refresh {ago(min(times))}")
-    unknown: dict[str, list[str]] = {}
+def describe_unknown(states: Sequence[LastRefresh], *, is_named: bool) -> list[str]:
+    """Return notices for the states whose drift is unknown."""
+    if is_named:
+        return [_explain(state) for state in states if state.refreshed_at is None]
+    by_reason = defaultdict(list)
     for state in filter(_is_unknown, states):
-        unknown.setdefault(_name_reason(state), []).append(state.name)
-    for reason, names in unknown.items():
-        notices.append(
-            f"drift is unknown for {count(len(names), 'state')} ({reason}): {shorten(names, 5)}"
-        )
-    return notices
+        by_reason[_name_reason(state)].append(state.name)
+    return [
+        f"drift is unknown for {count(len(names), 'state')} ({reason}): {shorten(names, 5)}"
+        for reason, names in by_reason.items()
+    ]
+
+
+def _explain(state: LastRefresh) -> str:
+    if state.encrypted:
+        return f"{state.name} is encrypted by its client, so it cannot be refreshed"
+    if state.slices:
+        return f"{state.name} was never refreshed as a whole, only in {shorten(state.slices)}"
+    return f"{state.name} was never refreshed; run: {kl_command('refresh', state.name)}"
 
 
 def _is_unknown(state: LastRefresh) -> bool:

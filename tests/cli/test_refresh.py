@@ -209,7 +209,8 @@ def test_drift(at: Kl, stub: Refreshing) -> None:
     never = at("drift", stub.name)
     assert never.out == b"drift is unknown\n"
     assert never.err.startswith(f"kl: {stub.name} was never refreshed; run: kl refresh ")
-    assert at("drift", stub.name, "-json").json == []
+    as_json = at("drift", stub.name, "-json")
+    assert (as_json.out, as_json.err) == (b"[]\n", never.err)
     stub.refresh()
     assert at("drift", stub.name).err.startswith(f"kl: {stub.name} was last refreshed ")
     lines = at("drift", stub.name).out.decode().splitlines()
