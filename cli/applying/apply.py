@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from cli.applying import apply_run
+from cli.applying import apply_run, found_drift
 from cli.applying.saved_plan import Manifest
 from cli.applying.staleness import StalePlanError, run_noticing_staleness
 from cli.applying.withheld_outputs import WithheldOutputs
@@ -55,6 +55,7 @@ def apply_plan(
         raise
     run.apply_id.write_text(apply_id, encoding="ascii")
     state_reads.record(root, manifest.reads, is_applied=False)  # the apply may end halfway
+    drift = found_drift.announce(root, apply_id, plan, flags)
     print_notice(f"applying as run {apply_id}")
     apply = partial(_run, root, plan, manifest, flags)
     with apply_run.watching(root, apply_id) as watch:
@@ -68,7 +69,9 @@ def apply_plan(
         raise StalePlanError
     if _is_unsaved(root, run):
         return EXIT_FAILED
-    return _conclude(root, run, apply_id, manifest, flags, code=code, is_saved=is_saved)
+    code = _conclude(root, run, apply_id, manifest, flags, code=code, is_saved=is_saved)
+    found_drift.report(root, drift)
+    return code
 
 
 def _conclude(

@@ -25,7 +25,11 @@ def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:
     """Record an apply, and return its ID. locks: whether Terraform will lock the state."""
     apply_id, settings = str(uuid.uuid4()), root.settings
     ci_run = os.environ.get("GITHUB_RUN_ID") or os.environ.get("CI_JOB_ID")
-    info = {"fallback_reason": manifest.reason or None, "ci_run": ci_run or None}
+    info = {
+        "fallback_reason": manifest.reason or None,
+        "ci_run": ci_run or None,
+        "review": root.review,
+    }
     root.state.call(
         "begin_scoped_apply",
         apply_id=apply_id,

@@ -50,11 +50,6 @@ from pyengine.errors import KilolockError
 @click.argument("names", metavar="[PLANFILE]", nargs=-1)
 @scope_options
 @recursive_options
-@click.option(
-    "-accept-deletions",
-    is_flag=True,
-    help="With -changed or -recursive: continue although a refresh finds no object of a provider.",
-)
 @summary_option
 @click.option(
     "-plan-spec", metavar="PLANFILE", help="Apply this saved plan, like the argument PLANFILE."
@@ -106,8 +101,6 @@ def apply(
         return run_recursive(ctx, scope, summary, approve=approve, review_file=(*names, None)[0])
     if summary:
         raise click.UsageError("-summary needs -recursive", ctx)
-    if scope["accept_deletions"] and not scope["changed"]:
-        raise click.UsageError("-accept-deletions needs -changed or -recursive", ctx)
     if plan_spec is not None or (names and not scope["files"]):
         plans = names if plan_spec is None else (*names, plan_spec)
         if len(plans) > 1 or any(scope.values()):
@@ -135,7 +128,8 @@ def _apply_scope(root: RootModule, request: Request, *, auto_approve: bool, is_f
     def approve(planned: Planned) -> bool:
         if auto_approve and not is_forced and guard.stops_unattended(planned.links):
             return False
-        return auto_approve or not planned.last.has_changes or _is_approved()
+        needs_approval = planned.last.has_changes or planned.objection is not None
+        return auto_approve or not needs_approval or _is_approved()
 
     return apply_request(root, request, prompt_variable, approve, is_attended=not auto_approve)[0]
 

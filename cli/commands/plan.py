@@ -50,6 +50,9 @@ _SWITCHES: Final = {
     "-changed": "Plan only changed blocks. An apply and a saved plan refresh those blocks.",
     "-explain": "With -changed: say why each block, or root module, is planned.",
     "-allow-removed": "With -changed: allow destroying resources whose block was deleted.",
+    "-accept-deletions": (
+        "With -changed or -recursive: continue although a refresh finds no object of a provider."
+    ),
 }
 
 
@@ -87,6 +90,8 @@ def request_of(
         raise click.UsageError("-with-dependents and -allow-incomplete need -f or -target", ctx)
     if not scope["changed"] and (scope["explain"] or scope["allow_removed"]):
         raise click.UsageError("-explain and -allow-removed need -changed", ctx)
+    if not scope["changed"] and scope["accept_deletions"]:
+        raise click.UsageError("-accept-deletions needs -changed or -recursive", ctx)
     if not is_named and not scope["changed"]:
         command = str(ctx.command.name)
         given = [*flags.from_environment(command), *flags_of(ctx)]

@@ -149,7 +149,7 @@ def run_recursive(
         full=not changed,
         is_recursive=True,
         refreshes=terraform_flags.is_on(flags, "-refresh", default=refreshes),
-        accept_deletions=bool(scope.get("accept_deletions")),
+        accept_deletions=scope["accept_deletions"],
     )
     options = RunOptions(
         verify=verify,

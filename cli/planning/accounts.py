@@ -14,6 +14,7 @@ from cli.configuration.cut import Scope, cut
 from cli.configuration.items import FallbackError
 from cli.configuration.provider_graph import ProviderAddress
 from cli.output import print_output, shorten
+from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Round, plan_cut, plan_directory
 from cli.terraform import flags as terraform_flags
@@ -28,20 +29,20 @@ _SAMPLE_SIZE: Final = 3  # objects of each provider configuration
 _MOST_CANDIDATES: Final = 200  # blocks whose dependencies are counted
 
 
-def find_wrong_account(root: RootModule, last: Round, flags: Sequence[str]) -> str | None:
-    """Return why the credentials of a plan that has refreshed are probably wrong."""
-    # Terraform does not refresh an object that it forgets.
-    forgotten = {change.node for change in last.plan.changes if change.actions == ("forget",)}
-    lost = set(filter(_has_account, last.plan.state.lost_providers(forgotten)))
+def find_wrong_account(root: RootModule, last: Round, request: Request) -> str | None:
+    """Return why the credentials of a plan are probably for another account or region."""
+    if not request.refreshes or request.accept_deletions:
+        return None
+    lost = set(filter(_has_account, last.plan.state.lost_providers(_forgotten(last.plan))))
     samples = _choose_samples(root, last.plan, last.cut.keep, lost) if last.cut else {}
     if sample := [address for addresses in samples.values() for address in addresses]:
         try:
-            state = _refresh(root, sample, flags).state
+            state = _refresh(root, sample, request.flags).state
         except PlanFailedError as exc:
             print_output(exc.output)
             return (
                 f"kl could not read {shorten(sample)} to check the account of the credentials. To"
-                " go on without that check, apply with -accept-deletions"
+                " go on without that check, add -accept-deletions"
             )
         for provider, addresses in samples.items():
             if any(map(state.has_instance, addresses)):
@@ -58,6 +59,11 @@ def find_wrong_account(root: RootModule, last: Round, flags: Sequence[str]) -> s
     )
 
 
+def _forgotten(plan: Plan) -> set[Node]:
+    """Return the blocks that leave the state. Terraform does not refresh their objects."""
+    return {change.node for change in plan.changes if change.actions == ("forget",)}
+
+
 def _has_account(text: str) -> bool:
     provider = ProviderAddress.parse(text)
     return provider is None or provider.source not in _WITHOUT_ACCOUNT
@@ -68,7 +74,7 @@ def _choose_samples(
 ) -> dict[str, list[str]]:
     """Return a few unread objects of each provider that the plan uses without having found one."""
     changed = {plan.providers.get(change.node) for change in plan.managed}
-    found = plan.state.found_providers()
+    found = plan.state.found_providers(_forgotten(plan))
     in_doubt = {each for each in changed if each and each.source not in _WITHOUT_ACCOUNT}
     if not (in_doubt or lost) or not root.state.read_version_no():
         return {}

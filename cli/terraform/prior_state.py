@@ -111,9 +111,13 @@ class PriorState:
         }
         return {provider for provider, _ in fates if (provider, True) not in fates}
 
-    def found_providers(self) -> set[str]:
+    def found_providers(self, ignored: AbstractSet[Node]) -> set[str]:
         """Return the provider configurations of which the refresh has found an object."""
-        return {instance.provider for _, instance, is_found in self._fates if is_found}
+        return {
+            instance.provider
+            for node, instance, is_found in self._fates
+            if is_found and node not in ignored
+        }
 
     def resources(self) -> set[Node]:
         """Return the resource blocks that had objects before the refresh."""

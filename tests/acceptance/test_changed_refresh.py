@@ -1,6 +1,5 @@
 """An apply with -changed reads the objects that it plans, and few others."""
 
-import json
 import os
 import random
 import uuid
@@ -104,31 +103,6 @@ def test_an_empty_plan_stores_what_its_own_blocks_have_become(aws, cloud, prefix
 
 
 @pytest.mark.slow
-def test_a_refused_update_is_tried_again_and_a_skip_reads_nothing(aws, cloud, prefix, backend):
-    aws.write(policy(prefix, "s3:*"))
-    (aws.folder / ".git").mkdir()
-    (aws.folder / ".kl.toml").write_text(
-        f'skip_unedited = true\n[[root]]\naddress = "{backend.address}"\n'
-    )
-    aws.apply()
-    aws.write(policy(prefix, "s3:GetObject"))
-    run(aws, "plan -recursive -changed -out=review.json")
-    assert json.loads((aws.folder / "review.json").read_text())["refresh"] is True
-    with cloud.refusing():
-        run(aws, "apply -recursive review.json", 1)
-    # The provider has stored the refused policy, so this plan is empty and leaves receipts.
-    run(aws, "plan -recursive -changed -detailed-exitcode")
-    assert "no refresh has read" in run(aws, "apply -recursive -changed -list").out
-    run(aws, "apply -recursive review.json")
-    assert cloud.objects(prefix) == {"policy": "s3:GetObject"}
-
-    run(aws, "plan -recursive -changed -refresh")
-    before = cloud.requests()
-    assert "1 skipped" in run(aws, "apply -recursive -changed -auto-approve").out
-    assert cloud.requests() == before
-
-
-@pytest.mark.slow
 def test_the_wrong_account_stops_new_objects_but_one_deletion_does_not(aws, cloud, prefix):
     stored = "".join(parameter(prefix, name, '"1"') for name in "abcde")
     aws.write(stored)
@@ -140,6 +114,9 @@ def test_the_wrong_account_stops_new_objects_but_one_deletion_does_not(aws, clou
         assert "blocks (scoped plan)" in done.err
         assert "the credentials are probably for another account" in done.err
         assert LiveCloud(other).objects(prefix) == {}
+        # This plan is empty, but its apply would drop the object from the state.
+        aws.write(stored.replace(parameter(prefix, "e", '"1"'), ""))
+        assert "nothing was applied" in run(aws, "apply -changed", 1).err
     aws.variables["AWS_ENDPOINT_URL"] = cloud.url
     cloud.ssm.delete_parameter(Name=f"/{prefix}/a")
     cloud.set_parameter(f"/{prefix}/b", "by hand")

@@ -112,6 +112,7 @@ def test_a_preview_is_guarded(repository):
 def test_a_file_of_an_earlier_release_is_applied_with_a_notice(reviewed):
     path = reviewed.top.parent / "review.json"
     content = json.loads(path.read_text()) | {"checksum": ""}
+    del content["refresh"]
     for root in content["roots"]:
         del root["version_id"]
     encoded = json.dumps(content, separators=(",", ":")).encode()

@@ -1,5 +1,7 @@
 """For a plan that refreshes, a receipt must rest on a provider's reading of its objects."""
 
+from uuid import uuid4
+
 import pytest
 
 from tests.support.documents import instance, resource, state
@@ -121,3 +123,20 @@ def test_a_receipt_with_drift_counts_only_for_plans_that_refresh(receipts):
     receipts.record(refreshed=False)
     assert receipts.counting(refresh=False) == {"block", "root"}
     assert receipts.counting() == {"block", "root"}
+
+
+def test_an_apply_that_never_saves_ends_the_readings_of_its_blocks(receipts):
+    receipts.refresh()
+    receipts.record(refreshed=True)
+    run = {"lane": "full-trunk-fallback", "slice": "", "actor": "ann"}
+    receipts.call("begin_scoped_apply", apply_id=str(uuid4()), blocks=["t.b"], **run)
+    assert receipts.counting() == {"block"}
+    receipts.call("begin_scoped_apply", apply_id=str(uuid4()), blocks=["t.a"], **run)
+    assert receipts.counting() == set()
+
+
+def test_drift_ends_the_readings_of_a_block_with_other_inputs(receipts):
+    receipts.record(refreshed=True)
+    receipts.record(BLOCK | {"digest": "edited", "has_drift": True}, refreshed=True)
+    assert receipts.counting() == set()
+    assert receipts.call("unmatched_receipts", digests=["edited"], refresh=True) == []

@@ -27,11 +27,6 @@ class Reason(Enum):
         """Return whether a block with this reason may well be unchanged."""
         return self in (Reason.VOLATILE, Reason.DOWNSTREAM, Reason.NEEDED)
 
-    @property
-    def lacks_receipt(self) -> bool:
-        """Return whether no receipt counted for a block with this reason."""
-        return self in (Reason.INPUT, Reason.STATE, Reason.READS, Reason.UNREAD, Reason.VOLATILE)
-
 
 class PlanCause(Struct, frozen=True, gc=False):
     """The reason of one block."""

@@ -28,11 +28,8 @@ def notices(changed: "ChangedScope", last: Round, request: Request) -> Iterator[
     share = f"{planned + len(deleted)} of {len(objects) + len(deleted)} blocks"
     kind = "scoped plan" if last.cut else "full plan"
     yield RoutineNotice(f"{root.binary.name} planned {share} ({last.lane if explain else kind})")
-    if not request.is_recursive:  # which says these once, and has its own guards
-        if request.omits_refresh:
-            yield RoutineNotice(NOT_REFRESHED)
-        if request.command == "plan" and (warning := changed.find_wrong_account(last)):
-            yield f"warning: {warning}"
+    if request.omits_refresh and not request.is_recursive:  # which says it once for all roots
+        yield RoutineNotice(NOT_REFRESHED)
     if last.cut and (checks := root.configuration.nodes("check")):
         yield f"check blocks were not evaluated: {names(checks)}"
     if not changed.outline.may_write:

@@ -100,7 +100,6 @@ class ChangedScope:
             self._add_readers_to_refresh(start)
         else:
             self._add_readers(start)
-        # Without their readers: one that the review did not read could bring unreviewed drift.
         self._add(self._request.reviewed, PlanCause(Reason.REVIEWED))
 
     def _add_readers(self, start: Collection[Node]) -> None:
@@ -120,6 +119,8 @@ class ChangedScope:
 
     def _add_readers_to_refresh(self, start: Collection[Node]) -> None:
         """Like `_add_readers`, but also count the readers' dependencies, which are refreshed."""
+        if self._request.reviewed:
+            return  # a reader that the review did not read could bring drift that nobody reviewed
         configuration, readers = self.root.configuration, self.root.readers
         planned = configuration.closure(self.causes)
         downstream, needed = [], set(planned)
@@ -221,15 +222,11 @@ class ChangedScope:
         if not request.allow_removed and (objection := report.find_objection(self, last)):
             return objection
         # With -recursive, the wrong account is one of the guards that stop a root.
-        if request.command == "apply" and not request.is_recursive:
-            return self.find_wrong_account(last)
-        return None
+        return None if request.is_recursive else self.find_wrong_account(last)
 
     def find_wrong_account(self, last: Round) -> str | None:
         """Return why the credentials are probably for another account. This may read objects."""
-        if not self.refreshes or self._request.accept_deletions:
-            return None
-        return accounts.find_wrong_account(self.root, last, self.flags)
+        return accounts.find_wrong_account(self.root, last, self._request)
 
     def drift_to_store(self, last: Round) -> set[Node]:
         """Return the blocks that an apply stores although the plan has no change for them."""
@@ -241,9 +238,9 @@ class ChangedScope:
         if last.cut is None:
             return drifted
         # Colleagues share the dependencies, and the blocks that only happen to be planned.
-        own = {node for node, cause in self.causes.items() if not cause.reason.is_routine}
+        edited = {node for node, cause in self.causes.items() if cause.reason is Reason.INPUT}
         changing = [c.node for c in last.plan.changes if c.node in self.root.configuration]
-        return lost | (drifted & own) - self.root.configuration.closure(changing)
+        return lost | (drifted & edited) - self.root.configuration.closure(changing)
 
     def verify(self, last: Round) -> bool:
         """Return whether the plan equals the full plan, and drop contradicted receipts."""
@@ -266,22 +263,7 @@ class ChangedScope:
         unsettled.update(self._affected(receipts, last), last.outdated)
         planned = last.cut.keep if last.cut else receipts.digests.keys()
         with bookkeeping("store the receipts of this plan"):
-            self._drop_contradicted(last)
             receipts.record(planned - unsettled, last.plan.state, self.outline.version_no)
-
-    def _drop_contradicted(self, last: Round) -> None:
-        """Drop the receipts of the blocks whose drift an apply is about to revert.
-
-        If the cloud refuses, the provider may store the very values that it had stored before. The
-        receipt would then still match, and a rerun would not try again.
-        """
-        if not (self.refreshes and self._request.command == "apply" and self.outline.has_receipts):
-            return
-        drifted = find_drift(last.plan.state)
-        unmatched = {node for node, cause in self.causes.items() if cause.reason.lacks_receipt}
-        reverted = {change.node for change in last.plan.managed if change.node in drifted}
-        if contradicted := reverted - unmatched:
-            self.root.state.call("drop_receipts", addresses=addresses(contradicted))
 
     def has_state_changed(self) -> bool:
         """Return whether the state was written since the last round."""

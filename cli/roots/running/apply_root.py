@@ -23,6 +23,7 @@ def apply_root(task: RootTask, confirm: Confirm, module: RootModule) -> RootOutc
     is_attended = task.options.confirm is not None
     refusal: RootOutcome | None = None
     is_checked = False
+    module.review = task.options.review.checksum if task.options.review else None
 
     def approve(planned: Planned) -> bool:
         nonlocal refusal, is_checked

@@ -115,7 +115,7 @@ class RootPlan:
             outcome.notices.append(
                 "a for_each key is a sensitive output, and is in the review file"
             )
-        outcome.notices += filter(None, [find_wrong_account(module, last, flags)])
+        outcome.notices += filter(None, [find_wrong_account(module, last, task.request)])
         for notice in outcome.notices:
             print_notice(notice)
         return outcome

@@ -37,6 +37,7 @@ begin
         p_resources_planned, p_lane, p_slice, p_who, p_git_commit, p_blocks
     )
     on conflict (state_id, id) do nothing;  -- the first response was lost
+    perform kl_internal.forget_readings(v_state.id, p_blocks);
 end;
 $$;
 

@@ -93,6 +93,11 @@ begin
     insert into kl_internal.receipt_keys as k (state_id) values (v_state_id)
     on conflict (state_id) do update set key = k.key  -- serializes receipt writers
     returning k.key into v_key;
+    perform kl_internal.forget_readings(v_state_id, array(
+        select g.address
+        from json_to_recordset(p_receipts) as g (address text, has_drift boolean)
+        where g.has_drift
+    ));
 
     -- One statement, so the version and the objects come from one snapshot.
     with given as materialized (

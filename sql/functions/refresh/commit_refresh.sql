@@ -84,7 +84,8 @@ begin
         resources_changed = json_array_length(changes),
         resources_superseded = superseded, providers = p_providers,
         confirmed = case
-            when v_writes then kl_internal.confirmed_paths(v_state.id, v_paths, p_skipped)
+            when v_writes
+                then kl_internal.confirmed_paths(v_state.id, v_paths, p_skipped || v_unconfirmed)
         end
     where r.state_id = v_state.id and r.id = p_run_id;
     return next;
