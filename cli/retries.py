@@ -22,7 +22,7 @@ READS: Final = frozenset(
     resource_timeline sibling_roots slice_access stale_states state_heads state_history state_id
     state_outline state_status stored_providers unconfigured_resources unmatched_receipts
     verify_state version_no
-    changes_since_review current_version_id last_refreshes
+    apply_has_saved changes_since_review current_version_id last_refreshes
     """.split()  # noqa: SIM905 - one name per line would hide the rest of the module
 )
 # Steps of a plan, apply or refresh. A second call changes nothing, or the server refuses it. At

@@ -161,7 +161,11 @@ def _run(
 ) -> int:
     """Run `terraform apply`. If `kl` is killed, the directory stays locked until that ends."""
     args = terraform_flags.of_apply(flags, variables=manifest.needs_variables)
-    variables = {"TF_HTTP_RETRY_MAX": os.environ.get("TF_HTTP_RETRY_MAX", str(RETRIES))}
+    variables: dict[str, str | None] = {
+        "TF_HTTP_RETRY_MAX": os.environ.get("TF_HTTP_RETRY_MAX", str(RETRIES))
+    }
+    if not manifest.needs_variables:  # provisioners would inherit the answers to kl's prompts
+        variables |= {name: None for name in root.binary.variables if name.startswith("TF_VAR_")}
     if terraform_flags.values(args, "-var", "-var-file") and root.binary.refuses_variables:
         # The plan has their values. Only the key of an encrypted plan is needed before that.
         given = (value.partition("=") for value in terraform_flags.values(args, "-var"))

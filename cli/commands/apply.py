@@ -129,16 +129,17 @@ def _apply_scope(root: RootModule, request: Request, *, auto_approve: bool, is_f
         if auto_approve and not is_forced and guard.stops_unattended(planned.links):
             return False
         needs_approval = planned.last.has_changes or planned.objection is not None
-        return auto_approve or not needs_approval or _is_approved()
+        return auto_approve or not needs_approval or _is_approved(destroys_all=request.is_destroy)
 
     return apply_request(root, request, prompt_variable, approve, is_attended=not auto_approve)[0]
 
 
-def _is_approved() -> bool:
+def _is_approved(*, destroys_all: bool = False) -> bool:
     """Prompt for confirmation as Terraform does."""
-    click.echo(
-        "\nDo you want to perform these actions?\n  Only 'yes' will be accepted to approve.\n"
-    )
+    question = "Do you want to perform these actions?"
+    if destroys_all:
+        question = "Do you really want to destroy all resources? This cannot be undone."
+    click.echo(f"\n{question}\n  Only 'yes' will be accepted to approve.\n")
     try:
         return bool(click.prompt("  Enter a value", default="", show_default=False) == "yes")
     except click.Abort:  # there is no input
@@ -155,7 +156,7 @@ def _apply_saved(ctx: click.Context, name: str, *, is_forced: bool) -> int:
         command = kl_command("apply", "-recursive", name)
         raise click.UsageError(f"to apply a review file, add -recursive: {command}", ctx)
     manifest = saved_plan.read_manifest(Path(name))
-    root = root_module_of(ctx) if manifest else find_root_module(ctx)
+    root = root_module_of(ctx) if manifest and not manifest.is_plain else find_root_module(ctx)
     if root is None:
         return pass_through(ctx, "apply", name)
     if manifest is None or manifest.is_plain:

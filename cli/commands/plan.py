@@ -44,6 +44,8 @@ from cli.terraform import flags
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.module_directory import configuration_files
 
+# Terraform does not inherit the files that these names stand for.
+_DESCRIPTORS: Final = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
 _SWITCHES: Final = {
     "-with-dependents": "With -f or -target: also plan the blocks that the changes affect.",
     "-allow-incomplete": "With -f or -target: continue although affected blocks are left out.",
@@ -224,6 +226,8 @@ def _plan_scope(
             return EXIT_FAILED
     except PlanFailedError as exc:
         print_output(exc.output if planned else b"")
+        if out and Path(out).is_file():  # an earlier plan must not pass for this one
+            Path(out).unlink()
         return EXIT_FAILED
     if planned.objection and out:
         raise KilolockError("invalid_request", planned.objection)
@@ -258,14 +262,17 @@ def with_lasting_files(root: RootModule, request: Request) -> Request:
     for flag in request.flags:
         name, _, value = flag.partition("=")
         path = root.directory / value
-        is_stream = name == "-var-file" and (path.is_fifo() or path.is_char_device())
-        if is_stream:
+        if name == "-var-file" and _is_stream(path):
             copy = root.runs.new().directory / f"variables{path.suffix}"
             copy.write_bytes(path.read_bytes())
             given.append(f"-var-file={root.path_for_terraform(copy)}")
         else:
             given.append(flag)
     return replace(request, flags=given)
+
+
+def _is_stream(path: Path) -> bool:
+    return str(path).startswith(_DESCRIPTORS) or path.is_fifo() or path.is_char_device()
 
 
 def pass_through(ctx: click.Context, name: str, *args: str) -> int:

@@ -148,3 +148,32 @@ def test_a_token_that_expires_ends_its_run(newest_cluster, folder, scope):
         assert "cannot" not in done.out
         assert statuses(backend) == ["committed"]
         assert backend.rows("select count(*) from kl.root_modules") == [(1,)]
+
+
+@pytest.mark.slow
+def test_a_failed_plan_leaves_no_earlier_plan_in_its_file(terraform):
+    terraform.write('output "o" { value = 1 }')
+    run(terraform, "plan -out=saved")
+    terraform.write('output "o" { value = 1 + [] }')
+    run(terraform, "plan -out=saved", 1)
+    assert not (terraform.folder / "saved").exists()
+
+
+@pytest.mark.slow
+def test_variables_come_from_standard_input_or_a_prompt(terraform):
+    terraform.write(
+        'variable "v" { type = string }\nresource "terraform_data" "a" {\n'
+        "triggers_replace = var.v\n"
+        'provisioner "local-exec" { command = "echo ${var.v} $TF_VAR_v >seen" }\n}'
+    )
+    client = kl(terraform)
+    script = 'TF_INPUT=1 exec "$0" apply -auto-approve $FLAGS <input'
+    shell = replace(client, program=("sh", "-c", script, *client.program))
+    terraform.write('v = "file"\n', "input")
+    replace(shell, variables=client.variables | {"FLAGS": "-json -var-file=/dev/stdin"})()
+    assert (terraform.folder / "seen").read_text() == "file\n"
+    terraform.write("typed\n", "input")
+    shell()
+    seen = (terraform.folder / "seen").read_text().split()
+    is_tofu = "tofu" in terraform.program[0]  # it needs the variables again for the apply
+    assert seen == (["typed", "typed"] if is_tofu else ["typed"])

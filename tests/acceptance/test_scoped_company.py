@@ -65,7 +65,7 @@ def test_an_edit(prod, request, edit):
     request.addfinalizer(lambda: path.write_text(before) if old else path.unlink())
     path.write_text(before.replace(old, new, 1))
     done = run(prod, f"plan -f {name} -refresh=false -allow-incomplete -out=file.plan")
-    automatic = run(prod, "plan -changed -out=changed.plan")
+    automatic = run(prod, "plan -changed -refresh=false -out=changed.plan")
     prod("plan", "-refresh=false", "-out=full.plan")
     full, scoped = _changes(prod, "full.plan"), _changes(prod, "file.plan")
 

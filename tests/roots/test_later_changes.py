@@ -120,3 +120,17 @@ def test_a_file_of_an_earlier_release_is_applied_with_a_notice(reviewed):
     done = reviewed.kl(APPLY)
     assert done.results == {"app": "applied"}
     assert "could not check whether another run has changed app" in done.err
+
+
+@pytest.mark.slow
+def test_a_later_change_of_an_output_stops_the_apply(repository):
+    repository.root("app", 'output "v" { value = "first" }')
+    repository.apply()
+    repository.edit("app/main.tf", "first", "reviewed")
+    repository.plan("-out=../review.json")
+    repository.edit("app/main.tf", "reviewed", "hotfix")
+    repository.apply()
+    repository.edit("app/main.tf", "hotfix", "reviewed")
+    done = repository.kl(APPLY, 1)
+    assert done.results == {"app": "stopped"}
+    assert "changed output.v" in done.out

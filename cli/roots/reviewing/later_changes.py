@@ -86,7 +86,7 @@ def _still_changed(changes: Iterable[ChangeRecord], reviewed: ReviewedRoot) -> l
             "moved_from": change.moved_from or earlier_addresses[change.address],
         }
         for change in changes
-        if change.kind == "resource"
+        if change.kind in ("resource", "output")
         and change.actions != ("no-op",)
         and change.address in earlier_addresses
     ]

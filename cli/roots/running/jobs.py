@@ -80,7 +80,8 @@ class _Job:
             return False
         if outcome.detail == INTERRUPTED:
             return True
-        errors = b" ".join(text.replace("│".encode(), b"").split())
+        after_plan = text[max(0, text.find(b"Error: ")) :]  # a plan may show any text as a value
+        errors = b" ".join(after_plan.replace("│".encode(), b"").split())
         return _CRASH not in errors and _CHILD_SIGNALLED.search(errors) is not None
 
 

@@ -166,10 +166,13 @@ as $$
             where opened.opened_no = p_version_no and not exists (
                 select
                 from history as closed
-                where closed.closed_no = p_version_no and kl_internal.has_same_arguments(
-                    p_state_id, closed.body, opened.body, block.type,
-                    coalesce(opened.provider, block.provider)
-                )
+                where closed.closed_no = p_version_no and case
+                    when block.mode = 'output' then closed.body::text = opened.body::text
+                    else kl_internal.has_same_arguments(
+                        p_state_id, closed.body, opened.body, block.type,
+                        coalesce(opened.provider, block.provider)
+                    )
+                end
             )
         )
     end;
