@@ -42,9 +42,10 @@ def test_the_summary_has_the_warnings_of_unchanged_roots(repository):
     (repository.top / "a/f").unlink()
     repository.client().attempt("refresh", "-recursive")
     repository.plan("-explain -summary s.md")
-    _, totals, note = filter(None, (repository.top / "s.md").read_text().splitlines())
+    _, totals, note, unrefreshed = filter(None, (repository.top / "s.md").read_text().splitlines())
     assert totals == "**1 root: 1 unchanged**"
     assert "a: a refresh did not find local_file.f" in note
+    assert "this plan has not refreshed" in unrefreshed
 
 
 @pytest.mark.slow

@@ -44,15 +44,16 @@ def test_the_apply_refreshes_if_its_review_did(repository, refreshes):
 def test_drift_that_only_a_preview_has_seen_is_applied(repository):
     install_providers(repository.terraform, "local")
     repository.root("net", 'output "v" { value = 1 }')
-    file = 'resource "local_file" "f" {\nfilename = "f"\ncontent = "x"\n}'
+    # With a constant path, the file would be an input of the block's receipt.
+    file = 'resource "local_file" "f" {\nfilename = upper("f")\ncontent = "x"\n}'
     witness = file.replace('"f"', '"g"')
     repository.root("app", f'READ(net)\nR "a" {{ input = O.net.v }}\n{file}\n{witness}')
     repository.apply()
     repository.apply()  # stores receipts that count for a plan with a refresh
-    (repository.top / "app/f").unlink()
+    (repository.top / "app/F").unlink()
     repository.edit("net/main.tf", "1", "2")
     review = repository.terraform.folder / "review.json"
     repository.plan(f"-out={review}")
     done = repository.kl(f"apply -recursive {review} -explain")
     assert "local_file.f: the review has a change for it" in done.out
-    assert (repository.top / "app/f").read_text() == "x"
+    assert (repository.top / "app/F").read_text() == "x"
