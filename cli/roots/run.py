@@ -2,14 +2,11 @@
 
 import sys
 from collections.abc import Callable
-from pathlib import Path
 
-from cli.output import print_notice, shorten
-from cli.planning.request import NOT_REFRESHED, Request
+from cli.planning.request import Request
 from cli.roots.finding.repository import Repository
-from cli.roots.outcome import Status
 from cli.roots.reviewing import plan_json, report
-from cli.roots.reviewing.later_changes import name_unchecked
+from cli.roots.reviewing.conclusion import Conclusion
 from cli.roots.reviewing.review_file import digest_of, find_missing, review_of
 from cli.roots.reviewing.shared_objects import add_warnings
 from cli.roots.running.decisions import Decisions
@@ -53,23 +50,10 @@ def run_repository(
         plan_json.write_index(
             options.plan_json, outcomes, changed=not request.full, refresh=request.refreshes
         )
-    notes = report.notes(repository, decisions.order, decisions.survey, outcomes, command_with)
-    if request.omits_refresh:
-        notes.append(NOT_REFRESHED)
-    if options.review:
-        reviewed = (root for root in options.review.roots if root.changes)
-        idle = {root.name for root, each in outcomes.items() if each.status is Status.UNCHANGED}
-        if names := [root.name for root in reviewed if root.name in idle]:
-            notes.append(f"the reviewed changes of {shorten(names)} were not needed")
-        applied = [root.name for root, each in outcomes.items() if each.status is Status.APPLIED]
-        notes += name_unchecked(options.review, applied)
-    named = {root.name: outcome for root, outcome in outcomes.items()}
-    report.print_outcomes(request.command, named, explain=request.explain)
-    for note in missing + warnings + notes:
-        print_notice(note)
-    if options.summary:
-        text = report.as_markdown(request.command, named, missing + notes)
-        Path(options.summary).write_text(text, encoding="utf-8")
+    conclusion = Conclusion(
+        repository, request, options, decisions.order, decisions.survey, command_with
+    )
+    conclusion.report(outcomes, missing, warnings)
     if jobs.is_interrupted or missing:
         return EXIT_FAILED
-    return report.exit_code(request.command, named)
+    return report.exit_code(request.command, {root.name: each for root, each in outcomes.items()})
