@@ -102,3 +102,19 @@ def test_a_commit_does_not_read_the_history(database):
             writer.commit(number)
     # About 30 rows, or 250 more for each lookup that scans the history.
     assert rows_read(database, "state_versions%") // commits < 150
+
+
+def test_a_download_does_not_read_the_history(database):
+    for serial in range(1, 16):
+        put(database, "new", document(serial, size=serial))
+    for number in range(10):
+        put(database, f"small{number}", state(1, resource("a", instance({"id": "a"}))))
+    with database.connect("postgres") as conn:
+        conn.execute("vacuum analyze")
+    before = rows_read(database, "objects%")
+    with database.connect() as conn:
+        conn.execute(
+            "select from kl.read_state('new') as s,"
+            " kl.read_state_page('new', s.version_id, '', 1000)"
+        )
+    assert OBJECTS <= rows_read(database, "objects%") - before < 2 * OBJECTS

@@ -48,6 +48,14 @@ as $$
             where o.state_id = p_state_id and o.closed_no > p_version_no
                 and o.opened_no <= p_version_no
                 and o.path >= b.first and o.path < b.last
+                -- Checked once, so that reading the current version never walks the history.
+                and p_version_no < (
+                    select c.closed_no
+                    from kl_internal.objects as c
+                    where c.state_id = p_state_id and c.closed_no is not null
+                    order by c.closed_no desc
+                    limit 1
+                )
             order by o.path
             limit p_limit
         )
