@@ -22,7 +22,7 @@ pytestmark = pytest.mark.bench
 
 PLAN = ("plan", "-recursive", "-changed")
 # As for kl, init only links the provider from an unpacked mirror, and downloads nothing.
-LOOP = 'for d in r*; do "$0" -chdir=$d init && "$0" -chdir=$d plan -refresh=false || exit; done'
+LOOP = 'for d in r*; do "$0" -chdir=$d init && "$0" -chdir=$d plan || exit; done'
 NO_CHANGE, EDIT = "no change / loop, CPU", "one edit with three readers / loop, CPU"
 EACH = "no change, ms for each root"
 BOUNDED = "review file / -auto-approve, CPU"
@@ -72,34 +72,41 @@ def test_roots_with_the_aws_provider(terraform, server):
     install_providers(terraform, "aws")
     with running_cloud() as url:
         terraform.variables.update(cloud_variables(url))
-        for size in sizes(30):
+        for size in sizes(5, 30):
             repository = _new_repository(terraform, server, f"aws-{size}")
             for number in range(size):
                 repository.root(f"r{number}", _aws_root(f"{size}-{number}", number))
                 repository.write(f"r{number}/account.tf", LITERALS)
             repository.apply()
-            pinned.add(size, _beside_the_loop(repository, _fresh, EDITED))
+            # Data sources would only slow the loop down, so it serves both comparisons.
+            loop = _terraform_loop(repository)
+            pinned.add(size, _beside(loop, repository, _fresh, EDITED))
 
             repository.write(".kl.toml", "skip_unedited = true")
             for number in range(size):
                 repository.write(f"r{number}/account.tf", DATA_SOURCES)
             # r4 uses no changed output, but its data sources could see the change of r3.
-            unedited.add(size, _beside_the_loop(repository, _fresh_unlocked, EDITED | {"r4"}))
+            unedited.add(size, _beside(loop, repository, _fresh_unlocked, EDITED | {"r4"}))
     pinned.show()
     unedited.show()
 
 
-def _beside_the_loop(repository, measure, expected):
-    """Measure an applied repository, and leave it as it is. expected: planned after the edit."""
-    terraform, client = repository.terraform, repository.client()
-    measure(repository, client, *PLAN, "-detailed-exitcode")  # stores receipts; must be empty
+def _terraform_loop(repository):
+    """Measure `terraform init` and `terraform plan`, with its refresh, in every root."""
+    terraform = repository.terraform
     script = f"cd {repository.top}; {LOOP}"
-    loop = measure(repository, replace(terraform, program=("sh", "-c", script, *terraform.program)))
-    unchanged = measure(repository, client, *PLAN)
+    return _fresh(repository, replace(terraform, program=("sh", "-c", script, *terraform.program)))
+
+
+def _beside(loop, repository, measure, planned_after_edit):
+    """Measure refreshing plans of an applied repository, and leave it as it is."""
+    client = repository.client()
+    measure(repository, client, *PLAN, "-detailed-exitcode")  # stores receipts; must be empty
+    unchanged = measure(repository, client, *PLAN, "-refresh")
     assert _initialized(repository) == set()
     repository.edit("r0/main.tf", "release-1", "release-2")
-    edited = measure(repository, client, *PLAN)
-    assert _initialized(repository) == expected
+    edited = measure(repository, client, *PLAN, "-refresh")
+    assert _initialized(repository) == planned_after_edit
     repository.edit("r0/main.tf", "release-2", "release-1")
     ratios = {NO_CHANGE: unchanged.cpu / loop.cpu, EDIT: edited.cpu / loop.cpu}
     return loop.named("loop") | unchanged.named("no change") | edited.named("edit") | ratios

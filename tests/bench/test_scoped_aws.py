@@ -111,7 +111,7 @@ def test_validate(terraform, name):
     table.show()
 
 
-@pytest.mark.parametrize("size", sizes(300, larger=[3_000]))
+@pytest.mark.parametrize("size", sizes(30, 300, larger=[3_000]))
 def test_requests_of_a_refreshing_plan(aws, size):
     """Terraform's requests and CPU time do not depend on the edit, so it plans only once."""
     cloud = LiveCloud(aws.variables["AWS_ENDPOINT_URL"])
