@@ -157,7 +157,7 @@ def prompt_variable(name: str, description: str, is_secret: bool) -> str | None:
 @click.option(
     "-verify",
     is_flag=True,
-    help="Also run the full plan; exit with status 1 if the plans differ inside the scope.",
+    help="Also plan all blocks; exit with status 1 if the plans differ inside the scope.",
 )
 @summary_option
 @ignore_policy_option

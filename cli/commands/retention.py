@@ -83,7 +83,7 @@ def scrub(ctx: click.Context, name: str | None, option_names: tuple[str, ...], *
     anywhere in the state. Requires the admin permission.
 
     Examples:
-      kl scrub prod         # list the places that contain the string
+      kl scrub prod         # list the rows that contain the string
       kl scrub prod -yes    # replace it with (scrubbed)
     """
     name = explicit_state(ctx, name, option_names)
@@ -95,7 +95,7 @@ def scrub(ctx: click.Context, name: str | None, option_names: tuple[str, ...], *
         print_json(left)
         return EXIT_FAILED if left else 0
     if yes and found:
-        click.echo(f"{cell(name)}: replaced in {count(len(found) - len(left), 'place')}")
+        click.echo(f"{cell(name)}: replaced in {count(len(found) - len(left), 'row')}")
     elif not found:
         click.echo(f"{cell(name)}: the string was not found in this state")
     if not left:

@@ -106,7 +106,7 @@ class Planner:
                 self.fallback = str(reason)
         strategy.held.clear()  # the real files stay as they are
         args = flags(native=False)
-        what = "planning with -target" if args != strategy.flags else "running a full plan"
+        what = "planning with -target" if args != strategy.flags else "planning all blocks"
         if self.fallback != FULL_BY_CHOICE:
             self._announce(f"{what}, because {self.fallback}")
         return plan_directory(self.root, args, progress)

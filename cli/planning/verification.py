@@ -40,12 +40,12 @@ class Difference:
         full, scoped = (each.action if each else "no change" for each in (self.full, self.scoped))
         if full == scoped:
             return f"{self.change.address}: {full}, with other values"
-        return f"{self.change.address}: {full} in the full plan, {scoped} here"
+        return f"{self.change.address}: {full} in the unscoped plan, {scoped} here"
 
 
 def compare(root: RootModule, last: Round, flags: Sequence[str]) -> tuple[Round, list[Difference]]:
     """Run the full plan, and return it with the differences."""
-    print_notice("verify: running the full plan")
+    print_notice("verify: planning all blocks")
     full = plan_directory(root, flags, relayed=False)  # an independent check
     configuration = root.configuration
     # No two plans have the same time.
@@ -57,8 +57,8 @@ def compare(root: RootModule, last: Round, flags: Sequence[str]) -> tuple[Round,
     read = _varying_data_sources(root, last, full)
     if read:
         print_notice(
-            f"verify: {names(read)} returned other values in the full plan; for the readers, only"
-            " the actions were compared"
+            f"verify: {names(read)} returned other values in the unscoped plan; for the readers,"
+            " only the actions were compared"
         )
     varying = {*timed, *root.readers.reach([*timed, *read], through_resources=True)}
 

@@ -125,7 +125,7 @@ def test_another_provider_in_the_plan_means_the_fallback_and_no_receipts(terrafo
     before = backend.server.rows(count, name=backend.name)
     notices = run(terraform, "plan -changed", fault=STOPS_EARLY).err
     assert not is_native(notices, [r'terraform_data.a uses provider\[".*"\].dr, where kl expected'])
-    assert "no receipts were stored, because module.m.terraform_data.a uses" in notices
+    assert "no results were cached, because module.m.terraform_data.a uses" in notices
     assert backend.server.rows(count, name=backend.name) == before
 
 

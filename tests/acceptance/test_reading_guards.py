@@ -171,7 +171,7 @@ R "package" { triggers_replace = data.external.build.result.pid }
     for scope in ("-changed", "-target=T.package"):
         notices = run(terraform, f"plan {scope} -verify").err
         assert is_native(notices)
-        assert "data.external.build returned other values in the full plan" in notices
+        assert "data.external.build returned other values in the unscoped plan" in notices
 
 
 def test_the_summary_lists_the_actions_that_a_plan_invokes(terraform):

@@ -129,7 +129,7 @@ def test_applies_and_the_full_plan_of_verify_are_not_relayed(pet):
         "probe.tf",
     )
     done = relaying(pet).attempt("plan", "-changed", "-verify")
-    before, _, after = done.err.partition("verify: running the full plan")
+    before, _, after = done.err.partition("verify: planning all blocks")
     assert done.exit_code == 0, before
     assert "kilolock.relay" in before
     assert "kilolock.relay" not in after

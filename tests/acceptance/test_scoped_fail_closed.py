@@ -352,7 +352,7 @@ R "c" { input = "{{one=>two}}" }
 """
     applied(terraform, text)
     done = run(terraform, "plan -f main.tf -verify")
-    assert "left out: terraform_data.a: update in the full plan" in done.err
+    assert "left out: terraform_data.a: update in the unscoped plan" in done.err
     assert "left out: terraform_data.b: update, with other values" in done.err
     fault = """
 from cli.configuration.scratch import Scratch

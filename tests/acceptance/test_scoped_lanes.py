@@ -46,7 +46,7 @@ def test_an_apply_is_a_row(terraform, backend, lane):
     assert ("(scoped plan)" if lane == "native-slice" else "(with -target)") in notices
     notices += run(terraform, "apply --plan-spec saved -actor ci@example").err
     assert lane not in notices
-    assert "full plan" not in notices
+    assert "planning all blocks" not in notices
     assert (inputs(backend)["a"], inputs(backend)["b"][0]) == (2, 1)
     assert _runs(backend, "lane, status, actor, git_commit") == [
         (lane, "committed", "ci@example", head)
@@ -204,8 +204,8 @@ def test_an_outage_after_the_apply_is_no_failure(folder, backend):
 def test_a_full_plan_is_announced_unless_it_was_requested(terraform, backend):
     applied(terraform, 'R "a" {}')
     notices = run(terraform, "plan -changed").err
-    assert "kl: running a full plan, because this is the first plan" in notices
-    assert "planned 1 of 1 blocks (full plan)" in notices
+    assert "kl: planning all blocks, because this is the first plan" in notices
+    assert "planned 1 of 1 blocks (unscoped plan)" in notices
     terraform.write(f'[[root]]\naddress = "{backend.address}"\n', ".kl.toml")
     done = run(terraform, "plan -recursive")
     assert "1 unchanged" in done.out

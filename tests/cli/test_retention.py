@@ -52,7 +52,7 @@ def test_prune_removes_deleted_states(admin: Kl, name: str) -> None:
 
 def test_the_state_can_be_named_with_the_option(admin, name, monkeypatch):
     monkeypatch.setattr("sys.stdin", io.StringIO("an old\nkey\n"))
-    assert admin("scrub", "-state", name, "-yes").lines == [f"{name}: replaced in 1 place"]
+    assert admin("scrub", "-state", name, "-yes").lines == [f"{name}: replaced in 1 row"]
     pruned = admin("prune", "-state", name, "-keep", "0d", "-yes")
     assert pruned.lines[0].startswith(f"{name}: removed 1 version")
     assert admin("delete", "-state", name, "-yes").exit_code == 0
@@ -84,7 +84,7 @@ def test_scrub_reads_the_text_from_standard_input(
     code, lines = scrub()
     assert (code, lines[1].split()) == (1, ["objects", "terraform_data.a", "1", "1"])
     clean = [f"{name}: the string was not found in this state"]
-    assert scrub("-yes") == (0, [f"{name}: replaced in 1 place"])
+    assert scrub("-yes") == (0, [f"{name}: replaced in 1 row"])
     assert scrub() == (0, clean)
 
 
@@ -101,4 +101,4 @@ def test_scrub_says_how_to_store_a_data_source_again(admin, service, name, monke
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_scrub_reads_a_file_saved_on_windows(admin, name, monkeypatch, encoding):
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO("an old\r\n".encode(encoding))))
-    assert admin("scrub", name, "-yes").lines == [f"{name}: replaced in 1 place"]
+    assert admin("scrub", name, "-yes").lines == [f"{name}: replaced in 1 row"]

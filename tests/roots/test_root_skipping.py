@@ -197,7 +197,7 @@ def test_verify_drops_a_contradicted_receipt(repository):
     client = repository.client(KL_IAC_BIN=str(wrapper))
     done = client.attempt("plan", "-recursive", "-changed", "-verify")
     assert done.exit_code == 1, done
-    assert "differs from the full plan" in done.out, done
+    assert "differs from the unscoped plan" in done.out, done
     assert repository.listed("-changed")["app"]["action"] == "plan"
 
 

@@ -129,7 +129,9 @@ def with_receipts(terraform, text):
     text = f'R "idle" {{}}\n{text}'
     write_version(terraform, text, 1)
     terraform.apply()
-    assert "a full plan, because this is the first plan" in run(terraform, "plan -changed").err
+    assert (
+        "planning all blocks, because this is the first plan" in run(terraform, "plan -changed").err
+    )
     write_version(terraform, text, 2)
 
 
@@ -249,7 +251,7 @@ def is_native(notices, allowed=()):
 
     The fallback is Terraform's own plan, so comparing it with the full plan proves nothing.
     """
-    reason = re.search(r"kl: (?:running a full plan|planning with -target), because (.*)", notices)
+    reason = re.search(r"kl: (?:planning all blocks|planning with -target), because (.*)", notices)
     if not reason:
         assert re.search(r"blocks \((scoped plan|native-slice)\)", notices), notices
         return True

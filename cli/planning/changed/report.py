@@ -46,7 +46,7 @@ def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[s
     if explain and last.cut:
         yield from map(RoutineNotice, _explain(changed, last.cut.keep))
     share = f"{planned + len(deleted)} of {len(objects) + len(deleted)} blocks"
-    kind = "scoped plan" if last.cut else "full plan"
+    kind = "scoped plan" if last.cut else "unscoped plan"
     yield RoutineNotice(f"{root.binary.name} planned {share} ({last.lane if explain else kind})")
     if request.omits_refresh and not request.is_recursive:  # which says it once for all roots
         yield RoutineNotice(NOT_REFRESHED)
@@ -56,7 +56,7 @@ def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[s
         yield left_out
     if not changed.outline.may_write:
         yield RoutineNotice(
-            "this token cannot write, so the plan took no lock and stored no receipts"
+            "this token cannot write, so the plan took no lock and cached no results"
         )
     # A plan that refreshes has looked for these objects itself.
     if not changed.refreshes and (gone := changed.outline.deleted):
@@ -124,18 +124,20 @@ def verify(changed: ChangedResult, last: Round) -> bool:
     if full is not last:
         changed.record(full)
     if not differences:
-        print_notice("verify: the plan equals the full plan")
+        print_notice("verify: the plan equals the unscoped plan")
         return True
     print_differences("MISMATCH", differences)
     if changed.outline.may_write:
         root.state.call("drop_receipts", addresses=addresses({d.change.node for d in differences}))
     outcome = "were dropped" if changed.outline.may_write else "stay, since this token cannot write"
     print_notice(
-        f"verify: the plans disagree; the contradicted receipts {outcome}. If a resource type reads"
+        f"verify: the plans disagree; the wrong cached results {outcome}. If a resource type reads"
         " the clock or local files, add it to always_plan in .kl.toml"
     )
     if changed.refreshes:
-        print_notice("verify: the full plan also shows drift that kl refresh has not stored yet")
+        print_notice(
+            "verify: the unscoped plan also shows drift that kl refresh has not stored yet"
+        )
     return False
 
 

@@ -74,7 +74,7 @@ class ChangedScope:
         """
         missing = self._without_applying(receipts.missing()) if self.outline.version_no else None
         if missing is None or (missing and not self.outline.has_receipts):
-            self._full = "this is the first plan, or all receipts have expired"
+            self._full = "this is the first plan, or all cached results have expired"
             return
         self.causes = missing | {
             n: PlanCause(Reason.VOLATILE, r) for n, r in receipts.volatile.items()
@@ -211,7 +211,7 @@ class ChangedScope:
                 return True
         if has_moved:
             self._forget_pending_drift(receipts, last)
-            print_notice("no receipts were stored, because the state changed during the plan")
+            print_notice("no results were cached, because the state changed during the plan")
         else:
             self.record(last)
         return False
@@ -264,16 +264,16 @@ class ChangedScope:
         pending_drift = self._forget_pending_drift(receipts, last)
         directories = {configuration.module(module) for module in configuration.modules}
         if self._variables.was_edited() or any(directory.was_edited() for directory in directories):
-            print_notice("no receipts were stored, because a file changed during the plan")
+            print_notice("no results were cached, because a file changed during the plan")
             return
         objects = [] if last.cut else configuration.objects  # a native round has checked its own
         if reason := find_other_provider(configuration, last.plan, objects):
-            print_notice(f"no receipts were stored, because {reason}")
+            print_notice(f"no results were cached, because {reason}")
             return
         unsettled = self.root.statements.connected(change.node for change in last.plan.changes)
         unsettled.update(self._affected(receipts, last), last.outdated, pending_drift)
         planned = last.cut.keep if last.cut else receipts.digests.keys()
-        with bookkeeping("store the receipts of this plan"):
+        with bookkeeping("cache the results of this plan"):
             receipts.record(planned - unsettled, last.plan.state, self.outline.version_no)
 
     def _forget_pending_drift(self, receipts: Receipts, last: Round) -> set[Node]:

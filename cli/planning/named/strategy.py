@@ -90,7 +90,7 @@ class NamedScope:
         if not found and not scope.targets:
             raise KilolockError(
                 "invalid_request",
-                "the scope has no resource that -target could name; run a full plan",
+                "the scope has no resource that -target could name; plan without a scope",
             )
         return [*(target.text for target in scope.targets), *sorted(found)]
 

@@ -78,7 +78,7 @@ class RootPlan:
             planned = plan_request(Planner(module), task.request, no_input)
             task.check_reads(module, planned.last)
             if task.options.verify and not planned.strategy.verify(planned.last):
-                return task.failed(module, "the plan differs from the full plan")
+                return task.failed(module, "the plan differs from the unscoped plan")
         except PlanFailedError as exc:
             print_output(exc.output if planned else b"")
             if reason := self._explain(exc.output, None):

@@ -213,7 +213,7 @@ class RootTask:
         """
         if self.root.address and (self.options.verify or self.survey.reasons[self.root] is None):
             settings = self.repository.servers.settings(self.root)
-            with bookkeeping("drop the receipt of this root module"):
+            with bookkeeping("drop the cached result of this root module"):
                 call_server(settings, "drop_receipts", state=self.root.address.state, addresses=[])
 
     def conclude(self, module: RootModule, planned: Planned) -> RootOutcome:
@@ -242,7 +242,7 @@ class RootTask:
                 outcome.status = Status.FAILED
                 outcome.detail = "-changed would have skipped changes"
         elif root in self.survey.inputs and not _has_work_left(planned):
-            with bookkeeping("store the receipt of this root module"):
+            with bookkeeping("cache the result of this root module"):
                 self._record(module, last, outcome, may_write=may_write)
         return outcome
 
@@ -265,7 +265,7 @@ class RootTask:
                     refreshed=self.request.refreshes,
                 )
             else:
-                obstacle = "this token cannot store receipts"
+                obstacle = "this token cannot cache plan results"
         if obstacle and self.request.explain and obstacle != self.reason:
             print_notice(f"it will not be skipped next time, because {obstacle}")
 
