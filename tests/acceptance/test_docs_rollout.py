@@ -109,9 +109,11 @@ def test_workflow(server, repository, state):
     branch = run("push", second, "refs/heads/topic")
     if branch.approve:  # on GitLab, every branch can plan
         branch = branch.approve()
-    assert (branch.exit_code, "rule" in branch.log) == (1, True), branch.log
+    assert branch.exit_code == 1, branch.log
+    assert "rule" in branch.log
     late = review.approve()
-    assert (late.exit_code, "1 file changed" in late.log) == (1, True), late.log
+    assert late.exit_code == 1, late.log
+    assert "1 file changed" in late.log
     broken = run("push", repository.commit('output "a" { value = var.missing }'))
     assert (broken.exit_code, broken.approve) == (1, None), broken.log
     assert server.call("state_history", state=state) == history

@@ -172,7 +172,9 @@ def test_errors_are_terraforms_own(pet):
 
     pet.write('resource "random_pet" "a" { lenght = random_seed }\n')
     own, done = pet.attempt("plan"), relaying(pet).attempt("plan")
-    assert (done.exit_code, was_relayed(done, "random"), done.err.endswith(own.err)) == (1, 1, 1)
+    assert done.exit_code == 1
+    assert was_relayed(done, "random")
+    assert done.err.endswith(own.err)
     own, done = pet.attempt("plan", "-json"), relaying(pet).attempt("plan", "-json")
     messages = [[json.loads(line)["@message"] for line in d.out.splitlines()] for d in (own, done)]
     assert messages[0] == messages[1]
@@ -186,7 +188,9 @@ def test_the_plugin_decides_about_a_move_to_another_type(pet):
     )
     own, done = pet.attempt("plan"), relaying(pet).attempt("plan")
     assert "Unable to Move Resource State" in own.err
-    assert (done.exit_code, was_relayed(done, "random"), done.err.endswith(own.err)) == (1, 1, 1)
+    assert done.exit_code == 1
+    assert was_relayed(done, "random")
+    assert done.err.endswith(own.err)
 
 
 @pytest.mark.skipif("tofu" not in programs(), reason="tofu is not installed")

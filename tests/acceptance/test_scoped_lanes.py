@@ -69,7 +69,8 @@ def test_an_abort_interrupts_terraform_gracefully(terraform, backend, lane):
         assert str(apply_id) in run(terraform, "status").out
         run(terraform, f"abort {apply_id} -reason 'wrong branch'")
         done = running.finish()
-    assert (done.exit_code, "wrong branch" in done.out) == (1, True)
+    assert done.exit_code == 1
+    assert "wrong branch" in done.out
     assert inputs(backend).keys() == {"first", "slow"}
     assert _runs(backend, "status, resources_planned, resources_applied") == [("aborted", 3, 1)]
     assert backend.server.call("state_status", state=backend.name)["locks"] == []

@@ -80,4 +80,5 @@ def test_every_command_for_one_state_takes_the_state_option():
 
 def test_refresh_all_rejects_the_state_option(kl):
     done = kl("refresh", "-all", "-state", "prod")
-    assert (done.exit_code, "either -all or the name of a state" in done.err) == (2, True)
+    assert done.exit_code == 2
+    assert "either -all or the name of a state" in done.err

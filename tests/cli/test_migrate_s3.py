@@ -116,7 +116,8 @@ def test_an_interrupted_import_keeps_terraform_out_and_resumes(migrate, bucket, 
     before_read(monkeypatch, 4, disconnect)
     assert migrate("from", exit_code=1).lines == ["1 state: 1 incomplete"]
     refused = app.lock(lock_info("1"))
-    assert (refused.status_code, "kl-migrate" in refused.json()["ID"]) == (423, True)
+    assert refused.status_code == 423
+    assert "kl-migrate" in refused.json()["ID"]
     migrate("from")
     assert stored(app) == HISTORY
     assert app.lock(lock_info("1")).status_code == 200

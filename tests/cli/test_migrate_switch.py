@@ -270,14 +270,16 @@ def test_a_declared_variable_file_completes_a_reader(repository):
     table = '[[root]]\ndirectory = "app"\nvar_files = ["prod.tfvars"]\n'
     write({".kl.toml": table, "app/prod.tfvars": 'k = "net.tfstate"'})
     done = repository.run("switch", ".")
-    assert (done.exit_code, b"`kl plan -recursive`" in done.out) == (0, True)
+    assert done.exit_code == 0
+    assert b"`kl plan -recursive`" in done.out
     assert f"{repository.url}/net" in read("app/r.tf")
 
 
 def test_a_local_state_must_equal_its_import(repository):
     write({"m.tf": "", "terraform.tfstate": encoded(state(1))})
     warning = repository.run("from", ".").err
-    assert ("REPLACE RESOURCES" in warning, "only the default workspace" in warning) == (True, True)
+    assert "REPLACE RESOURCES" in warning
+    assert "only the default workspace" in warning
     write({"terraform.tfstate": encoded(state(2))})
     assert "changed since its import" in repository.switch()["."]
     repository.run("from", ".")

@@ -67,14 +67,16 @@ def test_all_states_that_were_not_refreshed_lately(
     quiet = {"drift": [], "error": None, "warnings": [], "open_drift": []}
     assert again == [{"state": "broken", "checked": 1, **quiet}]
     later = kl("refresh", "-all")
-    assert (later.exit_code, b"widget_thing.w" in later.out) == (0, True)
+    assert later.exit_code == 0
+    assert b"widget_thing.w" in later.out
     assert len(texts) == 1
 
     monkeypatch.setattr(webhook, "PAUSES", (0, 0))
     monkeypatch.setenv("KL_WEBHOOK", "http://127.0.0.1:1/secret")
     states["web"].provider(reads_by_id={"w": {"new_state_json": thing("w", size=3)}})
     failed = kl("refresh", "-all")
-    assert (failed.exit_code, "cannot post the summary" in failed.err) == (1, True)
+    assert failed.exit_code == 1
+    assert "cannot post the summary" in failed.err
     assert "secret" not in failed.err
 
 

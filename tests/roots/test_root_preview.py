@@ -137,10 +137,11 @@ def test_readers_that_fail_or_are_incomplete(repository):
         "incomplete",
         "it needs a value that is known only after the apply of net",
     )
-    assert (done.table["last"], "last" in done.planned) == (
-        ("incomplete", f"keys is incomplete, because {done.table['keys'][1]}"),
-        False,
+    assert done.table["last"] == (
+        "incomplete",
+        f"keys is incomplete, because {done.table['keys'][1]}",
     )
+    assert "last" not in done.planned
 
 
 def test_a_downloaded_module_reads_another_output_of_a_known_state(repository):

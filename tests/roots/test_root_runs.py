@@ -35,12 +35,14 @@ def test_dependents_of_a_failure_are_skipped_and_a_second_run_finishes(repositor
         ("b", ("not run", "a failed")),
     ]
     sections = {part.split()[0]: part for part in done.out.split("\n=== ")[1:]}
-    assert ("local-exec" in sections["a"], "local-exec" in sections["c"]) == (True, False)
+    assert "local-exec" in sections["a"]
+    assert "local-exec" not in sections["c"]
 
     (repository.top / "cured").touch()
     done = repository.kl("apply -recursive -changed -jobs=1", 1, answers="yes\nno\n")
     assert done.results == {"a": "applied", "b": "not run"}
-    assert (done.out.count("Only 'yes'"), stored(service, repository, "b")) == (2, None)
+    assert done.out.count("Only 'yes'") == 2
+    assert stored(service, repository, "b") is None
     assert "init" not in done.runs["c"]
     assert repository.apply().results == {"b": "applied"}
     assert stored(service, repository, "b") == stored(service, repository, "a")
@@ -86,7 +88,8 @@ def test_each_state_of_a_directory_is_its_own_root(repository, service):
     repository.clean()
     other = f"-backend-config=address={repository.address('net-dev')}"
     done = repository.apply("-only app", 1, TF_CLI_ARGS_init=other)
-    assert ("another address" in done.table["app"][1], done.runs) == (True, {"app": ["init"]})
+    assert "another address" in done.table["app"][1]
+    assert done.runs == {"app": ["init"]}
 
 
 @pytest.mark.slow
@@ -98,9 +101,11 @@ def test_a_provider_is_downloaded_once(repository):
             repository.write(f"{name}/.terraform.lock.hcl", lock_file)
         done = repository.plan("-jobs=3 -only a -only b")
         # Only a download lets `init` add this platform's checksum to such a lock file.
-        assert (len(downloads), "providers lock" in done.out) == (2, False)
+        assert len(downloads) == 2
+        assert "providers lock" not in done.out
         done = repository.apply("-jobs=3")
-        assert (len(downloads), done.out.count("providers lock")) == (2, 2)
+        assert len(downloads) == 2
+        assert done.out.count("providers lock") == 2
         repository.write("a/.terraform.lock.hcl", lock_file)
         repository.plan("-only a")
         repository.clean()
@@ -137,7 +142,8 @@ def test_sigterm_lets_terraform_end_in_order(repository, service):
         wait_for((repository.top / "started").exists)
         running.process.send_signal(signal.SIGTERM)
         done = running.finish()
-    assert (done.exit_code, "2 roots: 1 failed, 1 not run" in done.out) == (1, True), done.out
+    assert done.exit_code == 1, done.out
+    assert "2 roots: 1 failed, 1 not run" in done.out
     assert service.call("state_status", state=f"{repository.prefix}/a")["locks"] == []
     assert "tainted" in json.dumps(service.backend(f"{repository.prefix}/a").get().json())
 
@@ -164,7 +170,8 @@ def test_nothing_is_applied_after_an_interrupt_that_terraform_misses(repository,
     wrapper.chmod(0o755)
     client = repository.client(KL_IAC_BIN=str(wrapper))
     done = client.attempt("apply", "-recursive", "-auto-approve")
-    assert (done.exit_code, "it was interrupted" in done.out) == (1, True), done.out
+    assert done.exit_code == 1, done.out
+    assert "it was interrupted" in done.out
     assert (log.read_text().split()[-1], stored(service, repository, "a")) == (command, None)
 
 

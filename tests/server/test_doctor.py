@@ -212,7 +212,8 @@ def test_a_server_that_cannot_archive_or_clean_up(doctor: Doctor) -> None:
             asyncio.run(server.start())
             with psycopg.connect(server.conninfo("postgres")) as admin:
                 [[failed]] = admin.execute("select failed_count from pg_stat_archiver").fetchall()
-            assert (failed > 0, doctor()["backup"][0]["status"]) == (True, "ok")
+            assert failed > 0
+            assert doctor()["backup"][0]["status"] == "ok"
         finally:
             asyncio.run(server.stop())
 
