@@ -33,14 +33,14 @@ _templates.filters["shell"] = shlex.quote
 _templates.globals |= {
     "files": FILES,
     "url": text.url,
-    "sections": [
-        ("States", "/ui"),
-        ("Runs", "/ui/runs"),
-        ("Drift", "/ui/drift"),
-        ("Policies", "/ui/policies"),
-        ("Outputs", "/ui/outputs"),
-        ("Versions", "/ui/versions"),
-        ("Query", "/ui/ask"),
+    "sections": [  # with the key that follows "g" in the keyboard shortcut
+        ("States", "/ui", "s"),
+        ("Runs", "/ui/runs", "r"),
+        ("Drift", "/ui/drift", "d"),
+        ("Policies", "/ui/policies", "p"),
+        ("Dependencies", "/ui/outputs", "o"),
+        ("Versions", "/ui/versions", "v"),
+        ("Query", "/ui/ask", "q"),
     ],
     "tabs": [  # with the parameter that names the state
         ("Overview", "state", "name"),

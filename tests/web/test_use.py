@@ -112,3 +112,24 @@ def test_signing_in_and_out(filled: Server, browser: Browser) -> None:
         page.clock.run_for(6000)
         expect(page.locator("h1")).to_have_text("Sign in")
         page.close()
+
+
+def test_the_graph_of_states_is_under_dependencies(visitor):
+    visitor.open("/ui")
+    visitor.page.keyboard.type("go")
+    expect(visitor.page.locator(".arcs")).to_be_visible()
+    expect(visitor.page.locator(".top [aria-current]")).to_have_text("Dependencies")
+
+
+@pytest.mark.parametrize(
+    ("width", "upper", "lower"),
+    [(390, "Recent changes", "Resources by"), (1280, "Resources by", "Recent changes")],
+)
+def test_only_a_phone_shows_the_recent_changes_before_the_map(visitor, width, upper, lower):
+    visitor.page.set_viewport_size({"width": width, "height": 900})
+    visitor.open("/ui/state?name=payments/prod")
+
+    def top_of(heading):
+        return visitor.page.get_by_role("heading", name=heading).bounding_box()["y"]
+
+    assert top_of(upper) < top_of(lower)

@@ -17,7 +17,7 @@ const KEYS = {
   "j k": "Select the next or previous row",
   Enter: "Open the selected row",
   "[ ]": "Previous or next version or page",
-  "g s": "Go to States (g r: Runs, g d: Drift, g o: Outputs, g v: Versions, g q: Query)",
+  "g s": "Go to States (g r: Runs, g d: Drift, g p: Policies, g o: Dependencies, g v: Versions, g q: Query)",
   t: "Switch between the light and dark theme",
   Esc: "Close this dialog",
 }
@@ -81,7 +81,7 @@ document.addEventListener("keydown", (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey) return
   if (going) {
     going = false
-    all(".top nav a").find((link) => link.textContent.toLowerCase().startsWith(key))?.click()
+    all(".top nav a").find((link) => link.dataset.key === key)?.click()
   } else if (key === "/") {
     event.preventDefault()
     document.getElementById("find")?.focus()
