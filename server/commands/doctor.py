@@ -26,6 +26,8 @@ _STATUSES: Final = get_args(Status)  # the exit code is the index of the worst s
 _CLOCK_SECONDS: Final = 5
 # PostgreSQL keeps up to 4 GiB of its log, and stops when the disk is full.
 _FREE_GIB: Final[dict[Status, int]] = {"critical": 1, "warning": 5}
+# The printed names that differ from those in SQL and JSON.
+_PRINTED_NAMES: Final = {"places": "routing"}
 
 
 class Check(msgspec.Struct, frozen=True):
@@ -51,9 +53,11 @@ def doctor(context: click.Context, *, as_json: bool) -> int:
     checks.sort(key=lambda check: -_STATUSES.index(check.status))
     if as_json:
         print_json(checks)
-    for check in () if as_json else checks:
-        step = f"; run: {check.command}" if check.command else ""
-        print_line(f"{check.status:<8}  {check.name:<8}  {check.message}{step}")
+    else:
+        for check in checks:
+            name = _PRINTED_NAMES.get(check.name, check.name)
+            step = f"; run: {check.command}" if check.command else ""
+            print_line(f"{check.status:<8}  {name:<8}  {check.message}{step}")
     return max(_STATUSES.index(check.status) for check in checks)
 
 

@@ -234,3 +234,10 @@ def test_the_role_for_queries(
     (check,) = doctor(KL_DATABASE_URL=migrated.conninfo("postgres"), **variables)["queries"]
     assert text in check["message"]
     assert check["status"] == status
+
+
+def test_the_check_of_other_databases_is_printed_as_routing(doctor, migrated, capfd):
+    assert "places" in doctor(KL_DATABASE_URL=migrated.conninfo("postgres"))
+    with pytest.raises(SystemExit):
+        main(["doctor"])
+    assert "routing   all environments are connected" in capfd.readouterr().out
