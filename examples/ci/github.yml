@@ -70,7 +70,7 @@ jobs:
         env:
           KILOLOCK_PACKAGE: ${{ vars.KILOLOCK_PACKAGE }}
           KILOLOCK_CONSTRAINTS: ${{ vars.KILOLOCK_CONSTRAINTS }}
-        run: uv tool install "$KILOLOCK_PACKAGE" ${KILOLOCK_CONSTRAINTS:+--constraints "$KILOLOCK_CONSTRAINTS"}
+        run: uv tool install "${KILOLOCK_PACKAGE:?see docs/ci.md}" --constraints "${KILOLOCK_CONSTRAINTS:?see docs/ci.md}"
       - &sign-in
         name: Sign in to Kilolock
         run: |

@@ -26,7 +26,7 @@ variables:
 .terraform-runner:
   tags: [] # add the tags of your runners
   image:
-    name: $KILOLOCK_IMAGE # has kl, terraform, git, curl and jq
+    name: $KILOLOCK_IMAGE # has uv, Python 3.11 or later, terraform, git, curl and jq
     entrypoint: [""]
   inherit:
     default: false
@@ -45,11 +45,20 @@ variables:
     GIT_CONFIG_COUNT: "1"
     GIT_CONFIG_KEY_0: safe.directory
     GIT_CONFIG_VALUE_0: $CI_PROJECT_DIR
+    # GitLab caches only paths in the checkout. kl looks for no input files in .terraform.
+    UV_CACHE_DIR: $CI_PROJECT_DIR/.terraform/uv/cache
+    UV_TOOL_DIR: $CI_PROJECT_DIR/.terraform/uv/tools
+    UV_TOOL_BIN_DIR: $CI_PROJECT_DIR/.terraform/uv/bin
+  cache:
+    key: kilolock-$CI_COMMIT_REF_PROTECTED # an apply must not run files that a merge request cached
+    paths: [.terraform/uv/cache]
   id_tokens:
     KL_ID_TOKEN:
       aud: https://kilolock.example.com
   before_script:
     - &home test -w "$HOME" || export HOME="$(mktemp -d)"
+    - &path export PATH="$UV_TOOL_BIN_DIR:$PATH"
+    - uv tool install "${KILOLOCK_PACKAGE:?see docs/ci.md}" --constraints "${KILOLOCK_CONSTRAINTS:?see docs/ci.md}"
     - TF_HTTP_PASSWORD=$(kl token "$KL_STATE_URL" "$KILOLOCK_RULE")
     - export TF_HTTP_PASSWORD
 
@@ -205,6 +214,7 @@ terraform-deploy:
   # A state that Terraform could not save would be deleted with the job's directory.
   after_script:
     - *home
+    - *path
     - |
       unfinished() { test -n "$(find "$1" -name errored.tfstate -o -path '*/kl/run-*/apply_id')"; }
       for pause in 0 30 60 120; do

@@ -3,10 +3,12 @@
 import os
 import shutil
 import subprocess
+import sys
 import tarfile
 import tomllib
 from hashlib import sha256
 from pathlib import Path
+from string import Template
 
 import pytest
 import yaml
@@ -54,6 +56,43 @@ def test_the_source_archive_has_the_constraints_and_no_installed_tools(dist):
 def test_only_the_tag_of_this_version_is_released(dist):
     assert run_step("Compare the tag with the version", dist.parent) == 0
     assert run_step("Compare the tag with the version", dist.parent, tag="v0.0.1") == 1
+
+
+def installation(platform, checkout):
+    """Return the commands with which an example workflow installs kl, and their variables."""
+    workflow = yaml.safe_load((ROOT / f"examples/ci/{platform}.yml").read_text())
+    if platform == "github":
+        steps = workflow["jobs"]["plan"]["steps"]
+        return [step["run"] for step in steps if step.get("name") == "Install kl"], {}
+    job = workflow[".terraform-kl"]
+    variables = {
+        name: Template(value).substitute(CI_PROJECT_DIR=checkout)
+        for name, value in job["variables"].items()
+    }
+    return [line for line in job["before_script"] if "TF_HTTP_PASSWORD" not in line], variables
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("platform", ["github", "gitlab"])
+def test_an_example_workflow_installs_the_release_from_its_cache(dist, tmp_path, platform):
+    commands, variables = installation(platform, tmp_path)
+    env = os.environ | {
+        "PATH": f"{tmp_path}/bin:{Path(sys.executable).parent}:{os.defpath}",
+        "UV_CACHE_DIR": f"{tmp_path}/cache",
+        "UV_TOOL_DIR": f"{tmp_path}/tools",
+        "UV_TOOL_BIN_DIR": f"{tmp_path}/bin",
+        "KILOLOCK_PACKAGE": f"{dist}/{NAME}-py3-none-any.whl",
+        "KILOLOCK_CONSTRAINTS": f"{dist}/constraints.txt",
+        **variables,
+    }
+    job = ["/bin/sh", "-ec", "\n".join([*commands, "command -v kl", "kl -version"])]
+    subprocess.run(job, cwd=tmp_path, env=env, check=True)
+    shutil.rmtree(env["UV_TOOL_DIR"])
+    shutil.rmtree(env["UV_TOOL_BIN_DIR"])
+
+    printed = subprocess.check_output(job, cwd=tmp_path, env=env | {"UV_OFFLINE": "1"}, text=True)
+    assert printed.startswith(f"{env['UV_TOOL_BIN_DIR']}/kl\n")
+    assert PROJECT["version"] in printed
 
 
 def test_the_constraints_pin_every_dependency():

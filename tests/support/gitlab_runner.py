@@ -59,6 +59,8 @@ class _Pipeline:
         variables = self._variables(job, source, directory)
 
         def run(lines):
+            # tests/install/test_release.py runs the installation.
+            lines = [line for line in lines if not line.startswith("uv tool install")]
             return repository.run_script("/bin/sh", "\n".join(lines), directory, variables)
 
         done = run(job.get("before_script", []) + job["script"])
