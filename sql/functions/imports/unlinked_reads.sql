@@ -2,10 +2,10 @@ create or replace view kl.unlinked_reads
 with (security_barrier)
 as
 select
-    r.state_id, r.state_name, r.address, r.attributes ->> 'backend' as backend,
-    kl_internal.read_location(jsonb_build_object('attributes', r.attributes), null) as location
-from kl_internal.external_readers as r
-where not (select kl_internal.imports_by_location()) ? r.reads_location::text;
+    read.state_id, read.state_name, read.address, read.attributes ->> 'backend' as backend,
+    kl_internal.read_location(jsonb_build_object('attributes', read.attributes), null) as location
+from kl_internal.external_readers as read
+where not (select kl_internal.imports_by_location()) ? read.reads_location::text;
 
 comment on view kl.unlinked_reads is
 'The terraform_remote_state data sources that kl.remote_state_reads and kl.blast_radius leave out.
@@ -15,14 +15,15 @@ imported. location is null unless it is an S3 URL or an absolute path.';
 
 -- The current terraform_remote_state data sources that have no Kilolock URL.
 create or replace view kl_internal.external_readers as
-select c.*
-from kl_internal.current_resources as c
+select resource.*
+from kl_internal.current_resources as resource
 -- The type spares uncached objects their masking. "is not null" keeps it out of the row estimate.
-where c.reads_location is not null
-    and case when c.type = 'terraform_remote_state' then true end is not null
+where resource.reads_location is not null
+    and case when resource.type = 'terraform_remote_state' then true end is not null
     and case
-        when c.type <> 'terraform_remote_state' then null
-        when not kl_internal.is_superseded_read(c.state_id, c.address, c.opened_no) then true
+        when resource.type <> 'terraform_remote_state' then null
+        when not kl_internal.is_superseded_read(resource.state_id, resource.address, resource.opened_no)
+            then true
     end is not null;
 
 -- The names of the visible imports, by their source in the form of resource_cache.reads_location.
@@ -35,18 +36,21 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     return (
-        select coalesce(jsonb_object_agg(kl_internal.text_digest(i.origin), i.names), '{}')
+        select coalesce(
+            jsonb_object_agg(kl_internal.text_digest(source.origin), source.names), '{}'
+        )
         from (
-            select s.origin, array_agg(case
-                when e.is_default then s.name
-                else w.public_id || '/' || e.public_id || '/' || s.name
+            select state.origin, array_agg(case
+                when environment.is_default then state.name
+                else workspace.public_id || '/' || environment.public_id || '/' || state.name
             end) as names
-            from kl_internal.visible_states as s
-            left join kl_internal.environments as e on e.id = s.environment_id
-            left join kl_internal.workspaces as w on w.id = e.workspace_id
-            where s.origin is not null
-            group by s.origin
-        ) as i
+            from kl_internal.visible_states as state
+            left join kl_internal.environments as environment
+                on environment.id = state.environment_id
+            left join kl_internal.workspaces as workspace on workspace.id = environment.workspace_id
+            where state.origin is not null
+            group by state.origin
+        ) as source
     );
 end;
 $$;
@@ -74,14 +78,16 @@ as $$
 begin
     return exists (
         select
-        from kl_internal.root_reads as r
-        left join kl_internal.slices as c
-            on c.state_id = r.state_id and c.name = coalesce(nullif(r.slice, ''), 'rest')
-        where r.state_id = p_state_id and r.address = p_address and not r.ended
-            and r.version_no >= p_version_no
+        from kl_internal.root_reads as read
+        left join kl_internal.slices as slice
+            on slice.state_id = read.state_id
+                and slice.name = coalesce(nullif(read.slice, ''), 'rest')
+        where read.state_id = p_state_id and read.address = p_address and not read.ended
+            and read.version_no >= p_version_no
+            -- The read must come from the root module that owns the data source.
             and case
-                when c.state_id is null then true
-                else (kl_internal.find_slice(c.state_id, c.name)).writes
+                when slice.state_id is null then true
+                else (kl_internal.find_slice(slice.state_id, slice.name)).writes
                     @> kl_internal.address_path(p_address)
             end
     );
@@ -101,17 +107,18 @@ declare
     v_is_file boolean;
     v_readers text[];
 begin
-    select array_agg(s.origin), bool_or(not starts_with(s.origin, 's3://'))
+    select array_agg(source.origin), bool_or(not starts_with(source.origin, 's3://'))
     into v_origins, v_is_file
-    from kl.state_sources as s
-    where s.state_id = any (p_state_ids);
+    from kl.state_sources as source
+    where source.state_id = any (p_state_ids);
     if v_origins is null then
         return;
     end if;
-    select array_agg(distinct r.state_name order by r.state_name) into v_readers
-    from kl.unlinked_reads as r
-    where v_is_file or r.backend in ('s3', v_mask) and (
-        r.location is null or strpos(r.location, v_mask) > 0 or r.location = any (v_origins)
+    select array_agg(distinct read.state_name order by read.state_name) into v_readers
+    from kl.unlinked_reads as read
+    where v_is_file or read.backend in ('s3', v_mask) and (
+        read.location is null or strpos(read.location, v_mask) > 0
+        or read.location = any (v_origins)
     );
     if v_readers is not null then
         raise warning using errcode = '01KL1', message = format(

@@ -2,14 +2,16 @@ create or replace view kl.remote_state_reads
 with (security_barrier)
 as
 select
-    r.state_id, r.state_name, r.address, r.reads_state, t.state_id as reads_state_id, r.read_since,
-    r.outputs, r.slice, r.reads_origin
-from kl.remote_state_sources as r
+    source.state_id, source.state_name, source.address, source.reads_state,
+    upstream.state_id as reads_state_id, source.read_since, source.outputs, source.slice,
+    source.reads_origin
+from kl.remote_state_sources as source
+-- A URL can name a state in full, or by its short name in the default environment.
 left join (
-    select s.state_id, s.state as name from kl.states as s
+    select visible.state_id, visible.state as name from kl.states as visible
     union all
-    select s.state_id, nullif(s.short_name, s.state) from kl.states as s
-) as t on t.name = r.reads_state;
+    select visible.state_id, nullif(visible.short_name, visible.state) from kl.states as visible
+) as upstream on upstream.name = source.reads_state;
 
 comment on view kl.remote_state_reads is
 'Dependencies between states: one row for each terraform_remote_state data source with a Kilolock
@@ -21,49 +23,73 @@ the configuration reads; null if it may read any, or if kl has not recorded them
 slice of the reading root module, if kl has recorded one other than "rest". reads_origin is true if
 the data source still reads the other backend.';
 
+-- A state's stored data sources do not tell all that it reads: kl apply -changed stores none, and
+-- an encrypted state hides them. So kl also records the reads of the configuration
+-- (kl.record_state_reads), and this view combines both. In a recorded read, "stored" means that the
+-- state had the data source at that time, and "ended" that the configuration no longer has it.
+--
+-- The form "case when ... then true end is not null" keeps a condition out of the row estimate.
 create or replace view kl.remote_state_sources
 with (security_barrier)
 as
+-- 1. The stored data sources with a Kilolock URL, with the outputs that kl has recorded for them.
 select
-    c.state_id, c.state_name, c.address, c.reads_state, v.created_at as read_since,
-    kl_internal.path_address(c.config_path) as config_address,
-    case when not r.ended then r.outputs end as outputs,
-    case when not r.ended then nullif(r.slice, '') end as slice,
+    resource.state_id, resource.state_name, resource.address, resource.reads_state,
+    version.created_at as read_since,
+    kl_internal.path_address(resource.config_path) as config_address,
+    case when not recorded.ended then recorded.outputs end as outputs,
+    case when not recorded.ended then nullif(recorded.slice, '') end as slice,
     false as reads_origin
-from kl_internal.current_resources as c
-left join kl_internal.state_versions as v on v.state_id = c.state_id and v.version_no = c.opened_no
+from kl_internal.current_resources as resource
+left join kl_internal.state_versions as version
+    on version.state_id = resource.state_id and version.version_no = resource.opened_no
 left join lateral (
-    select r.outputs, r.slice, r.ended, r.stored, r.version_no
-    from kl_internal.root_reads as r
-    where r.state_id = c.state_id and r.address = c.address and r.reads_state = c.reads_state
-        and (r.stored or not exists (  -- the stored one may belong to another slice
-            select from kl_internal.slices as p where p.state_id = c.state_id and p.permanent
+    select read.outputs, read.slice, read.ended, read.stored, read.version_no
+    from kl_internal.root_reads as read
+    where read.state_id = resource.state_id and read.address = resource.address
+        and read.reads_state = resource.reads_state
+        -- If the state has slices, an unstored read may belong to another slice than this object.
+        and (read.stored or not exists (
+            select
+            from kl_internal.slices as slice
+            where slice.state_id = resource.state_id and slice.permanent
         ))
-    order by r.ended, r.stored desc
+    order by read.ended, read.stored desc  -- prefer an active read, and then a stored one
     limit 1
-) as r on true
--- The type spares uncached objects their masking. "is not null" keeps it out of the row estimate.
-where c.reads_state is not null and case
-    when c.type = 'terraform_remote_state' and coalesce(
-        case when r.ended then c.opened_no > r.version_no else r.stored end, true
+) as recorded on true
+where resource.reads_state is not null and case
+    -- Testing the type spares uncached objects of other types their masking.
+    when resource.type = 'terraform_remote_state' and coalesce(
+        case
+            -- After a read has ended, only a data source that was written later counts.
+            when recorded.ended then resource.opened_no > recorded.version_no
+            -- An active read that was not stored is in part 2, and must not appear twice.
+            else recorded.stored
+        end,
+        true  -- kl has recorded nothing about this data source
     ) then true
 end is not null
 union all
+-- 2. The active reads that kl has recorded without a stored data source.
 select
-    r.state_id, s.name, r.address, r.reads_state, r.read_since, r.config_address, r.outputs,
-    nullif(r.slice, ''), false
-from kl_internal.visible_states as s
-join kl_internal.root_reads as r on r.state_id = s.id
-where case when s.version_no > 0 and not (r.ended or r.stored) then true end is not null
+    recorded.state_id, reader.name, recorded.address, recorded.reads_state, recorded.read_since,
+    recorded.config_address, recorded.outputs, nullif(recorded.slice, ''), false
+from kl_internal.visible_states as reader
+join kl_internal.root_reads as recorded on recorded.state_id = reader.id
+where case
+    when reader.version_no > 0 and not (recorded.ended or recorded.stored) then true
+end is not null
 union all
+-- 3. The stored data sources that read another backend, where a state was imported from.
 select
-    r.state_id, r.state_name, r.address, o.short_name, v.created_at,
-    kl_internal.path_address(r.config_path), null, null, true
-from kl_internal.external_readers as r
+    resource.state_id, resource.state_name, resource.address, imported.short_name,
+    version.created_at, kl_internal.path_address(resource.config_path), null, null, true
+from kl_internal.external_readers as resource
 cross join lateral kl_internal.import_names(
-    (select kl_internal.imports_by_location()) -> r.reads_location::text
-) as o (short_name)
-left join kl_internal.state_versions as v on v.state_id = r.state_id and v.version_no = r.opened_no;
+    (select kl_internal.imports_by_location()) -> resource.reads_location::text
+) as imported (short_name)
+left join kl_internal.state_versions as version
+    on version.state_id = resource.state_id and version.version_no = resource.opened_no;
 
 comment on view kl.remote_state_sources is
 'The rows of kl.remote_state_reads, without the lookup of the state that each one names.';
@@ -86,10 +112,10 @@ declare
 begin
     return query
     select
-        r.state_id, r.state_name, r.address, r.read_since, r.outputs, r.slice,
-        (select s.short_name from kl.states as s where s.state_id = r.state_id)
-    from kl.remote_state_sources as r
-    where r.reads_state in (v_state.state, v_state.short_name);
+        read.state_id, read.state_name, read.address, read.read_since, read.outputs, read.slice,
+        (select reader.short_name from kl.states as reader where reader.state_id = read.state_id)
+    from kl.remote_state_sources as read
+    where read.reads_state in (v_state.state, v_state.short_name);
 end;
 $$;
 
@@ -129,6 +155,7 @@ as $$
 declare
     v_name text := substring(p_url from '^https?://[^?#]*?/v1/states/([^?#]+)');
 begin
+    -- Undo the percent-encoding as bytes, because one character can span several escapes.
     return convert_from(string_agg(
         case
             when p.part[1] ~ '^%.' then decode(substr(p.part[1], 2), 'hex')
