@@ -22,8 +22,9 @@ where resource.reads_location is not null
     and case when resource.type = 'terraform_remote_state' then true end is not null
     and case
         when resource.type <> 'terraform_remote_state' then null
-        when not kl_internal.is_superseded_read(resource.state_id, resource.address, resource.opened_no)
-            then true
+        when not kl_internal.is_superseded_read(
+            resource.state_id, resource.address, resource.opened_no
+        ) then true
     end is not null;
 
 -- The names of the visible imports, by their source in the form of resource_cache.reads_location.
