@@ -1,9 +1,16 @@
-"""Call Kilolock, over SQL or over HTTP.
+"""Call the SQL functions of Kilolock's schema `kl`, directly or through a server.
 
 `call(ctx, "state_history", state=name)` runs `kl.state_history` in the database, or calls
-/v1/call/state_history on a server. The result is the same JSON.
+/v1/call/state_history on a server, as the command's settings decide. The result is the same JSON.
+`use` passes the client to a coroutine function, for several calls or for a state document.
+`call_server` and `use_server` do the same, but always with the server of a given state URL.
 
-A command has one HTTP client for each server, and all its calls share that client.
+Commands are synchronous and clients are asynchronous, so each of these functions runs an event loop
+until its work is done. A database connection is closed afterward. HTTP connections stay open: a
+command has one HTTP client for each server, and all its calls share that client.
+
+The embedded database is the PostgreSQL server that Kilolock itself runs in a data directory. The
+database driver and the HTTP library are imported on first use, to keep start-up fast.
 """
 
 import asyncio
@@ -37,6 +44,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _DECODER: Final = msgspec.json.Decoder(float_hook=Decimal)
+# The exit status with which shells report SIGTERM.
 _TERMINATED: Final = 143
 _CONNECTIONS_KEY: Final = "kilolock.connections"
 # In the embedded database, only the owner may call these.
@@ -54,14 +62,14 @@ class ServerClient(Protocol):
         ...
 
     async def write_state(self, state: str, document: bytes, options: dict[str, str]) -> bytes:
-        """Store a document, and return the outcome as JSON.
+        """Store a state document, and return the outcome as JSON.
 
-        Options: source, force, slice, migrated_from.
+        The keys of `options` are `source`, `force`, `slice` and, for an import, `migrated_from`.
         """
         ...
 
     def read_state(self, state: str, options: dict[str, str]) -> AsyncGenerator[bytes, None]:
-        """Yield a document in pieces. Options: version, slice."""
+        """Yield a state document in pieces. The keys of `options` are `version` and `slice`."""
         ...
 
 
@@ -83,10 +91,11 @@ def use(
     create: bool = False,
     pool: bool = False,
 ) -> T:
-    """Run `work` with a client.
+    """Run `work` with a client for the server or the database that the settings select.
 
-    admin: connect to the embedded database as its owner. create: create that database if it is
-    missing. pool: allow concurrent calls.
+    The keyword arguments matter only without a server. `admin` connects to the embedded database as
+    its owner, and `create` creates that database if it is missing. `pool` opens several
+    connections, so that `work` can make concurrent calls.
     """
     settings = settings_of(ctx)
     if settings.transport == "http":
@@ -118,15 +127,16 @@ def run(work: Callable[[], Awaitable[T]], connections: "Connections | None" = No
     """Run `work` in the main thread. SIGTERM cancels it, so that everything is closed in order."""
 
     async def cancellable() -> T:
-        task, loop = asyncio.current_task(), asyncio.get_running_loop()
+        loop = asyncio.get_running_loop()
+        task = asyncio.current_task()
         assert task is not None
-        before = signal.getsignal(signal.SIGTERM)
+        previous_handler = signal.getsignal(signal.SIGTERM)
         loop.add_signal_handler(signal.SIGTERM, task.cancel)
         try:
             return await work()
         finally:
             loop.remove_signal_handler(signal.SIGTERM)
-            signal.signal(signal.SIGTERM, before)
+            signal.signal(signal.SIGTERM, previous_handler)
 
     try:
         return connections.run(cancellable()) if connections else asyncio.run(cancellable())
@@ -140,7 +150,8 @@ class Connections:
     def __init__(self) -> None:
         self._runner: asyncio.Runner | None = None
         self._clients: list[HttpClient] = []
-        self._reached: set[str] = set()
+        # The servers that have responded. Only for these is a failed connection retried.
+        self._reached_servers: set[str] = set()
 
     def client(self, settings: Settings) -> "HttpClient":
         """Return the client for the server of the state URL. It works only inside `run`."""
@@ -149,12 +160,14 @@ class Connections:
         for client in self._clients:
             if client.serves(settings):
                 return client
-        self._clients.append(HttpClient(settings, self._reached))
+        self._clients.append(HttpClient(settings, self._reached_servers))
         return self._clients[-1]
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine. No task outlives it."""
-        runner = self._runner = self._runner or asyncio.Runner(loop_factory=asyncio.new_event_loop)
+        if self._runner is None:
+            self._runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
+        runner = self._runner
         try:
             return runner.run(work)
         finally:
@@ -166,9 +179,9 @@ class Connections:
         if self._runner and not self._runner.get_loop().is_running():
             with self._runner as runner:
                 self._runner = None
-                runner.run(self._end())
+                runner.run(self._shut_down())
 
-    async def _end(self) -> None:
+    async def _shut_down(self) -> None:
         tasks = asyncio.all_tasks() - {asyncio.current_task()}
         for task in tasks:
             task.cancel()
@@ -207,6 +220,7 @@ class SqlClient:
     max_document_bytes: int | None = None
 
     def __init__(self, places: "Places", caller: "Caller") -> None:
+        # `Places` finds the database of a state, which need not be the main database.
         self._places = places
         self._caller = caller
 

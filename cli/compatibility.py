@@ -1,4 +1,9 @@
-"""Alternative spellings of commands, from the specification and from format 1 (commit 6c6b1b9).
+"""Accept alternative spellings of commands, so that existing scripts keep working.
+
+The spellings come from Kilolock's original specification, and from the releases with database
+format 1 (commit 6c6b1b9). Most of them name the state by position, instead of with -state:
+
+    kl resource show prod aws_vpc.main    becomes    kl state show -state prod -- aws_vpc.main
 
 `translate` rewrites a command line before Click parses it. A command line that is valid in the
 current spelling is never changed.
@@ -20,17 +25,21 @@ _ADDRESS: Final = re.compile(r"[._]|^(module|data|output)$")
 
 @dataclass
 class _Line:
-    """The arguments after a command's name. A flag is its name without dashes, and its tokens."""
+    """The part of a command line after the command's name, split into arguments and flags."""
 
     ctx: click.Context
+    # The positional arguments.
     arguments: list[str] = field(default_factory=list)
+    # The name of each flag without dashes, and its tokens: ("state", ["-state", "prod"]).
     flags: list[tuple[str, list[str]]] = field(default_factory=list)
 
     def has(self, *names: str) -> bool:
+        """Return whether any of these flags is given."""
         return any(name in names for name, _ in self.flags)
 
     def values(self, name: str) -> list[str]:
-        return [args[-1] for each, args in self.flags if each == name]
+        """Return the value of each occurrence of a flag."""
+        return [tokens[-1] for flag, tokens in self.flags if flag == name]
 
     def implies_state(self) -> bool:
         """Return whether a flag, a setting or the root module selects a state."""
@@ -43,34 +52,35 @@ class _Line:
 
 @dataclass(frozen=True)
 class Spelling:
-    """How to rewrite the command `old` into the command `new`, if `applies` to the command line.
-
-    leading: the flags that the first arguments become.
-    trailing: required flags whose values become the arguments, one of each in turn.
-    renamed: new names of flags, and of values (as NAME=VALUE).
-    defaults: flags that the command line can override.
-    """
+    """A rule that rewrites the command `old` into the command `new`."""
 
     old: str
     new: str
+    # If both commands have the same name, this recognizes a command line in the old spelling.
     applies: Callable[[_Line], bool] = lambda _: True
+    # The flags that the first positional arguments become.
     leading: tuple[str, ...] = ()
+    # Required flags whose values become the positional arguments, one of each flag in turn.
     trailing: tuple[str, ...] = ()
+    # The new names of flags, and of their values (as NAME=VALUE).
     renamed: Mapping[str, str] = field(default_factory=dict)
+    # Flags that are put first, so that the command line can override them.
     defaults: tuple[str, ...] = ()
 
 
-def _has_two(line: _Line) -> bool:
+def _several_arguments(line: _Line) -> bool:
     return len(line.arguments) >= 2
 
 
 def _is_old_tag(line: _Line) -> bool:
-    return len(line.arguments) > 2 or (_has_two(line) and not line.implies_state())
+    """Return whether the arguments are STATE TAG [REF], instead of today's TAG [REF]."""
+    return len(line.arguments) > 2 or (_several_arguments(line) and not line.implies_state())
 
 
 def _is_old_graph(line: _Line) -> bool:
+    """Return whether the first argument is a state, instead of today's address."""
     if len(line.arguments) != 1 or line.has("state"):
-        return _has_two(line)
+        return _several_arguments(line)
     return not _ADDRESS.search(line.arguments[0]) or not line.implies_state()
 
 
@@ -86,16 +96,22 @@ SPELLINGS: Final = (
     Spelling("state rm", "state rm", lambda line: line.has("address"), _STATE, ("address",)),
     Spelling("state mv", "state mv", lambda line: line.has("from", "to"), _STATE, ("from", "to")),
     Spelling("rollback resource", "rollback", leading=_STATE, trailing=("address",)),
-    Spelling("diff", "diff", _has_two, ("state", "from", "to")),
+    Spelling("diff", "diff", _several_arguments, ("state", "from", "to")),
     Spelling("graph", "graph", _is_old_graph, _STATE, renamed=_TREE),
     Spelling("graph", "graph", lambda line: "table" in line.values("format"), renamed=_TREE),
     Spelling("tag set", "tag set", _is_old_tag, _STATE),
-    Spelling("tag unset", "tag unset", _has_two, _STATE),
-    Spelling("drift ack", "drift accept", _has_two, _STATE),
-    Spelling("refresh ack", "drift accept", _has_two, _STATE, defaults=("-reason=acknowledged",)),
-    Spelling("provider configure", "provider configure", _has_two, _STATE),
-    Spelling("provider get", "provider get", _has_two, _STATE),
-    Spelling("provider remove", "provider remove", _has_two, _STATE),
+    Spelling("tag unset", "tag unset", _several_arguments, _STATE),
+    Spelling("drift ack", "drift accept", _several_arguments, _STATE),
+    Spelling(
+        "refresh ack",
+        "drift accept",
+        _several_arguments,
+        _STATE,
+        defaults=("-reason=acknowledged",),
+    ),
+    Spelling("provider configure", "provider configure", _several_arguments, _STATE),
+    Spelling("provider get", "provider get", _several_arguments, _STATE),
+    Spelling("provider remove", "provider remove", _several_arguments, _STATE),
     Spelling("providers verify", "provider verify"),
 )
 
@@ -112,54 +128,67 @@ def translate(ctx: click.Context, args: list[str]) -> list[str]:
 
 
 def _split(ctx: click.Context, spelling: Spelling, args: list[str]) -> _Line:
-    """Separate flags from arguments. The new command knows which flags take a value."""
-    command: click.Command | None = ctx.command
-    for name in spelling.new.split():
-        assert isinstance(command, click.Group)
-        command = command.get_command(ctx, name)
-    assert command is not None
-    valued = {"o", *spelling.trailing, *spelling.renamed} | {
-        name.lstrip("-")
-        for option in command.params
-        if isinstance(option, click.Option) and not option.is_flag
-        for name in option.opts
-    }
-    line, rest = _Line(ctx), iter(args)
+    """Separate the flags from the positional arguments."""
+    flags_with_value = _flags_with_value(ctx, spelling)
+    line = _Line(ctx)
+    rest = iter(args)
     for arg in rest:
         name, equals, attached = arg.lstrip("-").partition("=")
         if arg == "--":
             line.arguments += rest
         elif arg == "-" or not arg.startswith("-"):
             line.arguments.append(arg)
-        elif name not in valued:
+        elif name not in flags_with_value:
             line.flags.append((name, [arg]))
-        elif (value := attached if equals else next(rest, None)) is not None:
-            line.flags.append((name, [f"-{name}", value]))
         else:
-            raise click.UsageError(f"option {arg} requires a value", ctx)
+            value = attached if equals else next(rest, None)
+            if value is None:
+                raise click.UsageError(f"option {arg} requires a value", ctx)
+            line.flags.append((name, [f"-{name}", value]))
     return line
 
 
+def _flags_with_value(ctx: click.Context, spelling: Spelling) -> set[str]:
+    """Return the names of the flags that take a value, in the old or the new command."""
+    command: click.Command | None = ctx.command
+    for name in spelling.new.split():
+        assert isinstance(command, click.Group)
+        command = command.get_command(ctx, name)
+    assert command is not None
+
+    names = {"o", *spelling.trailing, *spelling.renamed}
+    for option in command.params:
+        if isinstance(option, click.Option) and not option.is_flag:
+            names.update(name.lstrip("-") for name in option.opts)
+    return names
+
+
 def _rewrite(spelling: Spelling, line: _Line) -> list[str]:
+    """Return the flags and the positional arguments for the new command."""
     if line.has("h", "help"):
         return ["-help"]
+
     args = list(spelling.defaults)
-    for name, given in line.flags:
-        if setting := spelling.renamed.get(f"{name}={given[-1]}"):
+    for name, tokens in line.flags:
+        if setting := spelling.renamed.get(f"{name}={tokens[-1]}"):
             args.append(f"-{setting}")
         elif name in spelling.renamed:
-            args += [f"-{spelling.renamed[name]}", given[-1]]
+            args += [f"-{spelling.renamed[name]}", tokens[-1]]
         elif name not in spelling.trailing:
-            args += given
+            args += tokens
+
     for name, value in zip(spelling.leading, line.arguments, strict=False):
         if line.has(name):
             raise click.UsageError(f"give either the argument {value} or -{name}", line.ctx)
         args += [f"-{name}", value]
+
     arguments = line.arguments[len(spelling.leading) :]
     if spelling.trailing:
         columns = [line.values(name) for name in spelling.trailing]
         # Without an address, kl rollback would restore the whole state.
-        if arguments or not all(columns) or len({*map(len, columns)}) > 1:
+        lacks_flag = not all(columns)
+        is_unpaired = len({len(values) for values in columns}) > 1
+        if arguments or lacks_flag or is_unpaired:
             flags = " ".join(f"--{name} ADDRESS" for name in spelling.trailing)
             raise click.UsageError(f"expected: kl {spelling.old} [STATE] {flags}", line.ctx)
         arguments = [value for row in zip(*columns, strict=True) for value in row]

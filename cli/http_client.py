@@ -1,4 +1,12 @@
-"""The HTTP client for a server. The client for a database is in cli/client.py."""
+"""The HTTP client for a server. The client for a database is in cli/client.py.
+
+A request passes three layers. A public method of `HttpClient` chooses the route and the body.
+`_request` retries while the server is unavailable, by the rules in cli/retries.py. `_follow` makes
+one attempt, and follows redirects without sending the credentials to another host.
+
+Failures are raised as `KilolockError`, whether the server, a proxy or the network caused them. A
+URL may contain secrets, so messages show it without its user, password and query.
+"""
 
 import base64
 import itertools
@@ -22,22 +30,27 @@ from pyengine.errors import KilolockError
 from pyengine.settings import Settings, split_state_url
 from pyengine.state_url import server_of, state_path
 
-_BLOCK: Final = 1 << 20
+_BLOCK_BYTES: Final = 1 << 20
 # Storing a very large state takes minutes.
 _TIMEOUT: Final = httpx.Timeout(60.0, connect=10.0, read=600.0)
 _MOST_REDIRECTS: Final = 10
 _SIGN_IN_PATH: Final = "/v1/token"
+# The query parameters that Kilolock defines. Any others in a state URL are sent with each request.
 _OUR_PARAMETERS: Final = ("ID", "slice", "version", "source", "force", "output")
 # The wording of kl.call in every release that has it.
-_LACKING: Final = re.compile(r'function "\w+" not found|\w+ has no argument "\w+"')
+_UNKNOWN_FUNCTION_OR_ARGUMENT: Final = re.compile(
+    r'function "\w+" not found|\w+ has no argument "\w+"'
+)
 
 
 class HttpClient:
     """A client that talks to a server."""
 
     def __init__(self, settings: Settings, reached: set[str]) -> None:
-        """reached: the servers that have responded to this command. The client adds its own."""
-        self._settings, self._reached = settings, reached
+        self._settings = settings
+        # The servers that have responded to this command. All its clients share and extend the set.
+        self._reached = reached
+        # The server's size limit for a request, once a response has named one.
         self.max_document_bytes: int | None = None
         self._route = _route(settings)
         server, self._params = self._route
@@ -64,22 +77,20 @@ class HttpClient:
 
     async def call(self, function: str, arguments: dict[str, Any]) -> bytes:
         """Call /v1/call/FUNCTION. Raises `server_too_old` for an unknown function or argument."""
-        body, repeatable = (
-            msgspec.json.encode(arguments),
-            retries.is_repeatable(function, arguments),
-        )
+        body = msgspec.json.encode(arguments)
+        repeatable = retries.is_repeatable(function, arguments)
         return await self._post(f"/v1/call/{function}", body, {}, repeatable=repeatable)
 
     async def query(self, sql: str) -> bytes:
-        """Call /v1/query."""
+        """Run a read-only SQL query, and return its result as JSON."""
         return await self._post("/v1/query", msgspec.json.encode({"sql": sql}), {})
 
     async def exchange(self, proof: dict[str, str]) -> bytes:
-        """Call /v1/token."""
+        """Exchange a proof of identity for a short-lived token, and return the response's JSON."""
         return await self._post(_SIGN_IN_PATH, msgspec.json.encode(proof), {})
 
     async def check(self, request: bytes) -> bytes:
-        """Call /v1/check."""
+        """Run a policy check. The request and the result are JSON."""
         return await self._post("/v1/check", request, {})
 
     async def write_state(self, state: str, document: bytes, options: dict[str, str]) -> bytes:
@@ -93,7 +104,7 @@ class HttpClient:
         """Yield a document as it arrives."""
         if options.get("slice") or options.get("version", "current") != "current":
             await self._require_options(state, "state:read")
-        with _translated(self._client):
+        with _translating_errors(self._client):
             async with aclosing(await self._request(state_path(state), None, options)) as response:
                 async for piece in response.aiter_bytes():
                     yield piece
@@ -105,7 +116,7 @@ class HttpClient:
     async def _post(
         self, path: str, body: bytes, options: dict[str, str], *, repeatable: bool = True
     ) -> bytes:
-        with _translated(self._client):
+        with _translating_errors(self._client):
             response = await self._request(path, body, options, repeatable=repeatable)
             if (limit := response.headers.get("Kilolock-Max-Body", "")).isdecimal():
                 self.max_document_bytes = int(limit)
@@ -117,16 +128,19 @@ class HttpClient:
     ) -> httpx.Response:
         """Return a successful response, unread. Retry while the server is unavailable.
 
-        repeatable: also retry if the request may have succeeded.
+        A request without a body is a GET. One that is `repeatable` does no harm if it runs twice,
+        so it is retried even if the failed attempt may have taken effect.
         """
         params = self._params | {name: value for name, value in options.items() if value}
         url = self._client.build_request("GET", path, params=params).url
         for attempt in itertools.count():
-            seconds, is_last = min(2**attempt, 30), attempt == self._settings.retry_max
+            seconds = min(2**attempt, 30)
+            is_last = attempt == self._settings.retry_max
             try:
                 response = await self._follow(url, body)
             except (httpx.NetworkError, httpx.ConnectTimeout, httpx.RemoteProtocolError) as exc:
-                is_safe = repeatable or isinstance(exc, httpx.ConnectError | httpx.ConnectTimeout)
+                was_never_sent = isinstance(exc, httpx.ConnectError | httpx.ConnectTimeout)
+                is_safe = repeatable or was_never_sent
                 # A wrong URL fails at once, but a server may restart.
                 if is_last or not (self._server in self._reached and is_safe):
                     raise
@@ -135,7 +149,7 @@ class HttpClient:
                 if response.status_code == httpx.codes.OK and _is_json(response):
                     break
                 async with aclosing(response):
-                    error = await _error(response)
+                    error = await _read_error(response)
                 if error.code == "unauthenticated":
                     raise self._with_advice(error, path)
                 seconds = retries.retry_after(response, seconds)
@@ -160,31 +174,34 @@ class HttpClient:
                 request = self._client.build_request(
                     "POST", url, headers=headers, content=_blocks(body)
                 )
+
             response = await self._client.send(request, stream=True)
             if (
                 response.status_code == httpx.codes.UNAUTHORIZED
                 and credentials != self._credentials
             ):
                 await response.aclose()
-                raise _redirected(url, "which was not sent your token")
+                raise _redirect_error(url, "which was not sent your token")
             if response.status_code not in (307, 308) or response.next_request is None:
                 return response
             await response.aclose()
+
             target = response.next_request.url
             if target.scheme not in ("https", url.scheme):
-                raise _redirected(target, "which does not use https")
+                raise _redirect_error(target, "which does not use https")
             # With https, the certificate proves that another port belongs to the same host.
-            if target.host != url.host or (target.port != url.port and target.scheme != "https"):
+            is_unverified_port = target.port != url.port and target.scheme != "https"
+            if target.host != url.host or is_unverified_port:
                 credentials = httpx.Headers()
             url = target
-        raise _redirected(url, "in a loop")
+        raise _redirect_error(url, "in a loop")
 
     def _with_advice(self, error: KilolockError, path: str) -> KilolockError:
         """Return the error for a request that the server did not authenticate."""
         if path == _SIGN_IN_PATH:
             return KilolockError("sign_in_failed", error.message)
-        settings, advice = self._settings, advice_for(self._settings)
-        if settings.token_withheld:
+        advice = advice_for(self._settings)
+        if self._settings.token_withheld:
             server = self._client.base_url.copy_with(userinfo=b"")
             advice = (
                 f"your token was not sent, because only this directory names {server}; if you"
@@ -196,14 +213,15 @@ class HttpClient:
 def _route(settings: Settings) -> tuple[str, dict[str, str]]:
     """Return the server, and the address's other parameters: a proxy may need them."""
     assert settings.state_url is not None
-    server, given = split_state_url(settings.state_url)[0], urlsplit(settings.state_url).query
-    params = httpx.QueryParams(given)
+    server = split_state_url(settings.state_url)[0]
+    params = httpx.QueryParams(urlsplit(settings.state_url).query)
     return server, {name: params[name] for name in params if name not in _OUR_PARAMETERS}
 
 
 def _credentials(settings: Settings) -> httpx.Headers:
     """Return the headers that only the server itself may see."""
     headers = httpx.Headers({name: str(value).strip() for name, value in settings.headers.items()})
+    # If the user's token is withheld from an untrusted server, the backend's password replaces it.
     is_password = settings.sources.get("token") == "backend" or settings.token_withheld
     if settings.token and settings.username and is_password:
         # As Terraform sends it: a proxy may check both.
@@ -216,8 +234,8 @@ def _credentials(settings: Settings) -> httpx.Headers:
 
 async def _blocks(body: bytes) -> AsyncIterator[bytes]:
     """Split a body. The timeout is for each block."""
-    for start in range(0, len(body), _BLOCK):
-        yield body[start : start + _BLOCK]
+    for start in range(0, len(body), _BLOCK_BYTES):
+        yield body[start : start + _BLOCK_BYTES]
 
 
 def _is_json(response: httpx.Response) -> bool:
@@ -225,14 +243,16 @@ def _is_json(response: httpx.Response) -> bool:
 
 
 class _ErrorBody(msgspec.Struct):
+    """The body of a Kilolock server's error response, in which `error` is the error code."""
+
     error: str
     message: str
     details: dict[str, Any] | None = None
 
 
-async def _error(response: httpx.Response) -> KilolockError:
+async def _read_error(response: httpx.Response) -> KilolockError:
     """Return the error that a response describes. The response may also come from a proxy."""
-    url = _shown(response.request.url)
+    url = _without_secrets(response.request.url)
     try:
         content = await response.aread() if _is_json(response) else b""
         body = msgspec.json.decode(content, type=_ErrorBody)
@@ -246,30 +266,34 @@ async def _error(response: httpx.Response) -> KilolockError:
             codes.get(response.status_code, "unexpected_answer"),
             f"{status}, which is not a Kilolock response; check the state URL and any proxy",
         )
+
     if body.error == "not_found":  # only servers without /v1/call have this code
-        lack = "it has no /v1/call or /v1/query"
+        missing_feature = "it has no /v1/call or /v1/query"
     elif body.message.startswith("unknown URL /v1/token"):
-        lack = "it has no /v1/token"
-    elif body.error == "invalid_request" and (match := _LACKING.match(body.message)):
-        lack = match[0]
+        missing_feature = "it has no /v1/token"
+    elif body.error == "invalid_request" and (
+        match := _UNKNOWN_FUNCTION_OR_ARGUMENT.match(body.message)
+    ):
+        missing_feature = match[0]
     else:
         return KilolockError(body.error, body.message, body.details)
     return KilolockError(
         "server_too_old",
-        f"the server at {url.netloc.decode()} is too old for this request ({lack}); upgrade kld, or"
-        " use the kl of the server's release",
+        f"the server at {url.netloc.decode()} is too old for this request ({missing_feature});"
+        " upgrade kld, or use the kl of the server's release",
         body.details,
     )
 
 
-def _shown(url: httpx.URL) -> httpx.URL:
+def _without_secrets(url: httpx.URL) -> httpx.URL:
     return url.copy_with(userinfo=b"", query=None)
 
 
-def _redirected(url: httpx.URL, problem: str) -> KilolockError:
+def _redirect_error(url: httpx.URL, problem: str) -> KilolockError:
     return KilolockError(
         "unexpected_answer",
-        f"the server redirects to {_shown(url)}, {problem}; set the state URL to the final address",
+        f"the server redirects to {_without_secrets(url)}, {problem};"
+        " set the state URL to the final address",
     )
 
 
@@ -280,7 +304,8 @@ def _invalid_request() -> KilolockError:
 
 
 @contextmanager
-def _translated(client: httpx.AsyncClient) -> Iterator[None]:
+def _translating_errors(client: httpx.AsyncClient) -> Iterator[None]:
+    """Turn the exceptions of httpx and ssl into errors that tell the user what to check."""
     try:
         yield
     except (httpx.LocalProtocolError, httpx.InvalidURL):  # its message may repeat a secret

@@ -1,4 +1,8 @@
-"""Open connections as Terraform does: with the backend's TLS settings and Go's proxy rules."""
+"""Open connections as Terraform does: with the backend's TLS settings and Go's proxy rules.
+
+`kl` and Terraform talk to the same server, so a setup that works for Terraform must also work for
+`kl`. Python's defaults differ from Go's in how they read NO_PROXY and which CAs they trust.
+"""
 
 import os
 import re
@@ -23,6 +27,7 @@ class Transport(httpx.AsyncBaseTransport):
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
+        # One connection pool for each pair of URL scheme and proxy.
         self._routes: dict[tuple[str, str | None], httpx.AsyncHTTPTransport] = {}
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
@@ -55,12 +60,17 @@ class Transport(httpx.AsyncBaseTransport):
 
 def proxy_for(url: httpx.URL, env: Mapping[str, str]) -> str | None:
     """Return the proxy that Terraform (Go) would use for a URL, or else ALL_PROXY."""
-    names = f"{url.scheme}_proxy", "all_proxy", "no_proxy"
-    proxy, fallback, exceptions = (env.get(name.upper()) or env.get(name, "") for name in names)
-    proxy = proxy or fallback
+
+    def variable(name: str) -> str:
+        return env.get(name.upper()) or env.get(name, "")
+
+    proxy = variable(f"{url.scheme}_proxy") or variable("all_proxy")
+    if not proxy or is_loopback(url.host):
+        return None
+
     port = url.port or (443 if url.scheme == "https" else 80)
-    entries = filter(None, map(str.strip, exceptions.lower().split(",")))
-    if not proxy or is_loopback(url.host) or any(_covers(e, url.host, port) for e in entries):
+    exceptions = [entry.strip() for entry in variable("no_proxy").lower().split(",")]
+    if any(_covers(entry, url.host, port) for entry in exceptions if entry):
         return None
     return proxy if "://" in proxy else f"http://{proxy}"
 
@@ -85,6 +95,7 @@ def _covers(entry: str, host: str, port: int) -> bool:
 
 
 def _tls(settings: Settings) -> ssl.SSLContext:
+    """Return a TLS context with the trusted CAs and the client certificate of the settings."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if settings.skip_cert_verification:
         context.check_hostname = False

@@ -1,4 +1,9 @@
-"""Get proof of an identity: the token of a CI job, or an authorization code from a browser."""
+"""Get proof of an identity: the token of a CI job, or an authorization code from a browser.
+
+`kl token` and `kl login` send this OpenID Connect proof to the server's /v1/token, which exchanges
+it for a short-lived Kilolock token. A rule, which is stored on the server, says whose identity is
+accepted and which permissions that token has.
+"""
 
 import queue
 import secrets
@@ -28,7 +33,10 @@ def find_id_token(audience: str, file: Path | None, env: Mapping[str, str]) -> s
         return parse_token(read_text(file))
     if env.get("KL_ID_TOKEN"):
         return parse_token(env["KL_ID_TOKEN"])
-    address, bearer = (env.get(f"ACTIONS_ID_TOKEN_REQUEST_{name}") for name in ("URL", "TOKEN"))
+
+    # GitHub Actions does not put the token into the environment, but issues it on request.
+    address = env.get("ACTIONS_ID_TOKEN_REQUEST_URL")
+    bearer = env.get("ACTIONS_ID_TOKEN_REQUEST_TOKEN")
     if not address or not bearer:
         raise invalid(
             "this job has no identity token. In GitHub Actions, add the permission id-token: write;"
@@ -55,8 +63,15 @@ def find_id_token(audience: str, file: Path | None, env: Mapping[str, str]) -> s
 
 
 def authorize(server: str, rule: str) -> dict[str, str]:
-    """Let the user sign in with a browser. Return `code` and `code_verifier` for /v1/token."""
-    state, verifier = secrets.token_urlsafe(32), secrets.token_urlsafe(32)
+    """Let the user sign in with a browser. Return `code` and `code_verifier` for /v1/token.
+
+    This is OAuth's authorization code flow. The browser starts at the server, signs in at the
+    identity provider, and is finally redirected to a listener on this machine with the code.
+    """
+    # OAuth's `state` parameter ties the redirect to this sign-in. It is not a Terraform state.
+    state = secrets.token_urlsafe(32)
+    # The browser sees only a hash of the verifier, so a stolen code is useless (PKCE).
+    verifier = secrets.token_urlsafe(32)
     responses: queue.Queue[dict[str, str]] = queue.Queue()
 
     class Receiver(BaseHTTPRequestHandler):

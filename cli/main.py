@@ -1,4 +1,10 @@
-"""kl: the command line client. Errors are one line on standard error."""
+"""The entry point of kl: find the command, run it, and turn its errors into an exit status.
+
+An error is printed as one line on standard error, in the form `kl: CODE: MESSAGE`.
+
+Start-up is much of the time of a short command. So `TASKS` says which module has each command, and
+only the module of the requested command is imported.
+"""
 
 import atexit
 import gc
@@ -17,6 +23,7 @@ from cli.options import Group, format_of, with_formats
 from cli.output import cell, print_notice
 from pyengine.errors import EXIT_FAILED, EXIT_USAGE, KilolockError
 
+# The exit status with which shells report Ctrl-C.
 _INTERRUPTED: Final = 130
 
 # The commands by task, each with its module in cli.commands and its summary. The overview imports
@@ -84,6 +91,7 @@ def main(args: Sequence[str] | None = None) -> None:
     # httpx would import rich and pygments for its own command line, a sixth of a short command.
     sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
     logging.basicConfig(handlers=[logging.NullHandler()])
+
     given = sys.argv[1:] if args is None else args
     try:
         _show_log(os.environ.get("KL_LOG"))
@@ -145,7 +153,10 @@ class Commands(Group):
 
 
 def _change_directory(ctx: click.Context, _: click.Parameter, directory: str | None) -> None:
-    """Run while options are parsed, because `translate` can depend on the root module."""
+    """Apply -chdir, and remember the directory of the user's shell.
+
+    This runs while options are parsed, because `translate` can depend on the root module.
+    """
     if directory is not None and not ctx.resilient_parsing:
         ctx.ensure_object(dict)["started_in"] = Path.cwd()
         os.chdir(directory)
@@ -175,9 +186,10 @@ def kl(ctx: click.Context) -> None:
 
 
 def _fail(args: Sequence[str], code: str, message: str, exit_code: int) -> None:
+    """Print an error as one line, and exit."""
     variables = ("TF_CLI_ARGS", "TF_CLI_ARGS_plan") if "plan" in args else ()
     given = [*args, *(os.environ.get(name, "") for name in variables)]
-    if any("-detailed-exitcode" in each for each in given):
+    if any("-detailed-exitcode" in text for text in given):
         exit_code = EXIT_FAILED  # 2 would mean that there are changes
     print_notice(f"{code}: {' '.join(message.split())}")
     sys.exit(exit_code)

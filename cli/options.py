@@ -1,4 +1,9 @@
-"""The options that kl commands share, and the settings from them."""
+"""The Click classes, options and parameter types that kl commands share.
+
+A shared option, such as -state-url or -format, may precede or follow the command name. So it is not
+a parameter of the command's function: `remember` stores its value in the dictionary `ctx.obj`,
+which all levels of a command line share, and `settings_of` and `format_of` read it from there.
+"""
 
 from collections.abc import Callable
 from copy import copy
@@ -11,19 +16,22 @@ from pyengine import times
 from pyengine.settings import Settings, load, split_state_url
 
 # Keys of the shared context that are not settings.
-_NO_SETTINGS: Final = ("format", "state", "started_in")
+_NOT_SETTINGS: Final = ("format", "state", "started_in")
 
 F = TypeVar("F", bound=Callable[..., Any])
 
+# The options that override a setting, each with its name, metavar and help.
+_ACTOR_OPTION: Final = ("-actor", "NAME", "Your name in the audit trail [KL_ACTOR, or $USER@cli].")
 _OPTIONS: Final = (
     ("-state-url", "URL", "The URL of a server, or of a state on it [KL_STATE_URL]."),
     ("-database-url", "URL", "Connect directly to this PostgreSQL database [KL_DATABASE_URL]."),
     ("-data-dir", "DIR", "Use the embedded PostgreSQL in this directory [KL_DATA_DIR]."),
-    ("-actor", "NAME", "Your name in the audit trail [KL_ACTOR, or $USER@cli]."),
+    _ACTOR_OPTION,
 )
 TERRAGRUNT_HINT: Final = (
     "this is a Terragrunt unit; run: terragrunt exec --in-download-dir -- kl ..."
 )
+# For help texts: the ways to refer to a version of a state.
 VERSIONS: Final = (
     "current, previous (before the last change), @N (N versions ago), a serial, vN, a version ID,"
     " a tag or a time"
@@ -53,11 +61,8 @@ class Command(click.Command):
         for option in self.get_params(ctx):
             if isinstance(option, click.Option):
                 twin = copy(option)
-                twin.opts = [
-                    name[1:] if name.startswith("--") else f"-{name}"
-                    for name in option.opts
-                    if len(name) > 2
-                ]
+                long_names = [name for name in option.opts if len(name) > 2]
+                twin.opts = [_with_other_dashes(name) for name in long_names]
                 if "-format" in option.opts and "-o" not in names:
                     twin.opts.append("-o")
                 twin.add_to_parser(parser, ctx)
@@ -76,6 +81,11 @@ class Command(click.Command):
             close = get_close_matches(f"-{unknown.lstrip('-')}", known, 1)
             hint = f"; did you mean {close[0]}?" if close else ""
             raise click.UsageError(f"unknown option {unknown}{hint}", ctx) from exc
+
+
+def _with_other_dashes(name: str) -> str:
+    """Turn -name into --name, and --name into -name."""
+    return name[1:] if name.startswith("--") else f"-{name}"
 
 
 class Group(Command, click.Group):
@@ -118,7 +128,7 @@ def with_formats(*formats: str) -> Callable[[F], F]:
 
 def actor_option(function: F) -> F:
     """Add only -actor, for commands whose state is the backend's."""
-    name, metavar, text = _OPTIONS[-1]
+    name, metavar, text = _ACTOR_OPTION
     return click.option(name, metavar=metavar, help=text, expose_value=False, callback=remember)(
         function
     )
@@ -138,7 +148,7 @@ def format_of(ctx: click.Context) -> str:
 def settings_of(ctx: click.Context) -> Settings:
     """Return the settings from options, environment and files."""
     given = ctx.ensure_object(dict)
-    flags = {key: value for key, value in given.items() if key not in _NO_SETTINGS}
+    flags = {key: value for key, value in given.items() if key not in _NOT_SETTINGS}
     if "state_url" in flags and flags.keys() & {"database_url", "data_dir"}:
         raise click.UsageError("use either -state-url, or -database-url or -data-dir", ctx)
     settings = load(flags)

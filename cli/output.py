@@ -1,4 +1,9 @@
-"""Print results: tables for people, JSON and CSV for scripts."""
+"""Print results: tables for people, JSON and CSV for scripts.
+
+Results go to standard output, and notices to standard error. Names and values come from states that
+other people can write, so `cell` and `escaped` keep their control characters from reaching a
+terminal, and `print_csv` keeps a spreadsheet from running them as formulas.
+"""
 
 import os
 import re
@@ -17,7 +22,7 @@ from pyengine.wording import listed
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 # Spreadsheets evaluate these, except for plain signed numbers.
 _FORMULA: Final = re.compile(r"\s*(?![+-]\d+(\.\d+)?([eE][+-]?\d+)?\Z)[=+@-].", re.DOTALL)
-_MOST_LISTED: Final = 25
+_MOST_LISTED: Final = 25  # under a heading
 _MOST_SHOWN: Final = 10  # in a sentence
 
 
@@ -31,7 +36,7 @@ class RoutineNotice(str):
 
 
 def shorten(names: Sequence[str], most: int = _MOST_SHOWN) -> str:
-    """Return `listed` with a higher default limit, for the addresses in a notice."""
+    """Join the first `most` names for use in a sentence, and say how many more there are."""
     return listed(names, most)
 
 
@@ -67,11 +72,14 @@ def print_table(
 ) -> None:
     """Print a table. If it is wider than the terminal, print one line per field instead.
 
-    optional: keep one line per row, and drop these columns, in this order, until the table fits.
+    `show` turns a value into text, and defaults to `cell`. If `optional` is given, even if it is
+    empty, each row stays on one line: the columns that it names are dropped, in that order, until
+    the table fits.
     """
     cells = [list(map(show or cell, row)) for row in rows]
     lines = [[escaped(heading.upper()) for heading in headings], *cells]
     widths = [max(map(_width, column)) for column in zip(*lines, strict=True)]
+
     if cells and sys.stdout.isatty():
         from shutil import get_terminal_size
 
@@ -87,7 +95,7 @@ def print_table(
         if optional is None and is_too_wide():
             click.echo("\n\n".join(_list_pairs(lines[0], values) for values in cells))
             return
-    click.echo("\n".join(_join(line, widths) for line in lines))
+    click.echo("\n".join(_join_padded(line, widths) for line in lines))
 
 
 def print_csv(
@@ -120,7 +128,8 @@ def kl_command(*args: str) -> str:
 def kl_command_in(directory: Path, started_in: Path, *args: str) -> str:
     """Return a kl command for `directory`, to paste into a shell that is in `started_in`."""
     path = os.path.relpath(directory, started_in)
-    return escaped(shlex.join(["kl", *([] if path == "." else [f"-chdir={path}"]), *args]))
+    chdir = [] if path == "." else [f"-chdir={path}"]
+    return escaped(shlex.join(["kl", *chdir, *args]))
 
 
 def print_pairs(pairs: Sequence[tuple[str, object]]) -> None:
@@ -173,10 +182,10 @@ def operation(name: str | None) -> str:
 
 def _list_pairs(labels: Sequence[str], values: Sequence[str]) -> str:
     width = max(map(_width, labels))
-    return "\n".join(_join(pair, (width, 0)) for pair in zip(labels, values, strict=True))
+    return "\n".join(_join_padded(pair, (width, 0)) for pair in zip(labels, values, strict=True))
 
 
-def _join(texts: Iterable[str], widths: Iterable[int]) -> str:
+def _join_padded(texts: Iterable[str], widths: Iterable[int]) -> str:
     padded = (
         text + " " * (width - _width(text)) for text, width in zip(texts, widths, strict=True)
     )
@@ -192,7 +201,9 @@ def _width(text: str) -> int:
     return cell_len(text)
 
 
-def _quoted(cell: str) -> str:
-    if cell and not set(cell) & set('",\r\n') and cell == cell.strip():
-        return cell
-    return '"' + cell.replace('"', '""') + '"'
+def _quoted(text: str) -> str:
+    """Return a CSV field, in quotes only if it needs them."""
+    has_special_character = bool(set(text) & set('",\r\n'))
+    if text and not has_special_character and text == text.strip():
+        return text
+    return '"' + text.replace('"', '""') + '"'

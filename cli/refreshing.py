@@ -1,4 +1,10 @@
-"""Refresh the state of a root module, with its provider blocks and its `ignore_changes`."""
+"""Refresh the state of a root module, with its provider blocks and its `ignore_changes`.
+
+A refresh (pyengine/refresh) reads each object of a state directly from its provider plugin. The
+state lacks two inputs for that: the arguments of the providers, and the attributes whose changes
+are expected and so are not drift. This module takes both from the configuration, for `kl refresh`
+in a root module and for `kl refresh -recursive`. Terraform evaluates the provider blocks in a plan.
+"""
 
 import os
 from collections.abc import Callable, Coroutine, Mapping, Sequence
@@ -39,8 +45,9 @@ def refresh_root_module(
 ) -> Result:
     """Refresh the state or slice that `init` recorded in a directory. Needs the main thread.
 
-    flags: -var and -var-file, as -name=value. started_in, given: as for `RootModule.open`. use:
-    runs a coroutine function with a client, by default one for the backend's server.
+    `flags` has the -var and -var-file flags, as -name=value. `started_in` is the directory of the
+    user's shell, and `given` has the settings from the command line. `use` runs a coroutine
+    function with a client, by default one for the backend's server.
     """
     directory = directory.resolve()
     settings = load(given, cwd=directory, backend_only=True)
@@ -52,12 +59,14 @@ def refresh_root_module(
     url = StateUrl.read(settings.state_url)
     options = replace(options, upgrade=True, slice=url.slice)
     use = use or partial(use_server, settings)
+
     required: list[RequiredProvider] = use(
         lambda client: Session(client).call(
             list[RequiredProvider], "required_providers", state=url.state, slice=options.slice
         )
     )
-    providers = [each.provider for each in required if not each.is_builtin]
+    providers = [entry.provider for entry in required if not entry.is_builtin]
+
     warnings = []
     try:
         module = RootModule.open(directory, started_in or directory, given)
@@ -68,6 +77,7 @@ def refresh_root_module(
         root = Root(directory, dict.fromkeys(providers, ProviderBlock(problem=exc.message)), None)
         notice = Diagnostic("warning", f"ignore_changes was not read: {exc.message}")
         warnings.append(Message("", None, "configuration_unreadable", str(notice), (notice,)))
+
     search = SearchPath.from_environment(search_path, directory=directory)
     result: Result = use(
         lambda client: refresh(

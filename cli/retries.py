@@ -1,4 +1,10 @@
-"""Decide which failed HTTP requests `kl` repeats, and when."""
+"""Decide which failed HTTP requests `kl` repeats, and when.
+
+If a response is lost, the client cannot tell whether the server has done the work. It then sends
+the request again only if it is repeatable, which means that running it twice does no harm. The two
+lists name the repeatable SQL functions; tests/cli/test_network.py keeps them complete. The retry
+loop itself is in cli/http_client.py.
+"""
 
 import time
 from email.utils import mktime_tz, parsedate_tz
@@ -41,17 +47,19 @@ _LONGEST_WAIT_SECONDS: Final = 300
 
 def is_repeatable(function: str, arguments: dict[str, Any]) -> bool:
     """Return whether a call can be sent again although it may have succeeded."""
-    is_preview = arguments.get("apply") is False
-    return function in READS or function in REPEATABLE_WRITES or is_preview
+    is_dry_run = arguments.get("apply") is False
+    return function in READS or function in REPEATABLE_WRITES or is_dry_run
 
 
 def may_retry(status: int, error: KilolockError, seconds: int, *, repeatable: bool) -> bool:
-    """Return whether waiting can help, and cannot apply a change twice."""
+    """Return whether a retry after `seconds` can help, and cannot apply a change twice."""
     may_have_committed = status in GATEWAY_ERRORS or error.details.get("may_have_committed")
+    # The server has no suitable role for queries. That is a 503, too, but waiting does not fix it.
+    is_misconfigured = error.code == "query_door_closed"
     return (
         status in (429, 503, *GATEWAY_ERRORS)
         and seconds <= _LONGEST_WAIT_SECONDS
-        and error.code != "query_door_closed"
+        and not is_misconfigured
         and (repeatable or not may_have_committed)
     )
 
@@ -61,6 +69,7 @@ def retry_after(response: httpx.Response, default: int) -> int:
     text = response.headers.get("Retry-After", "")
     try:
         moment = parsedate_tz(text)
-        return max(0, mktime_tz(moment) - int(time.time()) if moment else int(text))
+        seconds = mktime_tz(moment) - int(time.time()) if moment else int(text)
+        return max(0, seconds)
     except (ValueError, OverflowError):
         return default

@@ -1,4 +1,9 @@
-"""Select the state and slice of a command, and complete their names in a shell."""
+"""Select the state and slice of a command, and complete their names in a shell.
+
+Most commands take the state from the argument STATE or from -state. Without either, they use the
+state URL, which comes from a setting or from the backend of the current directory. A slice is a
+subset of a state that Terraform uses as a separate state; the empty name means the whole state.
+"""
 
 import os
 import shlex
@@ -16,8 +21,8 @@ if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
 
-class _Listed(Text):
-    """A string that a shell can complete. A function of `kl` lists the values."""
+class _Completable(Text):
+    """A string that a shell can complete, from one column of the result of a SQL function."""
 
     def __init__(self, function: str, column: str) -> None:
         self._function = function
@@ -32,8 +37,8 @@ class _Listed(Text):
         from cli.client import call  # kl -help starts faster without asyncio
 
         try:
-            place = {} if self._function == "list_states" else {"state": state_of(ctx)}
-            names = {item[self._column] for item in call(ctx, self._function, **place)}
+            arguments = {} if self._function == "list_states" else {"state": state_of(ctx)}
+            names = {item[self._column] for item in call(ctx, self._function, **arguments)}
         except (KilolockError, click.ClickException):
             return []
         found = sorted(name for name in names if name.startswith(incomplete))
@@ -42,8 +47,8 @@ class _Listed(Text):
         return [CompletionItem(shlex.quote(name) if is_bash else name) for name in found]
 
 
-STATE: Final = _Listed("list_states", "name")
-ADDRESS: Final = _Listed("list_resources", "address")
+STATE: Final = _Completable("list_states", "name")
+ADDRESS: Final = _Completable("list_resources", "address")
 
 # For commands that take something else by position, such as addresses.
 state_option = click.option(
@@ -118,13 +123,16 @@ def slice_of(
         raise click.UsageError(f"name one state, not both {name} and -state {option}", ctx)
     if name is not None or option is not None:
         return name or option or "", slice_name or ""
+
     url = settings_of(ctx).state_url
     named = StateUrl.read(url) if url else StateUrl("", "")
     if not named.state and Path("terragrunt.hcl").exists():
         raise KilolockError("invalid_configuration", TERRAGRUNT_HINT)
     if not named.state:
-        recursive = any(param.name == "recursive" for param in ctx.command.params)
-        advice = ". For all root modules below this directory, add -recursive" if recursive else ""
+        has_recursive = any(param.name == "recursive" for param in ctx.command.params)
+        advice = (
+            ". For all root modules below this directory, add -recursive" if has_recursive else ""
+        )
         raise click.UsageError(
             "no state is named; add -state NAME, or run kl in a root module with a Kilolock"
             f" backend{advice}",

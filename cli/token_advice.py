@@ -1,4 +1,7 @@
-"""What to do after a server has refused to authenticate a request."""
+"""The advice in the error message for a request that the server did not authenticate.
+
+A token can come from several settings, so the user needs to know which one to correct.
+"""
 
 from pyengine.settings import Settings
 from pyengine.settings.trust import saved_token

@@ -1,4 +1,8 @@
-"""Post a message to a chat service's webhook."""
+"""Post a message to a chat service's webhook.
+
+A scheduled `kl refresh` reports drift and failures in this way. The caller composes the message,
+and passes each state name and address through `literal`.
+"""
 
 import html
 import re
@@ -13,6 +17,7 @@ from pyengine.errors import KilolockError
 
 PAUSES: Final = (0, 0.1, 1, 10, 60)  # seconds before each attempt to reach the webhook
 _NAME_CHARACTERS: Final = 200
+# Chat services read these as mentions, emphasis, code, emoji or links, except inside backticks.
 _MARKUP: Final = re.compile(r"[@*~`:]|\]\(")
 
 
