@@ -1,4 +1,15 @@
-"""kl apply, kl abort and kl recover."""
+"""kl apply, kl abort and kl recover.
+
+`kl apply` checks its options, and takes one of three ways:
+
+- With -recursive, `run_recursive` applies many root modules.
+- With a plan file, `_apply_saved` applies that plan.
+- Otherwise, `_plan_and_apply` plans one root module, gets approval, and applies the plan.
+
+A scope is the set of resources that a plan may change, chosen with -changed, -f or -target. A
+request or a saved plan without a scope is called plain. A plain apply in a directory without a
+Kilolock backend is passed on to Terraform. The work itself is in cli/applying.
+"""
 
 from pathlib import Path
 from typing import Any, Final
@@ -107,6 +118,7 @@ def apply(
       kl apply -recursive -changed    # all root modules below this directory
       kl apply -recursive review.json # only the changes that were reviewed
     """
+    # After -f, positional arguments are further files of the scope.
     has_plan_file = plan_spec is not None or bool(names and not scope["files"])
     given = [*flags.from_environment("apply"), *flags_of(ctx)]
     is_approved = auto_approve or flags.is_on(given, "-auto-approve")
@@ -117,10 +129,12 @@ def apply(
         refuse_unknown_flags(ctx)
         if len(names) > 1 or "" in names or plan_spec is not None:
             raise click.UsageError("-recursive takes at most one review file", ctx)
-        approve = None if auto_approve else _is_approved
-        return run_recursive(ctx, scope, summary, approve=approve, review_file=(*names, None)[0])
+        approve = None if auto_approve else _prompt_for_approval
+        review_file = names[0] if names else None
+        return run_recursive(ctx, scope, summary, approve=approve, review_file=review_file)
     if summary:
         raise click.UsageError("-summary needs -recursive", ctx)
+
     if has_plan_file:
         plans = names if plan_spec is None else (*names, plan_spec)
         if len(plans) > 1 or any(scope.values()):
@@ -128,11 +142,20 @@ def apply(
                 "a saved plan cannot be combined with a scope or another plan", ctx
             )
         return _apply_saved(ctx, plans[0], ignore_policy, is_forced=ignore_other_states)
+
     request = request_of(ctx, names, scope, will_apply=True)
+    return _plan_and_apply(ctx, request, auto_approve=auto_approve, is_forced=ignore_other_states)
+
+
+def _plan_and_apply(
+    ctx: click.Context, request: Request, *, auto_approve: bool, is_forced: bool
+) -> int:
+    """Plan and apply the current root module. `is_forced` stands for -ignore-other-states."""
     root = find_root_module(ctx) if request.is_plain else root_module_of(ctx)
     if root is None:
-        own = ["-auto-approve"] if auto_approve else []
-        return pass_through(ctx, "apply", *own)
+        parsed_flags = ["-auto-approve"] if auto_approve else []
+        return pass_through(ctx, "apply", *parsed_flags)
+
     auto_approve = auto_approve or flags.is_on(request.flags, "-auto-approve")
     if flags.is_on(request.flags, "-json") and not auto_approve:
         problem = "-json needs -auto-approve or a saved plan"
@@ -142,7 +165,7 @@ def apply(
     if request.is_plain:
         request = with_lasting_files(root, request)
     with failures.recording(root):
-        return _apply_scope(root, request, auto_approve=auto_approve, is_forced=ignore_other_states)
+        return _apply_if_approved(root, request, auto_approve=auto_approve, is_forced=is_forced)
 
 
 def _given_overrides(ctx: click.Context) -> list[str]:
@@ -151,25 +174,34 @@ def _given_overrides(ctx: click.Context) -> list[str]:
     for option in _OVERRIDES:
         value = ctx.params[option.removeprefix("-").replace("-", "_")]
         if isinstance(value, tuple):
-            given += [f"{option} {each}" for each in value]
+            given += [f"{option} {argument}" for argument in value]
         elif value:
             given.append(option)
     return given
 
 
-def _apply_scope(root: RootModule, request: Request, *, auto_approve: bool, is_forced: bool) -> int:
+def _apply_if_approved(
+    root: RootModule, request: Request, *, auto_approve: bool, is_forced: bool
+) -> int:
+    """Plan, and apply unless a guard or the user rejects the plan. Return the exit status."""
+
     def approve(planned: Planned) -> bool:
         if guard.stops_for_policies(planned.policies):
             return False
+        # Without a prompt, no user sees the warning that the plan conflicts with another state.
         if auto_approve and not is_forced and guard.stops_unattended(planned.links):
             return False
         needs_approval = planned.last.has_changes or planned.objection is not None
-        return auto_approve or not needs_approval or _is_approved(destroys_all=request.is_destroy)
+        return (
+            auto_approve
+            or not needs_approval
+            or _prompt_for_approval(destroys_all=request.is_destroy)
+        )
 
     return apply_request(root, request, prompt_variable, approve, is_attended=not auto_approve)[0]
 
 
-def _is_approved(*, destroys_all: bool = False) -> bool:
+def _prompt_for_approval(*, destroys_all: bool = False) -> bool:
     """Prompt for confirmation as Terraform does."""
     question = "Do you want to perform these actions?"
     if destroys_all:
@@ -184,6 +216,7 @@ def _is_approved(*, destroys_all: bool = False) -> bool:
 def _apply_saved(
     ctx: click.Context, name: str, ignored_policies: tuple[str, ...], *, is_forced: bool
 ) -> int:
+    """Apply the plan in the file `name`. `is_forced` stands for -ignore-other-states."""
     refuse_other_state(ctx)
     if name.endswith(CONFIGURATION):
         raise click.UsageError(f"to apply a file, add -f: {kl_command('apply', '-f', name)}", ctx)
@@ -192,6 +225,8 @@ def _apply_saved(
     if is_review(Path(name)):
         command = kl_command("apply", "-recursive", name)
         raise click.UsageError(f"to apply a review file, add -recursive: {command}", ctx)
+
+    # The manifest is kl's description of a saved plan. A plan from Terraform itself has none.
     manifest = saved_plan.read_manifest(Path(name))
     root = root_module_of(ctx) if manifest and not manifest.is_plain else find_root_module(ctx)
     if root is None:

@@ -1,4 +1,12 @@
-"""kl check: run the policies on today's states, or on plans from any tool."""
+"""kl check: run the policies on today's states, or on plans from any tool.
+
+A policy is a SQL query on the states of one Kilolock environment, which is a namespace of states.
+Each row that it returns is a violation. With plans, it sees the states as they will be after the
+apply, and only new rows count. cli/policies reads the plans and requests the check.
+
+The command also looks for links, which tie an object of a plan to another state: for example, that
+state uses or manages an object that the plan destroys.
+"""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -81,6 +89,7 @@ def check(
         raise click.UsageError("a plan's state selects its environment; omit -environment", ctx)
     if summary:  # the summary of an earlier run must not pass for that of a failed one
         summary.write_text("", encoding="utf-8")
+
     policies = [_read_policy(file) for file in files]
     plans = read_given_plans(ctx, arguments)
     report = _run_policies(ctx, plans, policies, environment)
@@ -119,11 +128,14 @@ def _run_policies(
     policies: Sequence[Policy],
     environment: str | None,
 ) -> Report:
+    """Run one check for each environment, with `policies` or else with the stored policies."""
     stored = call(ctx, "list_policies", environment=environment)  # an old server fails here
     if not (stored or policies):
         return Report()
     if plans:
-        groups = by_environment(reduce_plan(p.plan, p.state, p.slice_name) for p in plans)
+        groups = by_environment(
+            reduce_plan(given.plan, given.state, given.slice_name) for given in plans
+        )
     elif policies:
         groups = {environment or "": []}
     else:
@@ -135,14 +147,21 @@ def _run_policies(
 
 
 def _exit_status(report: Report, users: Sequence[Users]) -> int:
+    """Return the exit status. A mandatory policy that could not run outranks any violation."""
     if any(result.error for result in report.blocking):
         return EXIT_FAILED
-    destroys_shared_object = any(_fails_check(link) for _, found in users for link in found)
+    destroys_shared_object = any(
+        _fails_check(link) for _, state_links in users for link in state_links
+    )
     return _EXIT_VIOLATIONS if report.blocking or destroys_shared_object else 0
 
 
 def _fails_check(link: links.Link) -> bool:
-    """Plain Terraform never settles a move, so an old one would block a rightful removal."""
+    """Return whether a link to another state is a failure, and not only a warning.
+
+    Destroying an object that `kl state mv -to-state` moved here (ARRIVED) is only a warning. Plain
+    Terraform never records that a move is complete, so an old one would block a rightful removal.
+    """
     return link.stops_apply and link.relation is not links.Relation.ARRIVED
 
 
@@ -161,16 +180,18 @@ def _totals(report: Report, *, has_plans: bool) -> str:
 
 def _describe_users(users: Sequence[Users]) -> list[str]:
     notices = []
-    for state, found in users:
+    for state, state_links in users:
         notices += [
-            line.replace("the plan", f"the plan of {state}", 1) for line in links.warnings(found)
+            line.replace("the plan", f"the plan of {state}", 1)
+            for line in links.warnings(state_links)
         ]
     return notices
 
 
 def _list_users(users: Sequence[Users]) -> list[dict[str, str | None]]:
+    """Return the links as rows for -json, except those that only report an incomplete search."""
     rows = []
-    for state, found in users:
+    for state, state_links in users:
         rows += [
             {
                 "state_name": state,
@@ -180,7 +201,7 @@ def _list_users(users: Sequence[Users]) -> list[dict[str, str | None]]:
                 "other_address": link.other_address,
                 "attribute": link.attribute,
             }
-            for link in found
+            for link in state_links
             if link.relation is not links.Relation.UNSEARCHED
         ]
     return rows

@@ -1,4 +1,8 @@
-"""kl delete and kl undelete."""
+"""kl delete and kl undelete: delete a state while keeping its history, and restore it.
+
+A deletion warns about two kinds of other states, but neither prevents it. Readers read the state's
+outputs with `terraform_remote_state`. Users have the ID of one of its resources in an attribute.
+"""
 
 from typing import Final
 from uuid import UUID
@@ -29,6 +33,7 @@ def delete(
       kl delete preview-7 -yes
     """
     name = explicit_state(ctx, name, option_names)
+
     readers = users = problem = None
     try:
         readers = sorted({row["state"] for row in call(ctx, "output_consumers", state=name)})
@@ -40,6 +45,7 @@ def delete(
         print_notice(f"warning: the outputs of {name} are read by: {', '.join(readers)}")
     if users:
         print_notice(f"warning: resources of {name} are used by: {', '.join(users)}")
+
     if not yes:
         raise click.UsageError(f"this deletes state {name}; add -yes to confirm", ctx)
     call(ctx, "delete_state", state=name)

@@ -1,4 +1,7 @@
-"""Commands for the document of a state: state pull and state push."""
+"""kl state pull and kl state push: download or upload a whole Terraform state file.
+
+resources.py adds both commands to the group `kl state`.
+"""
 
 import stat
 import sys
@@ -40,16 +43,16 @@ def pull(
       kl state pull prod -version v7
     """
     if path is None or path == "-":
-        _read(ctx, sys.stdout.buffer, slice_of(ctx, name, slice_name), version)
+        _download(ctx, sys.stdout.buffer, slice_of(ctx, name, slice_name), version)
     else:
-        with _replaced(Path(path)) as file:
-            _read(ctx, file, slice_of(ctx, name, slice_name), version)
+        with _replacing(Path(path)) as file:
+            _download(ctx, file, slice_of(ctx, name, slice_name), version)
 
 
-def _read(
-    ctx: click.Context, target: BinaryIO, place: tuple[str, str], version: str = "current"
+def _download(
+    ctx: click.Context, target: BinaryIO, state_and_slice: tuple[str, str], version: str = "current"
 ) -> None:
-    state, slice_name = place
+    state, slice_name = state_and_slice
 
     async def copy(client: ServerClient) -> None:
         options = {"version": version, "slice": slice_name}
@@ -61,13 +64,14 @@ def _read(
 
 
 @contextmanager
-def _replaced(path: Path) -> Iterator[BinaryIO]:
+def _replacing(path: Path) -> Iterator[BinaryIO]:
     """Open a file that replaces `path` if the block succeeds. A new file gets mode 0600."""
     from tempfile import NamedTemporaryFile
 
     try:
         target = path.resolve()
         mode = target.stat().st_mode if target.exists() else stat.S_IFREG | 0o600
+        # A device or a pipe, such as /dev/null, must be written to instead of being replaced.
         if not stat.S_ISREG(mode):
             with target.open("wb") as device:
                 yield device

@@ -1,4 +1,9 @@
-"""kl drift: changes made outside Terraform."""
+"""kl drift: list, accept or ignore the changes made outside Terraform.
+
+`kl refresh` finds such changes, and the database records them as drift. These commands work only on
+those records. Accepting drift removes it from the list once, whereas an ignore rule also covers
+future changes of an attribute. Drift is called older if a later apply has not reverted it.
+"""
 
 from itertools import groupby, islice
 from typing import Any, Final
@@ -103,6 +108,7 @@ def _describe_age(ctx: click.Context, state: str | None) -> tuple[str, list[str]
 def _print_drift(
     ctx: click.Context, found: list[dict[str, Any]], limit: int | None, *, exact: bool
 ) -> None:
+    """Print at most `limit` objects per state. The rows of a state are adjacent in `found`."""
     total = len(found)
     if limit is not None:
         states = groupby(found, lambda item: item["state_id"])
@@ -114,22 +120,21 @@ def _print_drift(
         return
     if total > len(found):
         print_notice(f"listing {len(found):,} of {count(total, 'object')} (-limit)")
-    groups = [
-        [_row(item) for item in found if item["is_older"] == older] for older in (False, True)
-    ]
+
+    recent = [_row(item) for item in found if item["is_older"] is False]
+    older = [_row(item) for item in found if item["is_older"]]
     if format_of(ctx) == "csv":
-        cells = [
-            [None if value is None else str(value) for value in row]
-            for rows in groups
-            for row in rows
-        ]
-        print_csv(_HEADINGS, cells, exact=exact)
+        print_csv(_HEADINGS, [_csv_fields(row) for row in recent + older], exact=exact)
         return
-    for heading, rows in zip((None, _OLDER), groups, strict=True):
-        if rows:
-            if heading:
-                click.echo(heading)
-            print_table(_HEADINGS, rows)
+    if recent:
+        print_table(_HEADINGS, recent)
+    if older:
+        click.echo(_OLDER)
+        print_table(_HEADINGS, older)
+
+
+def _csv_fields(row: list[Any]) -> list[str | None]:
+    return [None if value is None else str(value) for value in row]
 
 
 def _row(item: dict[str, Any]) -> list[Any]:
@@ -201,20 +206,23 @@ def ignore(
       kl drift ignore -list
       kl drift ignore module.app tags.owner -remove
     """
-    given = sum(argument is not None for argument in (address, attribute))
-    if [listing, remove, reason is not None].count(True) != 1 or given != (0 if listing else 2):
+    has_one_action = [listing, remove, reason is not None].count(True) == 1
+    given_arguments = sum(argument is not None for argument in (address, attribute))
+    expected_arguments = 0 if listing else 2
+    if not has_one_action or given_arguments != expected_arguments:
         raise click.UsageError("give ADDRESS and ATTRIBUTE with -reason or -remove, or -list", ctx)
     state = state_of(ctx)
     if listing:
         _print_rules(ctx, call(ctx, "list_drift_rules", state=state))
         return
+
     rule = {"state": state, "address": address, "attribute": attribute}
-    moved = call(ctx, "remove_drift_rule" if remove else "ignore_drift", **rule, reason=reason)
+    affected = call(ctx, "remove_drift_rule" if remove else "ignore_drift", **rule, reason=reason)
     if format_of(ctx) == "json":
-        print_json(rule | {"objects": moved})
+        print_json(rule | {"objects": affected})
     else:
         done, now = ("removed", "listed again") if remove else ("added", "now ignored")
-        click.echo(f"{cell(state)}: {done} the rule, {count(moved, 'change')} {now}")
+        click.echo(f"{cell(state)}: {done} the rule, {count(affected, 'change')} {now}")
 
 
 def _print_rules(ctx: click.Context, rules: list[dict[str, Any]]) -> None:

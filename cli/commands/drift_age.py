@@ -1,4 +1,10 @@
-"""Say how much `kl drift` knows: it shows only what a refresh or an apply has found."""
+"""Say how much `kl drift` knows: it shows only what a refresh or an apply has found.
+
+Drift is a change made outside Terraform. An empty list of drift means little if the last refresh is
+old, or if there was none. These functions word the messages that tell those cases apart.
+
+In each function, `is_named` is true if the command is about one state, and false if it covers all.
+"""
 
 from collections import defaultdict
 from collections.abc import Sequence

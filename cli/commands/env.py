@@ -1,4 +1,11 @@
-"""Select one root module that .kl.toml declares: the option -root, and kl env for a shell."""
+"""Select one root module that .kl.toml declares: the option -root, and kl env for a shell.
+
+One directory can have several states, such as prod and staging. A [[root]] table of .kl.toml gives
+each a name, a state and variables. Terraform learns of these through environment variables, which
+cli/roots/environment.py computes: `entering` returns the changes that select a root, and `leaving`
+those that undo an earlier `kl env`. -root makes the changes in this process, and `kl env` prints
+them as shell commands.
+"""
 
 import os
 import shlex
@@ -18,20 +25,24 @@ from cli.output import print_notice, print_output, shorten
 from cli.roots import environment
 from pyengine.errors import KilolockError
 
-_NAME: Final = "kilolock.root"
+# In `ctx.meta`, the name of the selected root.
+_NAME_KEY: Final = "kilolock.root"
 
 
 def _locate(ctx: click.Context, _: click.Parameter, given: str | None) -> None:
-    """Change into the root's directory before other options look for files."""
+    """Record the root's name, and change into its directory before other options look for files.
+
+    `given` is NAME, DIRECTORY:NAME or DIRECTORY. A name wins over a directory with the same name.
+    """
     if given is None or ctx.resilient_parsing:
         return
     directory, colon, name = given.rpartition(":")
-    if not colon and given not in _choices() and Path(given).is_dir():
+    if not colon and given not in _root_names() and Path(given).is_dir():
         directory, name = given, ""
     if directory:
         ctx.ensure_object(dict).setdefault("started_in", Path.cwd())
         os.chdir(directory)
-    ctx.meta[_NAME] = name or "."
+    ctx.meta[_NAME_KEY] = name or "."
 
 
 def root_option(function: F) -> F:
@@ -41,16 +52,17 @@ def root_option(function: F) -> F:
     def run(*args: Any, **kwargs: Any) -> Any:  # noqa: ANN401
         ctx = click.get_current_context()
         if is_recursive(ctx):
-            if _NAME in ctx.meta:
+            if _NAME_KEY in ctx.meta:
                 raise click.UsageError("with -recursive, select root modules with -only", ctx)
             environment.change(environment.leaving())
-        elif _NAME in ctx.meta:
+        elif _NAME_KEY in ctx.meta:
             environment.change(environment.leaving())
             environment.change(_open(ctx, flags_of(ctx)))
         elif os.environ.get(environment.ADDED):
+            # An earlier `kl env` has selected a root in the user's shell.
             environment.require_intact()
         else:
-            _print_choices()
+            _print_root_names()
         return function(*args, **kwargs)
 
     text = "Use the state and variables of this [[root]] of .kl.toml: NAME or DIRECTORY:NAME."
@@ -80,7 +92,7 @@ def env(ctx: click.Context, name: str | None) -> None:
     environment.change(changes)
     try:
         if name is None:
-            _print_choices()
+            _print_root_names()
         else:
             _locate(ctx, ctx.command.params[0], name)
             changes |= _open(ctx, [], for_shell=True)
@@ -98,11 +110,14 @@ def _open(ctx: click.Context, flags: list[str], *, for_shell: bool = False) -> e
     from cli.roots.finding.servers import Servers
     from cli.roots.running.opening import open_root, prepare_environment
 
-    name, choices = ctx.meta[_NAME], _choices()
+    name = ctx.meta[_NAME_KEY]
+    choices = _root_names()
     if name not in choices:
         known = f"; the names are {shorten(choices, 20)}" if choices else ""
         raise click.UsageError(f".kl.toml has no root module {name} in {Path.cwd()}{known}", ctx)
+
     servers = Servers(backend_options(ctx), runs_terraform=True)
+    # The shell evaluates the standard output of `kl env`, so nothing else may be printed there.
     with tempfile.TemporaryDirectory(prefix="kl-") as scratch, redirect_stdout(sys.stderr):
         only = ["." if name == "." else f".:{name}"]
         repository = Repository(Path.cwd(), started_in(ctx), servers, flags, Path(scratch), only)
@@ -115,6 +130,7 @@ def _open(ctx: click.Context, flags: list[str], *, for_shell: bool = False) -> e
                 f"this environment would send KL_TOKEN to the server of {name}; to allow that, run"
                 " kl login with its URL",
             )
+
         prepare_environment(started_in(ctx))
         os.environ.pop("TF_WORKSPACE", None)
         module = ctx.meta[SELECTED] = open_root(root, repository)
@@ -122,19 +138,22 @@ def _open(ctx: click.Context, flags: list[str], *, for_shell: bool = False) -> e
         return environment.entering(root, Path(scratch))
 
 
-def _choices() -> list[str]:
+def _root_names() -> list[str]:
     """Return the names of the current directory's roots. A root without a name is "."."""
     from cli.configuration.declarations import read_tables
 
     here = Path.cwd()
     tables = read_tables(here, [here])
     names = [table.name or "." for table in tables if table.directory == here]
-    return names or ["." for table in tables if table.matches(here)][:1]
+    if names:
+        return names
+    is_matched = any(table.matches(here) for table in tables)
+    return ["."] if is_matched else []
 
 
-def _print_choices() -> None:
+def _print_root_names() -> None:
     with suppress(KilolockError, OSError):  # without -root, the tables are not used
-        if choices := _choices():
+        if choices := _root_names():
             print_notice(
                 "no [[root]] of .kl.toml is selected; for -root or kl env, the names are"
                 f" {shorten(choices, 20)}"

@@ -1,4 +1,8 @@
-"""kl find: find the state that contains a resource, and the resources that use it."""
+"""kl find: find the state that contains a resource, and the resources that use it.
+
+A user of a resource is another resource, in any state, that has its ID or ARN in an attribute.
+Users are looked up only for exact matches that are not data sources.
+"""
 
 from itertools import groupby
 from typing import Any, Final
@@ -38,18 +42,20 @@ def find(ctx: click.Context, text: str, *, partial: bool) -> None:
             " not searched, nor the IDs in states from before Terraform 1.8 until kl refresh has"
             " cached their provider schemas"
         )
+
     found.sort(key=lambda row: (row["state"], row["path"]))
     exact = (row for row in found if row["exact"])
     _add_users(ctx, [row for row in exact if node_of(row["address"]).kind != "data"])
     if format_of(ctx) == "json":
         print_json(found)
         return
-    print_table(("state", "address"), [(r["state"], r["address"]) for r in found], optional=())
-    users = {
-        (user["state"], user["address"], user["attribute"])
-        for row in found
-        for user in row.get("users", ())
-    }
+    print_table(
+        ("state", "address"), [(row["state"], row["address"]) for row in found], optional=()
+    )
+    users = set()
+    for row in found:
+        for user in row.get("users", ()):
+            users.add((user["state"], user["address"], user["attribute"]))
     if users:
         click.echo()
         print_table(("used in state", "address", "attribute"), sorted(users), optional=())

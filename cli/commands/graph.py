@@ -1,4 +1,8 @@
-"""kl graph: the dependencies between the resources of a state."""
+"""kl graph: the dependencies between the resources of a state.
+
+The database computes the graph from the dependencies that Terraform recorded in the state. This
+module only draws it: as a text tree, for Graphviz (dot), or for Mermaid.
+"""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -10,9 +14,11 @@ from cli.options import Command, format_of, with_formats
 from cli.output import escaped, print_json
 from cli.state_options import ADDRESS, state_of, state_option
 
-_MERMAID: Final = str.maketrans({'"': "#quot;", "<": "#lt;", ">": "#gt;", "#": "#35;"})
+_MERMAID_ESCAPES: Final = str.maketrans({'"': "#quot;", "<": "#lt;", ">": "#gt;", "#": "#35;"})
 
+# The text of each node, by its address.
 Labels = dict[str, str]
+# The addresses at the start and at the end of each arrow.
 Edges = list[tuple[str, str]]
 
 
@@ -74,7 +80,7 @@ def _mermaid(labels: Labels, edges: Edges) -> Iterator[str]:
     numbers = {address: number for number, address in enumerate(labels)}
     yield "graph LR"
     for address, label in labels.items():
-        yield f'  n{numbers[address]}["{label.translate(_MERMAID)}"]'
+        yield f'  n{numbers[address]}["{label.translate(_MERMAID_ESCAPES)}"]'
     for start, end in edges:
         yield f"  n{numbers[start]} --> n{numbers[end]}"
 
@@ -86,18 +92,29 @@ def _tree(labels: Labels, edges: Edges) -> Iterator[str]:
         below[start].append(end)
     reached = {end for _, end in edges}
     seen: set[str] = set()
+
     # Start at the nodes that no edge leads to. After that, only cycles are left.
-    for root in [*(address for address in labels if address not in reached), *labels]:
-        stack = [] if root in seen else [(root, "", "")]
+    roots = [address for address in labels if address not in reached]
+    for root in [*roots, *labels]:
+        if root in seen:
+            continue
+        # Each entry has a node, the prefix of its own line, and the indentation of its children.
+        stack = [(root, "", "")]
         while stack:
-            address, lead, indent = stack.pop()
-            again = address in seen and bool(below[address])
+            address, prefix, indent = stack.pop()
+            children = below[address]
+            if address in seen and children:
+                yield f"{prefix}{labels[address]} ..."
+                continue
             seen.add(address)
-            yield lead + labels[address] + (" ..." if again else "")
-            children = [] if again else [(child, "├─ ", "│  ") for child in below[address]]
+            yield prefix + labels[address]
+
+            # The last child is pushed first, so that it is printed last.
             if children:
-                children[-1] = (children[-1][0], "└─ ", "   ")
-            stack += [(child, indent + lead, indent + more) for child, lead, more in children[::-1]]
+                stack.append((children[-1], indent + "└─ ", indent + "   "))
+                stack += [
+                    (child, indent + "├─ ", indent + "│  ") for child in reversed(children[:-1])
+                ]
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (graph,)

@@ -1,4 +1,9 @@
-"""Commands for versions: history, diff, tag, verify."""
+"""kl history, kl diff, kl tag and kl verify: the commands for the versions of a state.
+
+Each save of a state is a version, numbered v1, v2 and so on, independently of Terraform's serial.
+In the history, a change is all versions that one apply or refresh saved. A tag names a version. SQL
+functions do the work, and this module prints their rows.
+"""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -12,9 +17,11 @@ from cli.state_options import state_argument, state_of, state_option, state_or_a
 from pyengine.errors import EXIT_FAILED
 from pyengine.wording import count
 
-_WIDEST: Final = 60
+_WIDEST_VALUE: Final = 60
+# Marks a fact about an author that the identity provider has confirmed.
 _PROVEN: Final = "*"
-_AUTHOR: Final = {
+# The fields that describe an author, each with the text that precedes its value.
+_AUTHOR_LABELS: Final = {
     "person": "",
     "person_id": "ID ",
     "token_name": "token ",
@@ -60,11 +67,7 @@ def history(ctx: click.Context, name: str | None, limit: int) -> None:
                 _author(item),
                 _source(item),
                 item["objects"],
-                "encrypted"
-                if item["encrypted"]
-                else "-"
-                if item["added"] is None
-                else _totals(item),
+                _totals(item),
                 ", ".join(item["tags"]) or None,
             )
             for item in changes
@@ -78,12 +81,16 @@ def _author(change: dict[str, Any]) -> str:
     """Return the author of a change, such as "ann*, token apply, commit 4f1c2d9*, run 812*"."""
     values = change | {"git_commit": (change.get("git_commit") or "")[:7]}
     values.setdefault("person", change["actor"])  # an older server
-    return ", ".join(
+    parts = []
+    for key, label in _AUTHOR_LABELS.items():
+        if not values.get(key):
+            continue
         # A client must not be able to put the mark into its own name.
-        label + values[key].replace(_PROVEN, "?") + _PROVEN * (key in change.get("proven", ()))
-        for key, label in _AUTHOR.items()
-        if values.get(key)
-    )
+        part = label + values[key].replace(_PROVEN, "?")
+        if key in change.get("proven", ()):
+            part += _PROVEN
+        parts.append(part)
+    return ", ".join(parts)
 
 
 def _source(change: dict[str, Any]) -> str:
@@ -96,8 +103,14 @@ def _source(change: dict[str, Any]) -> str:
 
 def _totals(change: dict[str, Any]) -> str | None:
     """Return how many objects were added, changed and removed, such as "+3 ~1 -2"."""
-    if (outputs := change.get("changed_outputs")) and not (change["opened"] or change["closed"]):
-        return count(outputs, "output")
+    if change["encrypted"]:
+        return "encrypted"
+    if change["added"] is None:  # a version to compare is encrypted or pruned
+        return "-"
+
+    # `opened` counts the added and changed resources, and `closed` the changed and removed ones.
+    if change.get("changed_outputs") and not (change["opened"] or change["closed"]):
+        return count(change["changed_outputs"], "output")
     signs = {"added": "+", "changed": "~", "removed": "-"}
     return " ".join(f"{sign}{change[key]}" for key, sign in signs.items() if change[key]) or None
 
@@ -148,6 +161,7 @@ def diff(ctx: click.Context, name: str | None, from_: str, to: str) -> None:
 
 
 def _diff_lines(change: dict[str, Any]) -> Iterator[tuple[object, ...]]:
+    """Yield a table row for each changed attribute of an object, and at least one row."""
     head = (change["change"], title(change))
     lines = [
         (item["path"], _short(item, "old"), _short(item, "new"))
@@ -158,10 +172,11 @@ def _diff_lines(change: dict[str, Any]) -> Iterator[tuple[object, ...]]:
 
 
 def _short(change: dict[str, Any], side: str) -> str | None:
+    """Return an attribute's old or new value as shortened JSON, or None if it has none."""
     if side not in change:
         return None
     text = encode_json(change[side]).decode()
-    return text if len(text) <= _WIDEST else f"{text[:_WIDEST]}..."
+    return text if len(text) <= _WIDEST_VALUE else f"{text[:_WIDEST_VALUE]}..."
 
 
 @click.group(cls=Group)
@@ -220,11 +235,16 @@ def list_(ctx: click.Context, name: str | None) -> None:
     if format_of(ctx) == "json":
         print_json(tags)
         return
-    columns = ("tag", "version_no", "serial", "created_at", "actor")
     print_table(
         ("tag", "version", "serial", "set", "by"),
         [
-            [f"v{item[key]}" if key == "version_no" else item[key] for key in columns]
+            (
+                item["tag"],
+                f"v{item['version_no']}",
+                item["serial"],
+                item["created_at"],
+                item["actor"],
+            )
             for item in tags
         ],
     )
@@ -254,11 +274,12 @@ def verify(ctx: click.Context, name: str | None) -> int:
         }
 
     found = use(ctx, work)
-    problems = [
-        (state, f"v{row['version_no']}", row["address"] and title(row), row["problem"])
-        for state, rows in found.items()
-        for row in rows
-    ]
+    problems = []
+    for state, rows in found.items():
+        for row in rows:
+            address = row["address"] and title(row)
+            problems.append((state, f"v{row['version_no']}", address, row["problem"]))
+
     if format_of(ctx) == "json":
         print_json(found)
         return EXIT_FAILED if problems else 0

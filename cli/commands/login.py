@@ -1,4 +1,9 @@
-"""Commands that get a token: login for people, token for jobs."""
+"""Commands that get a token: login for people, token for jobs.
+
+With a rule, both exchange a proof of identity (cli/identity.py) for a short-lived token. A rule is
+stored on the server, and maps OpenID Connect identities to permissions. `trust` is the user's local
+record of saved tokens, and of the servers to which kl may send a token.
+"""
 
 import os
 from dataclasses import replace
@@ -35,7 +40,9 @@ def login(url: str, rule: str | None) -> None:
     """
     server = parse_server_url(url)
     if rule is not None:
-        issued = _exchange(_settings(server), rule=rule, **identity.authorize(server, rule))
+        issued = _exchange(
+            _settings_without_token(server), rule=rule, **identity.authorize(server, rule)
+        )
         trust.save_token(server, issued["token"])
         click.echo(f"signed in until {cell(issued['expires_at'])}")
     trust.approve(server)
@@ -68,7 +75,7 @@ def token(url: str, rule: str | None, id_token_file: Path | None) -> None:
         click.echo(saved)
         return
     id_token = identity.find_id_token(server, id_token_file, os.environ)
-    issued = _exchange(_settings(server), rule=rule, id_token=id_token)
+    issued = _exchange(_settings_without_token(server), rule=rule, id_token=id_token)
     try:
         trust.approve(server)
     except OSError as exc:  # many containers have a read-only home directory
@@ -76,7 +83,7 @@ def token(url: str, rule: str | None, id_token_file: Path | None) -> None:
     click.echo(issued["token"])
 
 
-def _settings(server: str) -> Settings:
+def _settings_without_token(server: str) -> Settings:
     return replace(load({"state_url": f"{server}/"}), token=None)
 
 

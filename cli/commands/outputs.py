@@ -1,4 +1,8 @@
-"""kl output: print outputs as Terraform does."""
+"""kl output: print outputs as Terraform does.
+
+The values come from the stored state, so the command needs neither Terraform nor `init`. Most of
+this module imitates the notation of `terraform output`, such as `tolist([...])` and heredocs.
+"""
 
 from decimal import Decimal
 from typing import Any, Final
@@ -47,37 +51,49 @@ def output(ctx: click.Context, name: str | None, slice_name: str | None, *, raw:
     found = call(ctx, "read_outputs", state=state, slice=slice_name)
     outputs = msgspec.convert(found, dict[str, _Output])
     if name is None:
-        if as_json:
-            print_json(outputs)
-        for key, item in outputs.items() if not as_json else ():
-            value = "<sensitive>" if item.sensitive else _expression(item.value, item.type)
-            click.echo(f"{cell(key)} = {value}")
-        if not outputs:
-            print_notice(f"state {state} has no outputs")
+        _print_all(state, outputs, as_json=as_json)
         return
-    one = outputs.get(name)
-    if one is None:
+
+    selected = outputs.get(name)
+    if selected is None:
         raise KilolockError(
             "address_not_found",
             f"state {state} has no output {name}; to see all outputs, run:"
             f" {kl_command('output', '-state', state)}",
         )
+    value = selected.value
     if as_json:
-        click.echo(encode_json(one.value))
+        click.echo(encode_json(value))
     elif not raw:
-        click.echo(_expression(one.value, one.type))
-    elif isinstance(one.value, str | bool | int | Decimal):
-        text = one.value if isinstance(one.value, str) else _expression(one.value, one.type)
+        click.echo(_expression(value, selected.type))
+    elif isinstance(value, str | bool | int | Decimal):
+        text = value if isinstance(value, str) else _expression(value, selected.type)
         click.echo(text.encode(), nl=False)  # click would remove color codes from a string
     else:
         raise click.UsageError(f"output {name} is not a string, number or boolean; use -json", ctx)
+
+
+def _print_all(state: str, outputs: dict[str, _Output], *, as_json: bool) -> None:
+    """Print all outputs. As in Terraform, only the JSON includes sensitive values."""
+    if as_json:
+        print_json(outputs)
+    else:
+        for name, item in outputs.items():
+            value = "<sensitive>" if item.sensitive else _expression(item.value, item.type)
+            click.echo(f"{cell(name)} = {value}")
+    if not outputs:
+        print_notice(f"state {state} has no outputs")
 
 
 _CONVERSIONS: Final = {"list": "tolist", "set": "toset", "map": "tomap"}
 
 
 def _expression(value: Any, kind: Any, indent: str = "") -> str:  # noqa: ANN401 - any JSON
-    """Write a value as Terraform does. `kind` is its type, as JSON."""
+    """Return a value in Terraform's notation.
+
+    `kind` is the value's type as a state stores it: a name such as "string", or a name with the
+    types of the elements, such as ["list", "string"] or ["object", {"port": "number"}].
+    """
     name: str = kind[0] if isinstance(kind, list) else kind
     inner: Any = kind[1] if isinstance(kind, list) else None
     if value is None:
@@ -88,6 +104,7 @@ def _expression(value: Any, kind: Any, indent: str = "") -> str:  # noqa: ANN401
         return f"{value:f}"
     if not isinstance(value, list | dict):
         return encode_json(value).decode()
+
     deeper = f"{indent}  "
     if isinstance(value, dict):
         kinds = inner if name == "object" else dict.fromkeys(value, inner)
@@ -98,7 +115,10 @@ def _expression(value: Any, kind: Any, indent: str = "") -> str:  # noqa: ANN401
         opened, closed = "{}"
     else:
         kinds = inner if name == "tuple" else [inner] * len(value)
-        lines = [f"{_expression(item, of, deeper)}," for item, of in zip(value, kinds, strict=True)]
+        lines = [
+            f"{_expression(item, item_kind, deeper)},"
+            for item, item_kind in zip(value, kinds, strict=True)
+        ]
         opened, closed = "[]"
     body = "".join(f"\n{deeper}{line}" for line in lines) + (f"\n{indent}" if lines else "")
     text = f"{opened}{body}{closed}"
@@ -114,7 +134,8 @@ def _string(value: str, indent: str) -> str:
     while end in map(str.strip, lines):
         end += "_"
     shown = ["\t".join(map(escaped, line.split("\t"))) for line in lines]
-    return f"\n{indent}".join([f"<<{'-' if indent else ''}{end}", *shown, end])
+    start = f"<<-{end}" if indent else f"<<{end}"
+    return f"\n{indent}".join([start, *shown, end])
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (output,)

@@ -1,4 +1,12 @@
-"""kl plan and kl show: run the real terraform or tofu for a root module or a scope of it."""
+"""kl plan and kl show: run the real terraform or tofu for a root module or a scope of it.
+
+A scope is the set of resources that a plan may change, chosen with -changed, -f or -target. A
+request without a scope is called plain, and behaves like `terraform plan`.
+
+`kl plan` turns its options into a `Request`, has cli/planning plan it, and saves the result for
+-out. It hands -recursive to recursive.py, and a plain request in a directory without a Kilolock
+backend to Terraform. `kl apply` plans first, too, so it shares the options and helpers here.
+"""
 
 import sys
 from collections.abc import Sequence
@@ -87,6 +95,32 @@ def request_of(
     """Build a request from the values of `scope_options`."""
     refuse_other_state(ctx)
     require_unit_arguments(Path.cwd(), str(ctx.command.name), flags_of(ctx))
+    _check_scope_options(ctx, scope)
+
+    ignored = ctx.params["ignore_policy"]
+    has_scope = scope["files"] or scope["targets"] or scope["changed"]
+    if not has_scope:
+        command = str(ctx.command.name)
+        given = [*flags.from_environment(command), *flags_of(ctx)]
+        return Request(
+            command, given, will_apply=will_apply, is_plain=True, ignored_policies=ignored
+        )
+
+    refuse_unknown_flags(ctx)
+    parsed: dict[str, Any] = {
+        "command": ctx.command.name,
+        "ignored_policies": ignored,
+        # Click reads -f=main.tf as the short option -f with the value "=main.tf".
+        "files": [name.removeprefix("=") for name in (*scope["files"], *more_files)],
+        "targets": [parse_target(target) for target in scope["targets"]],
+        "flags": flags.collect(str(ctx.command.name), flags_of(ctx)),
+    }
+    refreshes = flags.is_on(parsed["flags"], "-refresh", default=will_apply)
+    return Request(**scope | parsed, will_apply=will_apply, refreshes=refreshes)
+
+
+def _check_scope_options(ctx: click.Context, scope: dict[str, Any]) -> None:
+    """Raise a usage error if an option contradicts another one, or needs one that is missing."""
     is_named = bool(scope["files"] or scope["targets"])
     if is_named and scope["changed"]:
         raise click.UsageError("-changed finds the scope itself; leave out -f and -target", ctx)
@@ -96,26 +130,11 @@ def request_of(
         raise click.UsageError("-explain and -allow-removed need -changed", ctx)
     if not scope["changed"] and scope["accept_deletions"]:
         raise click.UsageError("-accept-deletions needs -changed or -recursive", ctx)
-    ignored = ctx.params["ignore_policy"]
-    if not is_named and not scope["changed"]:
-        command = str(ctx.command.name)
-        given = [*flags.from_environment(command), *flags_of(ctx)]
-        return Request(
-            command, given, will_apply=will_apply, is_plain=True, ignored_policies=ignored
-        )
-    refuse_unknown_flags(ctx)
-    parsed: dict[str, Any] = {
-        "command": ctx.command.name,
-        "ignored_policies": ignored,
-        "files": [name.removeprefix("=") for name in (*scope["files"], *more_files)],
-        "targets": [parse_target(target) for target in scope["targets"]],
-        "flags": flags.collect(str(ctx.command.name), flags_of(ctx)),
-    }
-    refreshes = flags.is_on(parsed["flags"], "-refresh", default=will_apply)
-    return Request(**scope | parsed, will_apply=will_apply, refreshes=refreshes)
 
 
-def _in_a_directory(_ctx: click.Context, _option: click.Parameter, name: str | None) -> str | None:
+def _check_output_path(
+    _ctx: click.Context, _option: click.Parameter, name: str | None
+) -> str | None:
     """Reject an unusable output path before the plan runs, not after it."""
     if name and (Path(name).is_dir() or not Path(name).parent.is_dir()):
         raise click.BadParameter(f"{name} is not a file in an existing directory")
@@ -125,7 +144,7 @@ def _in_a_directory(_ctx: click.Context, _option: click.Parameter, name: str | N
 summary_option = click.option(
     "-summary",
     metavar="FILE",
-    callback=_in_a_directory,
+    callback=_check_output_path,
     help="Write a Markdown summary, without attribute values, to this file.",
 )
 ignore_policy_option = click.option(
@@ -137,7 +156,7 @@ ignore_policy_option = click.option(
 
 
 def prompt_variable(name: str, description: str, is_secret: bool) -> str | None:
-    """Prompt as Terraform does."""
+    """Prompt for the value of a variable as Terraform does. Return None if there is no input."""
     click.echo(f"var.{name}" + (f"\n  {escaped(description)}\n" if description else ""))
     is_terminal = sys.stdin.isatty()
     try:
@@ -164,7 +183,7 @@ def prompt_variable(name: str, description: str, is_secret: bool) -> str | None:
 @click.option(
     "-out",
     metavar="FILE",
-    callback=_in_a_directory,
+    callback=_check_output_path,
     help="Save the plan, for kl apply FILE. With -recursive: a review file, without values.",
 )
 @click.option("-detailed-exitcode", is_flag=True, help="Exit with status 2 if there are changes.")
@@ -207,31 +226,39 @@ def plan(
         return run_recursive(
             ctx, scope, summary, verify=verify, detailed_exitcode=detailed_exitcode
         )
+
     request = request_of(ctx, more_files, scope, will_apply=bool(out))
     if request.is_plain:
         if verify or summary:
             raise click.UsageError("-verify and -summary need -changed, -f or -target", ctx)
         root = find_root_module(ctx)
         if root is None:
-            own = [f"-out={out}"] if out else []
+            parsed_flags = [f"-out={out}"] if out else []
             if detailed_exitcode:
-                own.append("-detailed-exitcode")
-            return pass_through(ctx, "plan", *own)
+                parsed_flags.append("-detailed-exitcode")
+            return pass_through(ctx, "plan", *parsed_flags)
         if not out and (names := flags.values(request.flags, "-out")):  # from TF_CLI_ARGS
             out = names[-1]
         request = replace(with_lasting_files(root, request), will_apply=bool(out))
     else:
         root = root_module_of(ctx)
+
     detailed_exitcode = detailed_exitcode or flags.is_on(request.flags, "-detailed-exitcode")
-    code = _plan_scope(root, request, out, summary, verify=verify)
-    return 0 if code == CHANGES and not detailed_exitcode else code
+    status = _plan_and_save(root, request, out, summary, verify=verify)
+    return 0 if status == CHANGES and not detailed_exitcode else status
 
 
-def _plan_scope(
+def _plan_and_save(
     root: RootModule, request: Request, out: str | None, summary: str | None, *, verify: bool
 ) -> int:
-    """Return the exit code of -detailed-exitcode."""
-    planner, planned = Planner(root, is_plain=request.is_plain), None
+    """Plan one root module, and write the files of -summary and -out.
+
+    Return the exit status as with -detailed-exitcode. The planner may run Terraform in several
+    rounds, of which `planned.last` is the result. An objection is a reason why that plan must not
+    be saved or applied as it is.
+    """
+    planner = Planner(root, is_plain=request.is_plain)
+    planned = None
     try:
         planned = plan_request(planner, request, prompt_variable)
         if summary:
@@ -239,9 +266,11 @@ def _plan_scope(
         if verify and not planned.strategy.verify(planned.last):
             return EXIT_FAILED
     except PlanFailedError as exc:
+        # `plan_request` prints its own errors, so only those of -verify remain.
         print_output(exc.output if planned else b"")
         _remove_earlier_plan(out)
         return EXIT_FAILED
+
     if refusal := planned.policies.refusal:
         print_notice(refusal)
         _remove_earlier_plan(out)
@@ -274,8 +303,9 @@ def _summary_of(root: RootModule, planned: Planned) -> str:
     )
 
 
-def _save(root: RootModule, last: Round, reason: str | None, request: Request, out: str) -> None:
-    manifest = saved_plan.describe(root, last, reason, is_plain=request.is_plain)
+def _save(root: RootModule, last: Round, fallback: str | None, request: Request, out: str) -> None:
+    """Save a plan. `fallback` is the reason, if any, why it had to run in the real directory."""
+    manifest = saved_plan.describe(root, last, fallback, is_plain=request.is_plain)
     saved_plan.save(root, last, manifest, request.flags, Path(out))
     root.runs.end(last.run, keep_slice=True)
     apply = root.command("apply", f"./{out}" if out.startswith("-") else out)
@@ -309,10 +339,10 @@ def pass_through(ctx: click.Context, name: str, *args: str) -> int:
     """Run Terraform's own command, for a directory whose backend is not Kilolock."""
     binary = binary_of(ctx)
     print_notice(f"running {binary.name} {name}")
-    code = binary.run((name, *flags_of(ctx), *args))
-    if code and not configuration_files(Path.cwd()):
+    status = binary.run((name, *flags_of(ctx), *args))
+    if status and not configuration_files(Path.cwd()):
         print_notice("this directory is not a root module; for those below it, use -recursive")
-    return code
+    return status
 
 
 @click.command(cls=TerraformCommand)
@@ -326,8 +356,9 @@ def show(ctx: click.Context, file: str, *, as_json: bool, no_color: bool) -> int
     if is_review(Path(file)):
         show_review(Path(file), as_json=as_json)
         return 0
-    flags = {"-json": as_json, "-no-color": no_color}
-    args = ["show", *(name for name in flags if flags[name]), file]
+
+    switches = {"-json": as_json, "-no-color": no_color}
+    args = ["show", *(name for name, is_on in switches.items() if is_on), file]
     root = find_root_module(ctx)
     if root is None:
         return binary_of(ctx).run(args)

@@ -1,4 +1,9 @@
-"""kl provider: stored provider configurations, which refreshes use."""
+"""kl provider: stored provider configurations, which refreshes use.
+
+`kl refresh` starts provider plugins itself. A state names the provider block of each resource, but
+lacks its arguments, such as a region. These commands store the arguments in the database, for each
+state, so that a scheduled refresh needs no checkout of the root module.
+"""
 
 import asyncio
 import json
@@ -36,9 +41,11 @@ class _Checked(Struct):
 
     provider: str
     objects: int
+    # Whether a configuration is stored for the provider.
     is_configured: bool
     version: str | None = None
     problem: str | None = None
+    # The version of Terraform's plugin protocol that the provider speaks.
     protocol: int | None = None
 
 
@@ -108,11 +115,14 @@ def configure(
         given.setdefault("started_in", Path.cwd())
         os.chdir(directory)
         return _configure_all(ctx, search_path)
+
     if source is None or file is None or flags_of(ctx):
         raise click.UsageError("give -from DIR, or SOURCE and -from-json FILE", ctx)
     from pyengine.refresh.providers import Providers, Session, StoredConfig
 
-    state, address, config = state_of(ctx), config_address(source, alias), _read_object(file)
+    state = state_of(ctx)
+    address = config_address(source, alias)
+    config = _read_object(file)
 
     async def work(client: ServerClient) -> StoredConfig:
         search = SearchPath.from_environment(search_path)
@@ -145,7 +155,7 @@ def _configure_all(ctx: click.Context, search_path: tuple[Path, ...]) -> int:
     from cli.planning.provider_blocks import store_blocks
 
     state = state_of(ctx)
-    stored = store_blocks(
+    problems = store_blocks(
         root_module_of(ctx),
         lambda work: use(ctx, work),
         state,
@@ -153,12 +163,14 @@ def _configure_all(ctx: click.Context, search_path: tuple[Path, ...]) -> int:
         SearchPath.from_environment(search_path),
     )
     if format_of(ctx) == "json":
-        print_json([{"state": state, "provider": name, "problem": stored[name]} for name in stored])
+        print_json(
+            [{"state": state, "provider": name, "problem": problems[name]} for name in problems]
+        )
     else:
-        for name, problem in stored.items():
+        for name, problem in problems.items():
             outcome = f": {cell(problem)}" if problem else " configured"
             click.echo(f"{cell(state)}: {cell(name)}{outcome}")
-    return EXIT_FAILED if any(stored.values()) else 0
+    return EXIT_FAILED if any(problems.values()) else 0
 
 
 @provider.command()
@@ -169,10 +181,11 @@ def _configure_all(ctx: click.Context, search_path: tuple[Path, ...]) -> int:
 @click.pass_context
 def get(ctx: click.Context, source: str, alias: str | None) -> None:
     """Print the stored arguments of one provider block as JSON."""
-    state, wanted = state_of(ctx), str(config_address(source, alias))
-    found = call(ctx, "provider_configs", state=state, provider=wanted)
+    state = state_of(ctx)
+    address = str(config_address(source, alias))
+    found = call(ctx, "provider_configs", state=state, provider=address)
     if not found:
-        raise _not_stored(state, wanted)
+        raise _not_stored(state, address)
     print_json(found[0]["config"])
 
 
@@ -205,7 +218,8 @@ def list_(ctx: click.Context, name: str | None) -> None:
 @click.pass_context
 def remove(ctx: click.Context, source: str, alias: str | None) -> None:
     """Remove the stored configuration of one provider block."""
-    state, address = state_of(ctx), str(config_address(source, alias))
+    state = state_of(ctx)
+    address = str(config_address(source, alias))
     if not call(ctx, "remove_provider_config", state=state, provider=address):
         raise _not_stored(state, address)
     _print_done(ctx, state, address, "removed")

@@ -1,4 +1,8 @@
-"""kl query: run a read-only SQL query."""
+"""kl query: run a read-only SQL query.
+
+The server runs the statement, or kl does so itself if it connects directly to a database. Both
+return the same JSON. Its values stay undecoded (`msgspec.Raw`), so that numbers keep every digit.
+"""
 
 import re
 from contextlib import AsyncExitStack
@@ -60,6 +64,7 @@ def query(
     """
     if (sql is None) == (file is None):
         raise click.UsageError("give either a statement or -f FILE", ctx)
+
     if query_url is not None:
         ctx.ensure_object(dict)["query_url"] = query_url
     settings = settings_of(ctx)
@@ -68,12 +73,18 @@ def query(
         encoded = use_server(settings, lambda server: server.query(text))
     else:
         encoded = run(lambda: _execute(settings, text))
+    _print_result(ctx, encoded, exact=exact)
+
+
+def _print_result(ctx: click.Context, encoded: bytes, *, exact: bool) -> None:
+    """Print the warnings and the rows of a query's JSON result, in the format of -format."""
     result = msgspec.json.decode(encoded, type=dict[str, msgspec.Raw])
     for warning in msgspec.json.decode(result.get("warnings", b"[]"), type=list[str]):
         print_notice(f"warning: {escaped(warning)}")
     if format_of(ctx) == "json":
         print_json(result)
         return
+
     columns = [column["name"] for column in msgspec.json.decode(result["columns"])]
     rows = [
         [_plain(value) for value in row]

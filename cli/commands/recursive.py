@@ -1,4 +1,15 @@
-"""The -recursive mode of kl plan and kl apply, with its options."""
+"""The -recursive mode of kl plan and kl apply, with its options.
+
+-recursive works on every root module (root, for short) below the current directory. This module
+checks the command line, and turns it into a `Request`, which says how to plan each root, and
+`RunOptions`, which concern the whole run. cli/roots does the work. `kl refresh -recursive` shares
+the selection options and `opened_repository`.
+
+`kl plan -recursive -out` writes a review file, which lists the planned changes without values.
+`kl apply -recursive FILE` plans again, and applies a root only if the file has all its changes.
+
+Every plan imports this module, so cli/roots is imported only where it is needed.
+"""
 
 import os
 import tempfile
@@ -21,19 +32,21 @@ if TYPE_CHECKING:
     from cli.roots.finding.repository import Repository
     from cli.roots.reviewing.review_file import Review
 
-_KEY: Final = "kilolock.recursive"
+# In `ctx.meta`, the values of those options of this module that the user has given.
+_OPTIONS_KEY: Final = "kilolock.recursive"
 _MOST_JOBS: Final = 4  # by default: a large provider takes a gigabyte of memory
 # These flags apply to a single root module.
 _REFUSED: Final = ("-replace", "-refresh-only", "-target", "-out")
 
 
-def _keep(ctx: click.Context, param: click.Parameter, value: object) -> None:
+def _remember(ctx: click.Context, param: click.Parameter, value: object) -> None:
     if value:
-        ctx.meta.setdefault(_KEY, {})[param.name] = value
+        ctx.meta.setdefault(_OPTIONS_KEY, {})[param.name] = value
 
 
 def _option(*names: str, **settings: Any) -> Callable[[F], F]:  # noqa: ANN401
-    return click.option(*names, expose_value=False, callback=_keep, **settings)
+    """Define an option whose value goes to `ctx.meta`, instead of the command's function."""
+    return click.option(*names, expose_value=False, callback=_remember, **settings)
 
 
 def selection_options(function: F) -> F:
@@ -65,7 +78,7 @@ plan_json_option = _option(
 
 def is_recursive(ctx: click.Context) -> bool:
     """Return whether -recursive is given. Raises a usage error for its options without it."""
-    given = ctx.meta.get(_KEY, {})
+    given = ctx.meta.get(_OPTIONS_KEY, {})
     if given and "recursive" not in given:
         raise click.UsageError(f"-{min(given).replace('_', '-')} needs -recursive", ctx)
     return bool(given)
@@ -85,7 +98,11 @@ def show_review(path: Path, *, as_json: bool) -> None:
     from cli.roots.reviewing.report import print_review
     from cli.roots.reviewing.review_file import read_review
 
-    (print_json if as_json else print_review)(read_review(path))
+    review = read_review(path)
+    if as_json:
+        print_json(review)
+    else:
+        print_review(review)
 
 
 @contextmanager
@@ -95,13 +112,16 @@ def opened_repository(ctx: click.Context, flags: Sequence[str]) -> Iterator["Rep
     from cli.roots.finding.servers import Servers
     from cli.roots.running.opening import prepare_environment
 
-    given, shell = ctx.meta[_KEY], started_in(ctx)
+    given = ctx.meta[_OPTIONS_KEY]
+    shell_directory = started_in(ctx)
     try:
         servers = Servers(backend_options(ctx), runs_terraform="list" not in given)
         only, exclude = given.get("only", ()), given.get("exclude", ())
         with tempfile.TemporaryDirectory(prefix="kl-") as scratch:
-            repository = Repository(Path.cwd(), shell, servers, flags, Path(scratch), only, exclude)
-            prepare_environment(shell)
+            repository = Repository(
+                Path.cwd(), shell_directory, servers, flags, Path(scratch), only, exclude
+            )
+            prepare_environment(shell_directory)
             yield repository
     except KilolockError as exc:
         exc.exit_code = EXIT_FAILED
@@ -118,45 +138,32 @@ def run_recursive(
     detailed_exitcode: bool = False,
     review_file: str | None = None,
 ) -> int:
-    """Plan or apply all root modules. approve: prompts the user; None for -auto-approve.
+    """Plan or apply the selected root modules, and return the exit status.
 
-    review_file: the bound of an apply.
+    `scope` has the values of the options that choose a scope, such as -changed. `approve` prompts
+    the user, and is None for a plan and for -auto-approve.
     """
-    from cli.planning.request import Request
     from cli.planning.rounds import CHANGES
     from cli.roots.run import run_repository
     from cli.roots.running.work import RunOptions
 
-    given, command = ctx.meta[_KEY], str(ctx.command.name)
+    given = ctx.meta[_OPTIONS_KEY]
+    out = ctx.params.get("out")
     review = _read_review(ctx, review_file, scope) if review_file else None
-    changed, out = review.changed if review else scope["changed"], ctx.params.get("out")
-    flags = _checked_flags(ctx, {**scope, "changed": changed}, verify=verify)
-    if _is_destroy(ctx, review, changed=changed):
+    if review:
+        scope = {**scope, "changed": review.changed}
+
+    flags = _checked_flags(ctx, scope, verify=verify)
+    if _is_destroy(ctx, review, changed=scope["changed"]):
         flags.append("-destroy")
-    if review:  # a saved plan would have kept these
-        planned = terraform_flags.from_environment("plan")
-        kept = (f for f in planned if f.partition("=")[0] in ("-var", "-var-file", "-refresh"))
-        flags = [*(flag for flag in kept if flag not in flags), *flags]
-    # Only a plan of the changed blocks that nobody will apply needs no access to the cloud.
-    refreshes = command == "apply" or bool(out) or not changed
-    if review and review.refresh is False:
-        flags = ["-refresh=false", *flags]
-    request = Request(
-        command,
-        [*terraform_flags.without(flags, "-json"), "-input=false"],
-        changed=True,
-        explain=scope["explain"],
-        allow_removed=bool(scope["allow_removed"] or not changed or review or out),
-        will_apply=command == "apply",
-        full=not changed,
-        is_recursive=True,
-        refreshes=terraform_flags.is_on(flags, "-refresh", default=refreshes),
-        accept_deletions=scope["accept_deletions"],
-        ignored_policies=ctx.params["ignore_policy"],
-    )
+    if review:
+        flags = _with_flags_of_plan(flags, review)
+
+    request = _build_request(ctx, scope, flags, has_review_file=bool(review or out))
+    is_approved = bool(review) or terraform_flags.is_on(flags, "-auto-approve")
     options = RunOptions(
         verify=verify,
-        confirm=None if review or terraform_flags.is_on(flags, "-auto-approve") else approve,
+        confirm=None if is_approved else approve,
         ignore_other_states=bool(ctx.params.get("ignore_other_states")),
         review=review,
         out=Path(out) if out else None,
@@ -165,6 +172,7 @@ def run_recursive(
         most_jobs=given.get("jobs") or min(os.cpu_count() or 1, _MOST_JOBS),
         fail_fast="fail_fast" in given,
     )
+
     with opened_repository(ctx, flags) as repository:
         if "list" in given:
             return _print_list(ctx, repository, flags, request)
@@ -175,12 +183,51 @@ def run_recursive(
     return 0 if code == CHANGES and not is_detailed else code
 
 
+def _with_flags_of_plan(flags: list[str], review: "Review") -> list[str]:
+    """Add the flags that the apply of a review file needs to repeat the reviewed plan.
+
+    A saved plan would have kept them. They come first, so that the apply's own flags win.
+    """
+    inherited = ["-refresh=false"] if review.refresh is False else []
+    for flag in terraform_flags.from_environment("plan"):
+        name = flag.partition("=")[0]
+        if name in ("-var", "-var-file", "-refresh") and flag not in flags:
+            inherited.append(flag)
+    return [*inherited, *flags]
+
+
+def _build_request(
+    ctx: click.Context, scope: Mapping[str, Any], flags: list[str], *, has_review_file: bool
+) -> "Request":
+    """Return the request for each root. `has_review_file` is true if one is written or applied."""
+    from cli.planning.request import Request
+
+    command = str(ctx.command.name)
+    plans_all_blocks = not scope["changed"]
+    # Only a plan of the changed blocks that nobody will apply needs no access to the cloud.
+    refreshes = command == "apply" or has_review_file or plans_all_blocks
+    return Request(
+        command,
+        [*terraform_flags.without(flags, "-json"), "-input=false"],
+        # Every root is planned as with -changed. `full` then leaves out no block.
+        changed=True,
+        full=plans_all_blocks,
+        explain=scope["explain"],
+        allow_removed=bool(scope["allow_removed"] or plans_all_blocks or has_review_file),
+        will_apply=command == "apply",
+        is_recursive=True,
+        refreshes=terraform_flags.is_on(flags, "-refresh", default=refreshes),
+        accept_deletions=scope["accept_deletions"],
+        ignored_policies=ctx.params["ignore_policy"],
+    )
+
+
 def _is_destroy(ctx: click.Context, review: "Review | None", *, changed: bool) -> bool:
     """Return whether the run destroys its roots. A review file decides that for its apply."""
-    is_reviewed = bool(review and review.is_destroy)
-    is_destroy = terraform_flags.is_on(flags_of(ctx), "-destroy", default=is_reviewed)
-    if review and is_destroy != is_reviewed:
-        planned = "with" if is_reviewed else "without"
+    review_destroys = bool(review and review.is_destroy)
+    is_destroy = terraform_flags.is_on(flags_of(ctx), "-destroy", default=review_destroys)
+    if review and is_destroy != review_destroys:
+        planned = "with" if review_destroys else "without"
         raise click.UsageError(f"the review file was planned {planned} -destroy; plan again", ctx)
     if is_destroy and changed:
         raise click.UsageError("-destroy takes whole root modules; leave out -changed", ctx)
@@ -191,7 +238,8 @@ def _read_review(ctx: click.Context, name: str, scope: Mapping[str, Any]) -> "Re
     """Read a review file, and select its roots. The command line can narrow that selection."""
     from cli.roots.reviewing.review_file import read_review
 
-    review, given = read_review(Path(name)), ctx.meta[_KEY]
+    review = read_review(Path(name))
+    given = ctx.meta[_OPTIONS_KEY]
     if scope["changed"] and not review.changed:
         raise click.UsageError(f"{name} was planned without -changed; leave it out", ctx)
     given["only"] = given.get("only") or review.only
@@ -202,6 +250,7 @@ def _read_review(ctx: click.Context, name: str, scope: Mapping[str, Any]) -> "Re
 def _print_list(
     ctx: click.Context, repository: "Repository", flags: Sequence[str], request: "Request"
 ) -> int:
+    """Print the roots in their order for -list, and whether each would be planned or skipped."""
     from cli.roots.finding.order import Order
     from cli.roots.reviewing import report
     from cli.roots.skipping.survey import Survey
@@ -209,8 +258,11 @@ def _print_list(
     order = Order(repository)
     survey = Survey(repository, order, changed=not request.full, refreshes=request.refreshes)
     rows = report.describe(repository, order, survey)
-    is_json = terraform_flags.is_on(flags, "-json") or format_of(ctx) == "json"
-    (print_json if is_json else report.print_list)(rows)
+    if terraform_flags.is_on(flags, "-json") or format_of(ctx) == "json":
+        print_json(rows)
+    else:
+        report.print_list(rows)
+
     cycles = {tuple(sorted([row["name"], *row["cycle"]])) for row in rows if row["cycle"]}
     for names in sorted(cycles):
         print_notice(f"{shorten(names)} read each other; apply them in one run")
@@ -220,30 +272,35 @@ def _print_list(
 
 
 def _command_with(ctx: click.Context, review_file: str | None, selection: list[str]) -> str:
-    """Return this command for other roots. The values of variables may be secret."""
-    names = ("changed", "allow_removed", "auto_approve", "ignore_other_states")
-    switches = [name for name in names if ctx.params[name]]
-    flags = ["-var=..." if flag.startswith("-var=") else flag for flag in flags_of(ctx)]
-    flags += [f"-ignore-policy={name}" for name in ctx.params["ignore_policy"]]
-    words = [*(f"-{name.replace('_', '-')}" for name in switches), *flags, *selection]
-    return kl_command("apply", "-recursive", *words, *filter(None, [review_file]))
+    """Return this apply's command line with another selection of roots, to show to the user."""
+    switches = ("changed", "allow_removed", "auto_approve", "ignore_other_states")
+    args = [f"-{name.replace('_', '-')}" for name in switches if ctx.params[name]]
+    # The values of variables may be secret.
+    args += ["-var=..." if flag.startswith("-var=") else flag for flag in flags_of(ctx)]
+    args += [f"-ignore-policy={name}" for name in ctx.params["ignore_policy"]]
+    args += selection
+    if review_file:
+        args.append(review_file)
+    return kl_command("apply", "-recursive", *args)
 
 
 def _checked_flags(ctx: click.Context, scope: Mapping[str, Any], *, verify: bool) -> list[str]:
     """Return Terraform's flags except -destroy, unless an option contradicts -recursive."""
     command = str(ctx.command.name)
+    given = ctx.meta[_OPTIONS_KEY]
     if any(scope[name] for name in ("files", "targets", "with_dependents", "allow_incomplete")):
         raise click.UsageError("-recursive takes whole root modules; select them with -only", ctx)
-    if "list" in ctx.meta[_KEY] and (ctx.params.get("out") or "plan_json" in ctx.meta[_KEY]):
+    if "list" in given and (ctx.params.get("out") or "plan_json" in given):
         raise click.UsageError("-list plans nothing; leave out -out and -plan-json", ctx)
     if (verify or scope["allow_removed"]) and not scope["changed"]:
         raise click.UsageError("-verify and -allow-removed need -changed", ctx)
+
     flags = [*terraform_flags.from_environment(command), *flags_of(ctx)]
     if terraform_flags.values(terraform_flags.from_environment(command), "-destroy"):
         raise click.UsageError("with -recursive, give -destroy as a flag, not in TF_CLI_ARGS", ctx)
     for name in _REFUSED:
         if terraform_flags.values(flags, name):
             raise click.UsageError(f"{name} is for one root module, not for -recursive", ctx)
-    if terraform_flags.is_on(flags, "-json") and "list" not in ctx.meta[_KEY]:
+    if terraform_flags.is_on(flags, "-json") and "list" not in given:
         raise click.UsageError("with -recursive, -json needs -list", ctx)
     return terraform_flags.collect(command, terraform_flags.without(flags_of(ctx), "-destroy"))

@@ -1,4 +1,13 @@
-"""kl refresh: read the current values of a state's resources from their providers."""
+"""kl refresh: read the current values of a state's resources from their providers.
+
+A refresh (pyengine/refresh) calls the provider plugins directly, and records the changes made
+outside Terraform as drift. This module chooses between three modes:
+
+- `_refresh_one` refreshes one state. In that state's root module, it also uses the provider blocks.
+- With -recursive, `_refresh_roots` does so for each root module below the current directory.
+- With -all, refresh_all.py needs no root modules: it uses the provider configurations that
+  `kl provider configure` has stored.
+"""
 
 import asyncio
 import os
@@ -138,7 +147,7 @@ def refresh(
     older_than: str,
     jobs: int,
     webhook: str | None,
-    **options: Any,  # noqa: ANN401
+    **options: Any,  # noqa: ANN401 - the fields of Options
 ) -> int:
     """Read the current values of STATE's resources from their providers, and store the changes.
 
@@ -182,17 +191,21 @@ def _refresh_roots(
     jobs: int,
     webhook: str | None,
 ) -> int:
+    """Refresh each selected root module in a process of its own, and report on all of them."""
     from cli.commands.refresh_all import RefreshSummary, report, summarize
     from cli.roots.running.jobs import Jobs
     from cli.roots.running.refreshing import refresh_roots
 
     with opened_repository(ctx, flags_of(ctx)) as repository:
-        processes = Jobs(bool, sys.stderr.buffer)  # standard output may be JSON
+        # A refresh never asks for confirmation, and standard output may be JSON.
+        processes = Jobs(lambda: False, sys.stderr.buffer)
         found = refresh_roots(repository, processes, options, search_path, jobs)
     for warning in repository.warnings:
         print_notice(warning)
+
     outcomes = []
     for root, result in found.items():
+        # The result is an error message if the refresh could not run.
         summary = RefreshSummary(root.name, error=str(result))
         if root.address and root not in repository.errors:
             settings = repository.servers.settings(root)
@@ -209,19 +222,20 @@ def _refresh_roots(
 def _refresh_one(
     ctx: click.Context, name: str | None, search_path: tuple[Path, ...], options: Options
 ) -> int:
+    """Refresh one state, print the report, and return the exit status."""
     from cli.refreshing import Work, refresh_root_module
     from pyengine.refresh.providers import Session
     from pyengine.refresh.run import refresh as run_refresh
 
     def connect(work: Work) -> Any:  # noqa: ANN401 - the result of `work`
-        async def announced(client: ServerClient) -> Any:  # noqa: ANN401
+        async def reporting_cancellation(client: ServerClient) -> Any:  # noqa: ANN401
             try:
                 return await work(client)
             except asyncio.CancelledError:
                 print_notice("cancelled: the refresh was interrupted and wrote nothing")
                 raise
 
-        return use(ctx, announced, pool=True)
+        return use(ctx, reporting_cancellation, pool=True)
 
     state, slice_name = slice_of(ctx, name)
     with progress_bar() as progress:
@@ -246,8 +260,14 @@ def _refresh_one(
             search = SearchPath.from_environment(search_path)
             options = msgspec.structs.replace(options, slice=slice_name)
             result = connect(
-                lambda c: run_refresh(
-                    Session(c), state, options, search, os.environ, progress, on_stall=print_notice
+                lambda client: run_refresh(
+                    Session(client),
+                    state,
+                    options,
+                    search,
+                    os.environ,
+                    progress,
+                    on_stall=print_notice,
                 )
             )
     print_report(ctx, result)
@@ -256,15 +276,15 @@ def _refresh_one(
 
 def _is_root_module_of(ctx: click.Context, state: str, slice_name: str) -> bool:
     """Return whether `terraform init` recorded this state and server in this directory."""
-    url, used = load(backend_only=True).state_url, settings_of(ctx)
-    if url is None:
+    backend_url = load(backend_only=True).state_url
+    settings = settings_of(ctx)
+    if backend_url is None:
         return False
-    own = StateUrl.read(url)
-    return (
-        own.state == state
-        and slice_name in ("", own.slice)
-        and (used.transport == "sql" or same_server(used.state_url, url))
-    )
+    backend = StateUrl.read(backend_url)
+    if backend.state != state or slice_name not in ("", backend.slice):
+        return False
+    # A direct connection to the database has no server to compare.
+    return settings.transport == "sql" or same_server(settings.state_url, backend_url)
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (refresh,)

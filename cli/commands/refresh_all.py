@@ -1,4 +1,11 @@
-"""kl refresh -all: refresh every state, for a scheduled job, and post a summary to a webhook."""
+"""kl refresh -all: refresh every state, for a scheduled job, and post a summary to a webhook.
+
+Drift is a change made outside Terraform. It stays open until it is settled, for example by an
+apply, or accepted. The printed table shows all open drift. The webhook gets only failures and the
+drift that this run found, so that a schedule does not announce the same change again and again.
+
+`kl refresh -recursive` uses `summarize` and `report`, too.
+"""
 
 import asyncio
 import os
@@ -25,21 +32,23 @@ _MESSAGE_BYTES: Final = 16_000
 
 
 class _Stale(Struct):
+    """A state whose last refresh is older than -older-than, or that never had one."""
+
     name: str
 
 
 class RefreshSummary(Struct):
-    """The summary of one state's refresh.
-
-    drift: the addresses that this refresh found. open_drift: all addresses that need review.
-    warnings: only kl's own, since a provider's may contain secrets.
-    """
+    """The summary of one state's refresh. -json prints these fields."""
 
     state: str
+    # The number of objects that were checked.
     checked: int = 0
+    # The addresses at which this refresh found drift.
     drift: Sequence[str] = ()
     error: str | None = None
+    # Only kl's own warnings, since a provider's may contain secrets.
     warnings: Sequence[str] = ()
+    # All addresses that need review, including those from earlier refreshes.
     open_drift: Sequence[str] = ()
 
 
@@ -47,16 +56,24 @@ async def summarize(
     client: ServerClient, outcome: Result | str, state: str, slice_name: str = ""
 ) -> RefreshSummary:
     """Summarize the result or the error of a refresh, and add the drift that was open before."""
-    summary, changes = RefreshSummary(state), []
+    summary = RefreshSummary(state)
+    changes = []
     if isinstance(outcome, str):
         summary.error = outcome
     else:
         changes = outcome.changes
         summary.checked = outcome.resources_checked
-        summary.warnings = merged(one for one in outcome.warnings if one.code != "warning")
+        # The warnings of providers have the generic code "warning".
+        summary.warnings = merged(
+            warning for warning in outcome.warnings if warning.code != "warning"
+        )
         if outcome.status != "succeeded":
-            failures = [f"{one.address or one.provider}: {one.message}" for one in outcome.failures]
+            failures = [
+                f"{failure.address or failure.provider}: {failure.message}"
+                for failure in outcome.failures
+            ]
             summary.error = listed(failures, 1) or outcome.error_summary
+
     stored = []
     try:
         stored = await Session(client).call(
@@ -65,17 +82,19 @@ async def summarize(
     except KilolockError as exc:
         if not summary.error:
             summary.warnings = [*summary.warnings, f"cannot list earlier drift: {exc.message}"]
+
     # A dry run and a failed refresh store nothing, so their changes replace the stored drift here.
-    replaced = {str(one) for one in changes if one.is_drift or one.kind == "settled"}
-    summary.drift = _addresses(changes)
-    summary.open_drift = _addresses([*changes, *(d for d in stored if str(d) not in replaced)])
+    replaced = {str(change) for change in changes if change.is_drift or change.kind == "settled"}
+    earlier = [change for change in stored if str(change) not in replaced]
+    summary.drift = _drift_addresses(changes)
+    summary.open_drift = _drift_addresses([*changes, *earlier])
     return summary
 
 
-def _addresses(changes: Sequence[Change]) -> list[str]:
-    return [
-        f"{one} (not confirmed)" if one.is_kept else str(one) for one in changes if one.is_drift
-    ]
+def _drift_addresses(changes: Sequence[Change]) -> list[str]:
+    """Return the addresses of the changes that count as drift, and mark unconfirmed deletions."""
+    drift = [change for change in changes if change.is_drift]
+    return [f"{change} (not confirmed)" if change.is_kept else str(change) for change in drift]
 
 
 def refresh_all(
@@ -93,11 +112,11 @@ def refresh_all(
     async def work(client: ServerClient) -> list[RefreshSummary]:
         stale = await Session(client).call(list[_Stale], "stale_states", older_than=older_than)
 
-        async def one(state: str) -> RefreshSummary:
+        async def refresh_in_turn(state: str) -> RefreshSummary:
             async with slots:
                 return await _refresh(client, state, options, search)
 
-        return await asyncio.gather(*(one(item.name) for item in stale))
+        return await asyncio.gather(*(refresh_in_turn(item.name) for item in stale))
 
     return report(ctx, use(ctx, work, pool=True), dry_run=options.dry_run, webhook=webhook)
 
@@ -112,19 +131,24 @@ def report(
         print_table(
             ("state", "objects", "drift", "error"),
             [
-                (one.state, one.checked, listed(one.open_drift, 3) or None, one.error)
-                for one in outcomes
+                (
+                    outcome.state,
+                    outcome.checked,
+                    listed(outcome.open_drift, 3) or None,
+                    outcome.error,
+                )
+                for outcome in outcomes
             ],
         )
         if dry_run:
             click.echo("dry run: nothing is saved")
-    for one in outcomes:
-        for warning in one.warnings:
-            print_notice(f"{one.state}: {warning}")
-    if webhook and any(one.drift or one.error for one in outcomes):
+    for outcome in outcomes:
+        for warning in outcome.warnings:
+            print_notice(f"{outcome.state}: {warning}")
+    if webhook and any(outcome.drift or outcome.error for outcome in outcomes):
         advice = "The next run will not repeat it; `kl drift` shows what changed"
         post(webhook, _summary(outcomes), advice)
-    return EXIT_FAILED if any(one.error for one in outcomes) else 0
+    return EXIT_FAILED if any(outcome.error for outcome in outcomes) else 0
 
 
 async def _refresh(
@@ -148,16 +172,16 @@ async def _refresh(
 
 def _summary(outcomes: Sequence[RefreshSummary]) -> str:
     """Return the webhook message, failures first. Omit provider errors: they may quote secrets."""
-    drifted = [one for one in outcomes if one.drift]
+    drifted = [outcome for outcome in outcomes if outcome.drift]
     lines = []
-    if failed := [literal(one.state) for one in outcomes if one.error]:
+    if failed := [literal(outcome.state) for outcome in outcomes if outcome.error]:
         lines.append(f"Could not refresh {listed(failed, 5)}; the log of this job says why")
     lines.append(
         f"Changes outside Terraform in {len(drifted):,} of {count(len(outcomes), 'state')}"
     )
     size = len("\n".join(lines).encode())
-    for shown, one in enumerate(drifted):
-        line = f"- {literal(one.state)}: {listed(list(map(literal, one.drift)), 5)}"
+    for shown, outcome in enumerate(drifted):
+        line = f"- {literal(outcome.state)}: {listed(list(map(literal, outcome.drift)), 5)}"
         size += len(line.encode()) + 1
         if size > _MESSAGE_BYTES:
             lines.append(f"... and {count(len(drifted) - shown, 'more state')}; see kl drift")

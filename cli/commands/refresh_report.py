@@ -1,4 +1,10 @@
-"""Print the progress and the result of one state's refresh."""
+"""Print the progress and the result of one state's refresh.
+
+Not every change that a refresh finds is drift: ignored and computed values, for example, are only
+counted. An object that its provider does not find may merely be in another account or region. Such
+a deletion is unconfirmed, and the object is kept in the state. An object is superseded if another
+write replaced it during the refresh.
+"""
 
 import sys
 from collections import Counter
@@ -47,7 +53,7 @@ def _print_result(result: Result) -> None:
     """Print the same keys every time, then the lists that are not empty."""
     deleted = [str(change) for change in result.changes if change.kind == "deleted"]
     drifted = [str(change) for change in result.changes if change.is_drift]
-    others = Counter(change.kind for change in result.changes if not change.is_drift)
+    not_drift = Counter(change.kind for change in result.changes if not change.is_drift)
     print_pairs(
         (
             ("state", result.state),
@@ -62,18 +68,22 @@ def _print_result(result: Result) -> None:
             ("resources failed", len(result.failures)),
             ("resources superseded", result.resources_superseded),
             ("resources skipped", result.resources_skipped),
-            ("error", result.error_summary and _line(result.error_summary)),
+            ("error", result.error_summary and _one_line(result.error_summary)),
         )
     )
+
     elsewhere = "see the view current_resource_drift, or kl drift"
     if result.to_version_no is None:
         elsewhere = "add -json; current_resource_drift has only saved refreshes"
     print_list("drift addresses", drifted, elsewhere)
     print_list("deleted", deleted, elsewhere)
-    if others:
-        click.echo("not drift: " + ", ".join(f"{others[kind]} {kind}" for kind in sorted(others)))
+    if not_drift:
+        click.echo(
+            "not drift: " + ", ".join(f"{not_drift[kind]} {kind}" for kind in sorted(not_drift))
+        )
     print_list("failed", merged(result.failures), "-json")
     print_list("warnings", merged(result.warnings), "-json")
+
     for provider, output in result.outputs.items():
         print_notice(f"{provider} crashed. Its last output:")
         for line in output.splitlines():
@@ -82,13 +92,13 @@ def _print_result(result: Result) -> None:
 
 def merged(messages: Iterable[Message]) -> list[str]:
     """Return one line for each distinct message, with the first object that it concerns."""
-    places: dict[str, list[str]] = {}
+    subjects: dict[str, list[str]] = {}
     for item in messages:
-        places.setdefault(item.message, []).append(item.address or item.provider or "kl")
-    return [f"{listed(names, 1)}: {_line(message)}" for message, names in places.items()]
+        subjects.setdefault(item.message, []).append(item.address or item.provider or "kl")
+    return [f"{listed(names, 1)}: {_one_line(message)}" for message, names in subjects.items()]
 
 
-def _line(text: str) -> str:
+def _one_line(text: str) -> str:
     return " ".join(text.split())
 
 

@@ -1,4 +1,8 @@
-"""kl state and kl rollback: inspect, move, remove and restore the resources of a state."""
+"""kl state and kl rollback: inspect, move, remove and restore the resources of a state.
+
+Each command calls one SQL function and prints its result. None runs Terraform or a provider. `kl
+state pull` and `kl state push` are in documents.py.
+"""
 
 from itertools import groupby
 from typing import Any, Final
@@ -22,11 +26,11 @@ from cli.output import (
 from cli.state_options import ADDRESS, STATE, slice_of, state_of, state_option
 from pyengine.wording import count
 
-_DONE: Final = {"remove": "removed", "move": "moved", "rollback": "rolled back"}
+_PAST_TENSE: Final = {"remove": "removed", "move": "moved", "rollback": "rolled back"}
 
 _address = click.argument("address", type=ADDRESS)
-_some_addresses = click.argument("addresses", metavar="[ADDRESS]...", nargs=-1, type=ADDRESS)
-_addresses = click.argument(
+_optional_addresses = click.argument("addresses", metavar="[ADDRESS]...", nargs=-1, type=ADDRESS)
+_required_addresses = click.argument(
     "addresses", metavar="ADDRESS...", nargs=-1, required=True, type=ADDRESS
 )
 _dry_run = click.option("-dry-run", is_flag=True, help="Show the changes, but do not make them.")
@@ -50,7 +54,7 @@ def state() -> None:
 
 
 @state.command("list")
-@_some_addresses
+@_optional_addresses
 @state_option
 @shared_options
 @click.pass_context
@@ -61,8 +65,8 @@ def list_(ctx: click.Context, addresses: tuple[str, ...]) -> None:
     resources of the slice are listed.
     """
     name, slice_name = slice_of(ctx)
-    only = {"slice": slice_name} if slice_name else {}  # older servers lack the argument
-    found = call(ctx, "list_resources", state=name, addresses=addresses or None, **only)
+    slice_argument = {"slice": slice_name} if slice_name else {}  # older servers lack the argument
+    found = call(ctx, "list_resources", state=name, addresses=addresses or None, **slice_argument)
     if format_of(ctx) == "json":
         print_json(found)
         return
@@ -148,7 +152,7 @@ def _history_line(entry: dict[str, Any]) -> tuple[object, ...]:
 
 
 @state.command()
-@_addresses
+@_required_addresses
 @state_option
 @_dry_run
 @shared_options
@@ -158,10 +162,10 @@ def rm(ctx: click.Context, addresses: tuple[str, ...], *, dry_run: bool) -> None
 
     Terraform no longer manages the resources at each ADDRESS. Nothing is destroyed.
     """
-    done = call(
+    result = call(
         ctx, "remove_resources", state=state_of(ctx), addresses=addresses, apply=not dry_run
     )
-    _print(ctx, done)
+    _print_result(ctx, result)
 
 
 @state.command()
@@ -196,7 +200,7 @@ def mv(
     if create and to_state is None:
         raise click.UsageError("-create needs -to-state NAME", ctx)
     pairs = zip(addresses[::2], addresses[1::2], strict=True)
-    done = call(
+    result = call(
         ctx,
         "move_resources",
         state=state_of(ctx),
@@ -205,8 +209,8 @@ def mv(
         create=create or None,  # older servers lack the argument
         apply=not dry_run,
     )
-    _print(ctx, done)
-    if done.get("to_version_id") and format_of(ctx) != "json":
+    _print_result(ctx, result)
+    if result.get("to_version_id") and format_of(ctx) != "json":
         print_notice("move the blocks, too; kl apply will not undo this move without a prompt")
 
 
@@ -215,7 +219,7 @@ state.add_command(push)
 
 
 @click.command(cls=Command)
-@_some_addresses
+@_optional_addresses
 @state_option
 @click.option(
     "-to", required=True, metavar="REF", type=VERSION, help=f"The version to restore: {VERSIONS}."
@@ -241,18 +245,22 @@ def rollback(ctx: click.Context, addresses: tuple[str, ...], to: str, *, dry_run
             f" add -state {state} to roll back the whole state",
             ctx,
         )
-    done = call(
+    result = call(
         ctx, "rollback_state", state=state, to=to, addresses=addresses or None, apply=not dry_run
     )
-    _print(ctx, done)
+    _print_result(ctx, result)
 
 
-def _print(ctx: click.Context, done: dict[str, Any]) -> None:
-    """Print the changed objects, their dependents, conflicting locks and a summary."""
+def _print_result(ctx: click.Context, result: dict[str, Any]) -> None:
+    """Print the changed objects, their dependents, conflicting locks and a summary.
+
+    The results of rm, mv and rollback have the same form. Their `preview` describes the change,
+    whether or not it was made. The fields `to_state` and `to_conflicts` concern a move's target.
+    """
     if format_of(ctx) == "json":
-        print_json(done)
+        print_json(result)
         return
-    preview = done["preview"]
+    preview = result["preview"]
     objects = [
         item | {"address": title(item)}
         for item in preview["objects"]
@@ -262,31 +270,30 @@ def _print(ctx: click.Context, done: dict[str, Any]) -> None:
         columns = [name for name in ("action", "address", "to") if name in objects[0]]
         print_table(columns, [[item[name] for name in columns] for item in objects])
     print_list("dependents", [title(item) for item in preview["dependents"]], "-json")
-    for state, key in (("state", "conflicts"), ("to_state", "to_conflicts")):
+    for state_key, locks_key in (("state", "conflicts"), ("to_state", "to_conflicts")):
         locks = [
             f"{item['address_glob']} ({item['mode']}) by {item['holder']}"
-            for item in preview.get(key) or ()
+            for item in preview.get(locks_key) or ()
         ]
-        print_list(f"locked in {cell(preview.get(state))}", locks, "-json")
+        print_list(f"locked in {cell(preview.get(state_key))}", locks, "-json")
     print_list("warnings", preview["warnings"], "-json")
-    click.echo(cell(f"{preview['state']}: {_summary(done, objects)}"))
+    click.echo(cell(f"{preview['state']}: {_summary(result, objects)}"))
 
 
-def _summary(done: dict[str, Any], objects: list[dict[str, Any]]) -> str:
+def _summary(result: dict[str, Any], objects: list[dict[str, Any]]) -> str:
     if not objects:
         return "nothing differs"
-    preview = done["preview"]
-    outcome = _DONE[preview["operation"]]
+    preview = result["preview"]
+    outcome = _PAST_TENSE[preview["operation"]]
     if {item.get("action") for item in objects} == {"remove"}:
         outcome = "removed (not there at that version)"
     if preview.get("to_state"):
         outcome += f" to {preview['to_state']}"
     changed = count(len(objects), "object")
-    if done["committed_serial"] is None:
+    serial = result["committed_serial"]
+    if serial is None:  # a dry run
         return f"{changed} would be {outcome}. Nothing in the cloud would be touched"
-    return (
-        f"{changed} {outcome}, serial {done['committed_serial']}. Nothing in the cloud was touched"
-    )
+    return f"{changed} {outcome}, serial {serial}. Nothing in the cloud was touched"
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (state, rollback)

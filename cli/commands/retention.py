@@ -1,4 +1,8 @@
-"""Commands that remove data permanently: prune, scrub."""
+"""kl prune and kl scrub: remove old versions of a state, or a leaked secret from them.
+
+Neither can be undone. So both need the state's name on the command line, instead of taking it from
+the current directory, and both only report what they would do unless -yes is given.
+"""
 
 import sys
 from typing import Any, Final
@@ -41,33 +45,33 @@ def prune(
       kl prune prod -keep 90d -yes    # remove them
     """
     name = explicit_state(ctx, name, option_names)
+    # There can be several results, because deleted states may have had the same name.
     found = call(ctx, "prune_state", state=name, keep=keep, apply=yes)
     if format_of(ctx) == "json":
         print_json(found)
         return
-    for done in found:
-        _print_pruned(name, done, yes=yes)
-    if not any(done["versions"] or done["objects"] for done in found):
+    for pruned in found:
+        _print_pruned(name, pruned, yes=yes)
+    if not any(pruned["versions"] or pruned["objects"] for pruned in found):
         click.echo(f"{cell(name)}: nothing to remove")
     elif not yes:
         click.echo("nothing was removed; add -yes to remove this data permanently")
 
 
-def _print_pruned(name: str, done: dict[str, Any], *, yes: bool) -> None:
+def _print_pruned(name: str, pruned: dict[str, Any], *, yes: bool) -> None:
     """Print the versions that were or would be removed, and those that are kept."""
-    if done["deleted_at"]:
-        name += f" (deleted {cell(done['deleted_at'])})"
-    amount = f"{count(done['versions'], 'version')} with {count(done['objects'], 'object')}"
+    if pruned["deleted_at"]:
+        name += f" (deleted {cell(pruned['deleted_at'])})"
+    amount = f"{count(pruned['versions'], 'version')} with {count(pruned['objects'], 'object')}"
     verb = "removed" if yes else "would remove"
-    click.echo(cell(f"{name}: {verb} {amount}, {done['bytes'] / 2**20:,.1f} MiB"))
-    if done["first_kept_no"] is None:
+    click.echo(cell(f"{name}: {verb} {amount}, {pruned['bytes'] / 2**20:,.1f} MiB"))
+    if pruned["first_kept_no"] is None:
         click.echo("no version is kept, so kl undelete cannot restore this state")
     else:
-        click.echo(
-            f"v{done['first_kept_no']} of {cell(done['first_kept_at'])} and later versions are kept"
-        )
-    if done["tags"]:
-        click.echo(cell(f"kept with a tag: {', '.join(done['tags'])}"))
+        first_kept = f"v{pruned['first_kept_no']} of {cell(pruned['first_kept_at'])}"
+        click.echo(f"{first_kept} and later versions are kept")
+    if pruned["tags"]:
+        click.echo(cell(f"kept with a tag: {', '.join(pruned['tags'])}"))
 
 
 @click.command(cls=Command)
@@ -88,46 +92,58 @@ def scrub(ctx: click.Context, name: str | None, option_names: tuple[str, ...], *
     """
     name = explicit_state(ctx, name, option_names)
     text = _read_secret()
-    found = left = call(ctx, "scrub_state", state=name, text=text)
+    # The function returns the rows that contain the string; with `apply`, those that still do.
+    found = remaining = call(ctx, "scrub_state", state=name, text=text)
     if yes and found:
-        left = call(ctx, "scrub_state", state=name, text=text, apply=True)
+        remaining = call(ctx, "scrub_state", state=name, text=text, apply=True)
     if format_of(ctx) == "json":
-        print_json(left)
-        return EXIT_FAILED if left else 0
+        print_json(remaining)
+        return EXIT_FAILED if remaining else 0
     if yes and found:
-        click.echo(f"{cell(name)}: replaced in {count(len(found) - len(left), 'row')}")
+        click.echo(f"{cell(name)}: replaced in {count(len(found) - len(remaining), 'row')}")
     elif not found:
         click.echo(f"{cell(name)}: the string was not found in this state")
-    if not left:
+    if not remaining:
         return 0
-    print_table(
-        ("table", "address", "from version", "to"),
-        [
-            (
-                place["place"] + (" (deleted state)" if place["deleted_at"] else ""),
-                place["address"],
-                place["from_no"],
-                (place["to_no"] or "current") if place["address"] else None,
-            )
-            for place in left
-        ],
-    )
-    current = [place for place in left if place["place"] == "objects" and place["to_no"] is None]
-    if current:
-        click.echo("the current version contains the string; change the value with Terraform first")
-    if any(node_of(place["address"] or "").kind == "data" for place in current):
-        click.echo(
-            "a data source can keep the old value after that; to store it again, run kl apply in"
-            " its root module, without -changed, -f, -target or -recursive"
-        )
-    if any(place["place"] == "names" for place in left):
-        click.echo("addresses, keys and types are never replaced; kl prune removes old versions")
+    _print_remaining(remaining)
     if not yes:
         click.echo("nothing was changed; add -yes to replace the string in the old versions")
     return EXIT_FAILED
 
 
+def _print_remaining(remaining: list[dict[str, Any]]) -> None:
+    """Print the rows that contain the secret, with advice for those that kl cannot scrub.
+
+    A row's `place` is its table, or "names" if the secret is part of an address, key or type.
+    `from_no` and `to_no` are its range of versions, which has no end if the row is current.
+    """
+    print_table(
+        ("table", "address", "from version", "to"),
+        [
+            (
+                row["place"] + (" (deleted state)" if row["deleted_at"] else ""),
+                row["address"],
+                row["from_no"],
+                (row["to_no"] or "current") if row["address"] else None,
+            )
+            for row in remaining
+        ],
+    )
+
+    current = [row for row in remaining if row["place"] == "objects" and row["to_no"] is None]
+    if current:
+        click.echo("the current version contains the string; change the value with Terraform first")
+    if any(node_of(row["address"] or "").kind == "data" for row in current):
+        click.echo(
+            "a data source can keep the old value after that; to store it again, run kl apply in"
+            " its root module, without -changed, -f, -target or -recursive"
+        )
+    if any(row["place"] == "names" for row in remaining):
+        click.echo("addresses, keys and types are never replaced; kl prune removes old versions")
+
+
 def _read_secret() -> str:
+    """Read the secret from a prompt or a pipe. An argument would end up in the shell's history."""
     if sys.stdin.isatty():
         return str(click.prompt("String to search for", hide_input=True, err=True))
     binary = getattr(sys.stdin, "buffer", None)

@@ -1,4 +1,9 @@
-"""kl slice: subsets of a state that Terraform uses as separate states."""
+"""kl slice: subsets of a state that Terraform uses as separate states.
+
+In the rows of kl.list_slices, `writes` has the addresses that define a slice, and `made` any other
+addresses at which objects were created through it. The slices that users create are `permanent`; a
+scoped plan, such as `kl plan -target`, creates a temporary one.
+"""
 
 from typing import Final
 
@@ -36,11 +41,11 @@ def create(ctx: click.Context, addresses: tuple[str, ...], slice_name: str) -> N
     """Create a slice. Each ADDRESS is a module, a resource or an output."""
     state = state_of(ctx)
     call(ctx, "create_slice", state=state, slice=slice_name, writes=addresses)
-    (made,) = call(ctx, "list_slices", state=state, slice=slice_name)
+    (created,) = call(ctx, "list_slices", state=state, slice=slice_name)
     if format_of(ctx) == "json":
         print_json({"state": state, "slice": slice_name, "writes": addresses})
     else:
-        objects = count(made["objects"], "object")
+        objects = count(created["objects"], "object")
         click.echo(
             f"{cell(state)}: slice {slice_name} has {objects}; use it with ?slice={slice_name}"
         )

@@ -1,4 +1,9 @@
-"""kl list and kl status: the versions, locks and runs of states."""
+"""kl list and kl status: the versions, locks and runs of states.
+
+Each command prints the result of one SQL function. A run is an apply or a refresh. A lock is
+Terraform's, on a whole state or on a slice, which is a subset of a state. A reservation is a read
+or write lock on a set of addresses.
+"""
 
 from pathlib import Path
 from typing import Any, Final
@@ -78,9 +83,18 @@ def status(ctx: click.Context, name: str | None) -> None:
     if format_of(ctx) == "json":
         print_json(found)
         return
-    version, refresh = found["current_version"], found["last_refresh"]
+
+    _print_overview(found)
+    checks = [check["address"] for check in found.get("failing_checks", ())]
+    print_list("failing checks", checks, "-json")
+    _print_activity(found)
+    _print_problems(found)
+
+
+def _print_overview(found: dict[str, Any]) -> None:
+    """Print the current version, and any import, last refresh and failed apply."""
     pairs = [("state", found["name"])]
-    if version:
+    if version := found["current_version"]:
         content = "encrypted" if version["encrypted"] else count(version["objects"], "object")
         written = f"{cell(version['created_at'])} ({ago(version['created_at'])})"
         pairs += [
@@ -89,7 +103,7 @@ def status(ctx: click.Context, name: str | None) -> None:
         ]
     if source := found.get("imported_from"):
         pairs += [("source", source["origin"]), ("compared", _comparison(source))]
-    if refresh:
+    if refresh := found["last_refresh"]:
         change = f"from v{refresh['from_version_no']} to v{refresh['to_version_no']}"
         pairs.append(("refreshed", f"{cell(refresh['finished_at'])}, {change}"))
     if failed := found.get("failed_apply"):
@@ -97,38 +111,46 @@ def status(ctx: click.Context, name: str | None) -> None:
         reason = failed["error_summary"] or failed["status"]
         pairs.append(("apply failed", f"{ended} by {failed['actor']}: {reason}"))
     print_pairs(pairs)
-    checks = [check["address"] for check in found.get("failing_checks", ())]
-    print_list("failing checks", checks, "-json")
-    locks = [
-        f"{lock['who']} ({operation(lock['operation'])}, {age(lock['age_seconds'])}):"
-        f" {lock['lock_id']}"
-        + (f", {name_part(lock['addresses'], lock['slice'])}" if lock["slice"] else "")
-        for lock in found["locks"]
-    ]
+
+
+def _print_activity(found: dict[str, Any]) -> None:
+    """Print the locks, the requests that wait for a lock, the reservations and the runs."""
+    locks = []
+    for lock in found["locks"]:
+        holder = f"{lock['who']} ({operation(lock['operation'])}, {age(lock['age_seconds'])})"
+        line = f"{holder}: {lock['lock_id']}"
+        if lock["slice"]:
+            line += f", {name_part(lock['addresses'], lock['slice'])}"
+        locks.append(line)
+    print_list("locks", locks, "-json")
+
     waiting = [
         f"{request['who']} ({operation(request['operation'])}) for"
         f" {name_part(request['addresses'], request['slice'])}; keeps its queue position for"
         f" {age(request['seconds_left'])}"
         for request in found["waiting"]
     ]
+    print_list("waiting", waiting, "-json")
+
     reserved = [
         f"{item['address_glob']} ({item['mode']}) by {item['holder']},"
         f" {age(item['seconds_left'])} left"
         for item in found["reservations"]
     ]
-    running = [
-        f"{kind} by {run['actor']} for {age(run['age_seconds'])}"
-        + (f": run {run['apply_id']}" if kind == "apply" else "")
-        for kind in ("apply", "refresh")
-        for run in found[f"{kind}_runs"]
+    print_list("reserved", reserved, "-json")
+
+    applies = [
+        f"apply by {run['actor']} for {age(run['age_seconds'])}: run {run['apply_id']}"
+        for run in found["apply_runs"]
     ]
-    for heading, lines in (
-        ("locks", locks),
-        ("waiting", waiting),
-        ("reserved", reserved),
-        ("running", running),
-    ):
-        print_list(heading, lines, "-json")
+    refreshes = [
+        f"refresh by {run['actor']} for {age(run['age_seconds'])}" for run in found["refresh_runs"]
+    ]
+    print_list("running", applies + refreshes, "-json")
+
+
+def _print_problems(found: dict[str, Any]) -> None:
+    """Print the objects that make the state unreadable, and outputs that several slices define."""
     unreadable = [f"{item['address']}: {item['problem']}" for item in found["unreadable"]]
     print_list("unreadable", unreadable, "kl verify")
     clashes = [
@@ -155,8 +177,12 @@ def _warn_if_unfinished() -> None:
     from cli.planning.runs import ERRORED, is_applying, unfinished_runs
     from pyengine.module_directory import data_directory
 
-    directory, data = Path.cwd(), data_directory(Path.cwd())
-    if not is_applying(data) and ((directory / ERRORED).exists() or unfinished_runs(data)):
+    directory = Path.cwd()
+    data = data_directory(directory)
+    if is_applying(data):
+        return
+    has_unsaved_state = (directory / ERRORED).exists()
+    if has_unsaved_state or unfinished_runs(data):
         print_notice("an apply in this directory did not finish; run: kl recover")
 
 

@@ -1,4 +1,13 @@
-"""The options that kl passes to Terraform, and the root module that a command works in."""
+"""The options that kl passes to Terraform, and the root module that a command works in.
+
+Click groups values by option, but Terraform needs them in their original order: a -var overrides an
+earlier -var-file, and the other way around. So `TerraformCommand` records the flags in order, and a
+command gets them from `flags_of` instead of its parameters. `PlanningCommand`, for plan and apply,
+also accepts flags that kl does not know.
+
+Terraform always uses the state of the directory's backend. The functions at the end of this file
+open the root module with that state, and refuse settings that name another one.
+"""
 
 from collections.abc import Mapping
 from difflib import get_close_matches
@@ -21,6 +30,7 @@ if TYPE_CHECKING:
     from cli.planning.root_module import RootModule
 
 # Flags that are passed to Terraform unchanged, each with its metavar and its help.
+# A flag without a metavar takes no value. The metavar "false" marks an optional boolean value.
 _FLAGS: Final[Mapping[str, tuple[str | None, str]]] = {
     "var": ("NAME=VALUE", "Set an input variable. Can be repeated."),
     "var-file": ("FILE", "Read input variables from a file. Can be repeated."),
@@ -55,20 +65,27 @@ class TerraformCommand(Command):
     """A command that passes flags to Terraform in their order, since the last value wins."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Keep the flags as -name=value."""
+        """Parse the arguments, and record Terraform's flags for `flags_of`."""
         args = _with_switch_values(args)
-        given = list(args)
+        given = list(args)  # Click removes parsed arguments
         rest = super().parse_args(ctx, args)
-        values, _, order = self.make_parser(ctx).parse_args(given)
-        left = {name: list(given) for name, given in values.items() if isinstance(given, list)}
-        ctx.meta[_FLAGS_KEY] = [
-            f"-{name}={left[option.name].pop(0)}" if _FLAGS[name][0] else f"-{name}"
-            for option in order
-            if not option.expose_value  # kl refresh has its own -parallelism and -lock-timeout
-            and option.name
-            and (name := option.name.replace("_", "-")) in _FLAGS
-        ]
+        ctx.meta[_FLAGS_KEY] = self._flags_in_order(ctx, given)
         return rest
+
+    def _flags_in_order(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Return Terraform's flags as -name=value. Only Click's parser knows their order."""
+        values, _, occurrences = self.make_parser(ctx).parse_args(args)
+        unused = {name: list(given) for name, given in values.items() if isinstance(given, list)}
+        flags = []
+        for option in occurrences:
+            # An exposed option is the command's own, such as -parallelism of kl refresh.
+            if option.expose_value or not option.name:
+                continue
+            name = option.name.replace("_", "-")
+            if name in _FLAGS:
+                metavar, _ = _FLAGS[name]
+                flags.append(f"-{name}={unused[option.name].pop(0)}" if metavar else f"-{name}")
+        return flags
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the options, grouped by task."""
@@ -86,11 +103,12 @@ def _with_switch_values(args: list[str]) -> list[str]:
 
 
 class PlanningCommand(TerraformCommand):
-    """A command that also passes on the flags of releases that are newer than kl."""
+    """A command that also passes on unknown flags, which a newer Terraform may have added."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Set the unknown flags aside. A command with a scope calls `refuse_unknown_flags`."""
-        args, unknown = _with_switch_values(args), []
+        args = _with_switch_values(args)
+        unknown = []
         while (position := self._find_unknown(ctx, args)) is not None:
             unknown.append("-" + args.pop(position).lstrip("-"))
         rest = super().parse_args(ctx, args)
@@ -106,7 +124,7 @@ class PlanningCommand(TerraformCommand):
         except click.NoSuchOption:
             position = len(args) - len(unparsed) - 1  # Click removes parsed arguments
             name = "-" + args[position].partition("=")[0].lstrip("-")
-            known = [each for option in self.get_params(ctx) for each in option.opts]
+            known = [flag for option in self.get_params(ctx) for flag in option.opts]
             is_typo = bool(get_close_matches(name, known, 1, _TYPO_SIMILARITY))
             return None if is_typo or name in _NEVER_PASSED else position
         except click.UsageError:  # the real parse reports it
@@ -179,21 +197,22 @@ def find_root_module(ctx: click.Context) -> "RootModule | None":
 
 def refuse_other_state(ctx: click.Context) -> None:
     """Raise if -state-url or KL_STATE_URL contradicts the backend, which Terraform would use."""
-    named, backend = settings_of(ctx), _backend_settings(ctx).state_url
+    settings = settings_of(ctx)
+    backend = _backend_settings(ctx).state_url
     if backend is None:
         return
     own = StateUrl.read(backend)
-    setting = {"flag": "-state-url", "env": "KL_STATE_URL"}.get(named.sources.get("state_url", ""))
-    if not (setting and named.state_url):
+
+    source = settings.sources.get("state_url", "")
+    setting = {"flag": "-state-url", "env": "KL_STATE_URL"}.get(source)
+    if not (setting and settings.state_url):
         return
-    given = StateUrl.read(named.state_url)
+    given = StateUrl.read(settings.state_url)
+
     # The scheme does not count, since http may redirect to https.
-    url = urlsplit(named.state_url)._replace(scheme=urlsplit(backend).scheme).geturl()
-    if (
-        not same_server(url, backend)
-        or given.state not in ("", own.state)
-        or given.slice not in ("", own.slice)
-    ):
+    url = urlsplit(settings.state_url)._replace(scheme=urlsplit(backend).scheme).geturl()
+    names_other_state = given.state not in ("", own.state) or given.slice not in ("", own.slice)
+    if not same_server(url, backend) or names_other_state:
         raise KilolockError(
             "invalid_configuration",
             f"{setting} contradicts this directory's backend, which is the state {own.state} on"

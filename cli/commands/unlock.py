@@ -1,4 +1,8 @@
-"""kl unlock: release a Terraform lock by force."""
+"""kl unlock: release a Terraform lock by force.
+
+Terraform's locks never expire, because its `http` backend sends no heartbeat. The lock of a crashed
+client therefore stays until a user releases it.
+"""
 
 from typing import Final
 from uuid import UUID
