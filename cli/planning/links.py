@@ -15,8 +15,8 @@ from cli.planning.summary import as_warning
 from cli.terraform.plan_file import Plan
 from pyengine.errors import KilolockError
 
-# Calls kl.list_resources for one state or slice.
-ListResources = Callable[..., list[dict[str, Any]]]
+# Calls a function of the schema `kl` for one state, as `RemoteState.call` does.
+StateCall = Callable[..., Any]
 
 OVERRIDE: Final = "-ignore-other-states"
 _MOST_WARNINGS: Final = 20
@@ -109,12 +109,46 @@ def find_links(root: RootModule, plan: Plan, moves: Iterable[Link]) -> list[Link
     return found + (_search(root, stored, may_be_destroy=only_deletes) if stored else [])
 
 
-def with_stored_addresses(deleted: list[str], list_resources: ListResources) -> list[str]:
+def search_other_states(
+    call: StateCall, slice_name: str, destroyed: list[str], *, may_be_destroy: bool
+) -> tuple[list[Link], list[Link]]:
+    """Query the server for the objects that use or manage the objects at the `destroyed` addresses.
+
+    Return two lists: the USES and MANAGES links, and the UNSEARCHED links for the states that the
+    server could not search. `may_be_destroy` says that the plan may have been made with -destroy.
+
+    For a slice, the first list also covers the same state, so the caller must leave out the objects
+    of its own root module. The caller also decides what a KilolockError means.
+    """
+    if may_be_destroy:
+        destroyed = _with_stored_addresses(call, slice_name, destroyed)
+    # The other slices of a state belong to other root modules.
+    rows = call("object_users", addresses=destroyed, same_state=bool(slice_name))
+    users = [
+        Link(
+            Relation[row["relation"].upper()],
+            address=row["used_address"],
+            state=row["state_name"],
+            other_address=row["address"],
+            attribute=row["attribute"],
+        )
+        for row in rows
+    ]
+
+    unsearched = []
+    for row in call("unsearched_states"):
+        cause = f"{row['state_name']} ({row['reason']})" if row["state_name"] else row["reason"]
+        unsearched.append(Link(Relation.UNSEARCHED, cause))
+    return users, unsearched
+
+
+def _with_stored_addresses(call: StateCall, slice_name: str, deleted: list[str]) -> list[str]:
     """Add the addresses at which the state may have the objects that a plan deletes.
 
     With -destroy, Terraform applies pending moves without naming the previous addresses. So if the
     state lacks a deleted address, all stored objects of that type count as deleted.
     """
+    list_resources = partial(call, "list_resources", slice=slice_name)
     try:
         if {row["address"] for row in list_resources(addresses=deleted)}.issuperset(deleted):
             return deleted
@@ -130,33 +164,23 @@ def with_stored_addresses(deleted: list[str], list_resources: ListResources) -> 
 
 
 def _search(root: RootModule, addresses: list[str], *, may_be_destroy: bool) -> list[Link]:
+    """Return the links from destroyed objects to the objects of other root modules."""
     state = root.state
     try:
-        if may_be_destroy:
-            list_resources = partial(state.call, "list_resources", slice=state.slice_name)
-            addresses = with_stored_addresses(addresses, list_resources)
-        # The other slices of a state belong to other root modules.
-        users = state.call("object_users", addresses=addresses, same_state=bool(state.slice_name))
-        unsearched = state.call("unsearched_states")
+        users, unsearched = search_other_states(
+            state.call, state.slice_name, addresses, may_be_destroy=may_be_destroy
+        )
     except KilolockError as exc:
         if exc.code == "state_not_found":
             return []
         return [_failed_search(exc)]
-    found = [
-        Link(
-            Relation[row["relation"].upper()],
-            row["used_address"],
-            row["state_name"],
-            row["address"],
-            row["attribute"],
-        )
-        for row in users
-        if row["state_name"] != state.name or node_of(row["address"]) not in root.configuration
-    ]
-    for row in unsearched:
-        cause = f"{row['state_name']} ({row['reason']})" if row["state_name"] else row["reason"]
-        found.append(Link(Relation.UNSEARCHED, cause))
-    return found
+
+    links = []
+    for user in users:
+        is_own = user.state == state.name and node_of(user.other_address) in root.configuration
+        if not is_own:
+            links.append(user)
+    return links + unsearched
 
 
 def _failed_search(exc: KilolockError) -> Link:

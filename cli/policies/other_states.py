@@ -7,7 +7,7 @@ import click
 import msgspec
 
 from cli.client import call
-from cli.planning.links import Link, Relation, with_stored_addresses
+from cli.planning.links import Link, Relation, search_other_states
 from cli.policies.given_plans import GivenPlan, stored_objects
 from cli.policies.plan_json import ResourceChange
 from cli.roots.effects import Identity
@@ -16,49 +16,58 @@ from pyengine.errors import KilolockError
 
 def find_users(ctx: click.Context, given: GivenPlan, plans: Sequence[GivenPlan]) -> list[Link]:
     """Return the objects that use or manage what a plan destroys, unless `plans` remove them."""
+    resources = given.plan.resource_changes
     links = [
         Link(Relation.REPLACES, resource.address)
-        for resource in given.plan.resource_changes
+        for resource in resources
         if resource.change.importing is not None and "delete" in resource.change.actions
     ]
     destroyed = given.addresses_with("delete")
     if not destroyed:
         return links
+
     links += _find_arrived(ctx, given)
     for importer in plans:
         links += _find_imports(ctx, given, importer)
+
+    call_for_state = partial(call, ctx, state=given.state)
+    only_deletes = all(resource.change.actions == ("delete",) for resource in resources)
     try:
-        if all(each.change.actions == ("delete",) for each in given.plan.resource_changes):
-            listing = partial(
-                call, ctx, "list_resources", state=given.state, slice=given.slice_name
-            )
-            destroyed = with_stored_addresses(destroyed, listing)
-        # The other slices of a state belong to other root modules.
-        users = call(
-            ctx,
-            "object_users",
-            state=given.state,
-            addresses=destroyed,
-            same_state=bool(given.slice_name),
+        users, unsearched = search_other_states(
+            call_for_state, given.slice_name, destroyed, may_be_destroy=only_deletes
         )
-        unsearched = call(ctx, "unsearched_states", state=given.state)
     except KilolockError as exc:
         if exc.code not in ("forbidden", "unsupported_capability"):
             raise
         return [*links, Link(Relation.UNSEARCHED, exc.message)]
-    own = {(given.state, r.previous_address or r.address) for r in stored_objects(given.plan)}
-    gone = {(p.state, address) for p in plans for address in p.addresses_with("delete")}
-    forgotten = {(p.state, address) for p in plans for address in p.addresses_with("forget")}
-    for row in users:
-        relation, other = Relation[row["relation"].upper()], (row["state_name"], row["address"])
+    return [*links, *_remaining_users(users, given, plans), *unsearched]
+
+
+def _remaining_users(users: list[Link], given: GivenPlan, plans: Sequence[GivenPlan]) -> list[Link]:
+    """Leave out the users that are objects of `given` itself, and those that `plans` remove."""
+    own = {
+        (given.state, resource.previous_address or resource.address)
+        for resource in stored_objects(given.plan)
+    }
+    deleted = _objects_with("delete", plans)
+    forgotten = _objects_with("forget", plans)
+
+    remaining = []
+    for link in users:
+        user = (link.state, link.other_address)
         # A forgotten object is no longer managed, but it still exists and uses what it did.
-        is_released = relation is Relation.MANAGES and other in forgotten
-        if not (other in own or other in gone or is_released):
-            links.append(Link(relation, row["used_address"], *other, row["attribute"]))
-    for row in unsearched:
-        cause = f"{row['state_name']} ({row['reason']})" if row["state_name"] else row["reason"]
-        links.append(Link(Relation.UNSEARCHED, cause))
-    return links
+        is_released = link.relation is Relation.MANAGES and user in forgotten
+        if not (user in own or user in deleted or is_released):
+            remaining.append(link)
+    return remaining
+
+
+def _objects_with(action: str, plans: Sequence[GivenPlan]) -> set[tuple[str, str]]:
+    """Return the state and the stored address of each object for which a plan has this action."""
+    objects: set[tuple[str, str]] = set()
+    for plan in plans:
+        objects.update((plan.state, address) for address in plan.addresses_with(action))
+    return objects
 
 
 def _find_arrived(ctx: click.Context, given: GivenPlan) -> list[Link]:
