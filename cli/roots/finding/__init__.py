@@ -1,1 +1,8 @@
-"""Find the root modules of a repository, their states, and their order."""
+"""Find the root modules of a repository, their states, and their order. No Terraform runs here.
+
+- discovery.py finds the roots in the files.
+- servers.py chooses each root's credentials, and queries many states in one request.
+- repository.py combines those two: the selected roots, each with its state.
+- order.py puts each root after the roots whose outputs it reads.
+- readers.py finds all readers of one root, for -destroy.
+"""

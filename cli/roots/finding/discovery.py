@@ -1,4 +1,12 @@
-"""Find the root modules below a directory, from their backend blocks and from .kl.toml."""
+"""Find the root modules below a directory. This is the first step of `-recursive`.
+
+A directory is a root if it has a `backend "http"` block for Kilolock. .kl.toml can add two kinds of
+*tables*: one that names a directory declares a root there, with its address and variables, and one
+with a pattern adds variables to every root that it matches.
+
+A root that cannot be planned is kept with an error, so that the others still run. A directory that
+looks like a root module but does not use Kilolock is *uncovered*, and is only reported.
+"""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -29,24 +37,31 @@ class Discovery:
     def __init__(self, top: Path, flags: Sequence[str], scratch: Path) -> None:
         """Find the roots without a server or Terraform. Raises `invalid_configuration`.
 
-        top: an absolute path without links. flags: -var and -var-file for every root. scratch: an
-        empty private directory for variable files, which must last as long as the roots.
+        `top` must be an absolute path without symbolic links. The -var and -var-file in `flags`
+        apply to every root. Generated variable files go into `scratch`, an empty private directory
+        that must last as long as the roots.
         """
         self._top, self._flags, self._scratch = top, flags, scratch
+        # The roots share this cache, so that a common module is parsed once.
         self._parsed: Directories = {}
-        self._called: set[str] = set()
+        # The directories that some configuration calls as a module, relative to `top`.
+        self._called_modules: set[str] = set()
         self.roots: list[DiscoveredRoot] = []
         # The other directories that may be root modules, each with the reason.
         self.uncovered: dict[str, str] = {}
-        directories = dict(configuration_directories(top, self._name_unlisted))
+
+        directories = dict(configuration_directories(top, self._note_unlistable))
         self._tables = read_tables(top, directories)
         declared = by_directory(top, self._tables)
         for directory in sorted(directories.keys() | declared.keys()):
             self._visit(directory, directories.get(directory, []), declared.get(directory, []))
         self.roots = _refuse_shared_data(self.roots)
-        for name in self._called:
+
+        # A child module needs no backend, so it is not worth a warning.
+        for name in self._called_modules:
             if self.uncovered.get(name) == "no backend":
                 del self.uncovered[name]
+
         for table in self._tables:
             # Otherwise the intended roots would be planned with the defaults of their variables.
             if table.pattern and not self._matches_root(table):
@@ -64,16 +79,18 @@ class Discovery:
                 return True
         return False
 
-    def _name_unlisted(self, error: OSError) -> None:
+    def _note_unlistable(self, error: OSError) -> None:
         self.uncovered[os.path.relpath(error.filename, self._top)] = (
             "the directory cannot be listed"
         )
 
     def _visit(self, directory: Path, files: list[str], tables: list[DeclaredRoot]) -> None:
+        """Add the roots of a directory, or note why it is uncovered."""
         name = directory.relative_to(self._top).as_posix()
         text = configuration_text(directory) if files else b""
         for source in LOCAL_CALL.findall(text):
-            self._called.add(os.path.relpath(directory / os.fsdecode(source), self._top))
+            self._called_modules.add(os.path.relpath(directory / os.fsdecode(source), self._top))
+
         # Even with a table, a unit would be planned without its inputs.
         if "terragrunt.hcl" in files or "terragrunt.hcl.json" in files:
             self.uncovered[name] = "a Terragrunt unit"
@@ -82,53 +99,66 @@ class Discovery:
                 self._add(_declared_root(name, table, tables), table)
         elif BACKEND_HINT.search(text):
             self._add(DiscoveredRoot(name, directory), None)
-        elif text and (PROVIDER.search(text) or "modules" not in name.split("/")):
-            self.uncovered[name] = "no backend"
+        elif text:
+            looks_like_child_module = "modules" in name.split("/") and not PROVIDER.search(text)
+            if not looks_like_child_module:
+                self.uncovered[name] = "no backend"
 
     def _add(self, root: DiscoveredRoot, table: DeclaredRoot | None) -> None:
         """Add a root with its address or an error, unless its state is not in Kilolock."""
-        patterns = [each for each in self._tables if each.matches(root.directory)]
+        patterns = [
+            declaration for declaration in self._tables if declaration.matches(root.directory)
+        ]
         flags: list[str] = []
         try:
-            for each in filter(None, (*patterns, table)):
-                flags += variable_flags(each, root.directory, self._parsed, self._scratch)
+            for declaration in filter(None, (*patterns, table)):
+                flags += variable_flags(declaration, root.directory, self._parsed, self._scratch)
             checkout = Checkout(root.directory, [*flags, *self._flags], self._parsed)
-            kind, written = checkout.backend() or (None, {})
+            kind, block_arguments = checkout.backend() or (None, {})
         except OSError as exc:
             self.roots.append(replace(root, error=f"cannot read {exc.filename}: {exc.strerror}"))
             return
         root = replace(root, flags=flags, checkout=checkout)
+
         error = _find_unreadable_backend(checkout)
-        if not error and (reason := _find_other_backend(kind, written, table)):
+        if not error and (reason := _find_other_backend(kind, block_arguments, table)):
             if not table:
                 self.uncovered[root.name] = reason
                 return
             error = f'{PROJECT_FILE} declares it, but it has no backend "http" block'
-        declared = table.address if table else None
-        self.roots.append(
-            replace(root, error=error) if error else _with_addresses(root, written, declared)
-        )
+
+        if error:
+            self.roots.append(replace(root, error=error))
+        else:
+            declared_url = table.address if table else None
+            self.roots.append(_with_addresses(root, block_arguments, declared_url))
+
         for module in checkout.installed.values():  # a source may be computed
-            self._called.add(os.path.relpath(root.directory / module.dir, self._top))
+            self._called_modules.add(os.path.relpath(root.directory / module.dir, self._top))
 
 
 def _declared_root(name: str, table: DeclaredRoot, tables: list[DeclaredRoot]) -> DiscoveredRoot:
-    def data_of(each: DeclaredRoot) -> str:
-        # path.module of a downloaded module begins with it, so one state keeps the usual one.
-        default = ".terraform" if len(tables) == 1 else f".terraform/kl/roots/{each.name}"
-        return each.data_dir or default
+    """Return the root that `table` declares. `tables` has all tables of the directory `name`."""
 
+    def data_of(declaration: DeclaredRoot) -> str:
+        # path.module of a downloaded module begins with the data directory, and a new value could
+        # change the plan. So the only root of a directory keeps Terraform's default.
+        default = ".terraform" if len(tables) == 1 else f".terraform/kl/roots/{declaration.name}"
+        return declaration.data_dir or default
+
+    others = [other for other in tables if other is not table]
     return DiscoveredRoot(
-        f"{name}:{table.name}" if table.name else name,
-        table.directory,
-        data_of(table),
-        [each.address for each in tables if each is not table and data_of(each) == data_of(table)],
+        name=f"{name}:{table.name}" if table.name else name,
+        directory=table.directory,
+        data=data_of(table),
+        sharing=[other.address for other in others if data_of(other) == data_of(table)],
         after=[Path(os.path.normpath(table.file.parent / other)) for other in table.after],
         table_name=table.name,
     )
 
 
 def _find_unreadable_backend(checkout: Checkout) -> str | None:
+    """Return an error if a file that may have the backend block cannot be parsed."""
     own = checkout.module("")
     for file in own.files:
         if file.bad_line and BACKEND_HINT.search(own.sources[file.name]):
@@ -137,33 +167,44 @@ def _find_unreadable_backend(checkout: Checkout) -> str | None:
 
 
 def _find_other_backend(
-    kind: str | None, written: Mapping[str, Any], table: DeclaredRoot | None
+    kind: str | None, block_arguments: Mapping[str, Any], table: DeclaredRoot | None
 ) -> str | None:
+    """Describe a backend that is not Kilolock, or return None if it may be Kilolock."""
     if kind != "http":
         return f"backend {kind}" if kind else "no backend"
-    url = written.get("address")
+    url = block_arguments.get("address")
     if not table and isinstance(url, str) and url and not names_state(url):
         return "an http backend that is not Kilolock"
     return None
 
 
 def _with_addresses(
-    root: DiscoveredRoot, written: Mapping[str, Any], declared: str | None
+    root: DiscoveredRoot, block_arguments: Mapping[str, Any], declared_url: str | None
 ) -> DiscoveredRoot:
-    """Return the root with the backend's arguments, and with an error if they are invalid."""
-    url = declared or written.get("address")
-    if error := _find_address_error(root, written, url):
+    """Return the root with its backend arguments, and with an error if they are invalid.
+
+    `declared_url`, from the root's table, replaces the addresses in the backend block.
+    """
+    url = declared_url or block_arguments.get("address")
+    if error := _find_address_error(root, block_arguments, url):
         return replace(root, error=error)
     assert isinstance(url, str)
-    address, locks = StateUrl.read(url), ("lock_address", "unlock_address")
-    overrides = {"address": url} if declared else {}
-    # TF_HTTP_LOCK_ADDRESS is not passed on, but the user wants locks.
+    address = StateUrl.read(url)
+
+    locks = ("lock_address", "unlock_address")
+    overrides = {"address": url} if declared_url else {}
+    # No root inherits TF_HTTP_LOCK_ADDRESS, which names one state. But it shows that the user wants
+    # locking, so each root gets lock addresses for its own state.
     wants_locks = bool(os.environ.get("TF_HTTP_LOCK_ADDRESS"))
     for name in locks:
-        if declared or (wants_locks and not written.get(name)):
-            model = written.get(name) or os.environ.get(ADDRESSES[name])
-            overrides[name] = lock_address(url, str(model))
-    backend = {k: v for k, v in written.items() if v is not UNKNOWN and v} | overrides
+        if declared_url or (wants_locks and not block_arguments.get(name)):
+            example_url = block_arguments.get(name) or os.environ.get(ADDRESSES[name])
+            overrides[name] = lock_address(url, str(example_url))
+
+    known = {
+        name: value for name, value in block_arguments.items() if value is not UNKNOWN and value
+    }
+    backend = known | overrides
     for name in locks:
         if not error and name in backend and StateUrl.of_lock(backend[name]) != address:
             error = f"its {name} names a different server, state or slice than its address"
@@ -171,9 +212,9 @@ def _with_addresses(
 
 
 def _find_address_error(
-    root: DiscoveredRoot, written: Mapping[str, Any], url: object
+    root: DiscoveredRoot, block_arguments: Mapping[str, Any], url: object
 ) -> str | None:
-    if root.sharing and any(name in written for name in ADDRESSES):
+    if root.sharing and any(name in block_arguments for name in ADDRESSES):
         return (
             f"several [[root]] tables share the data_dir {root.data}, so each needs an address, and"
             " the backend block must have no addresses"
@@ -189,14 +230,18 @@ def _find_address_error(
 
 
 def _refuse_shared_data(roots: Sequence[DiscoveredRoot]) -> list[DiscoveredRoot]:
-    """Through a link, one root's `init` would give another its backend address."""
-    first: dict[str, DiscoveredRoot] = {}
+    """Return the roots, with an error for those whose data directories are linked to each other.
+
+    One root's `init` would give the other its backend address.
+    """
+    first_user: dict[str, DiscoveredRoot] = {}
     errors = {}
     for root in roots:
-        other = first.setdefault(os.path.realpath(root.directory / root.data), root)
+        other = first_user.setdefault(os.path.realpath(root.directory / root.data), root)
         if (other.directory, other.data) != (root.directory, root.data):
-            for one, two in ((root, other), (other, root)):
-                errors[one] = (
-                    f"it shares its data directory {one.data} with {two.name}; remove the link"
+            for failing, partner in ((root, other), (other, root)):
+                errors[failing] = (
+                    f"it shares its data directory {failing.data} with {partner.name};"
+                    " remove the link"
                 )
     return [replace(root, error=errors.get(root, root.error)) for root in roots]

@@ -1,4 +1,12 @@
-"""Order the root modules by the states that they read, and by `after` in .kl.toml."""
+"""Order the root modules, so that each runs after the roots whose outputs it reads.
+
+The order comes from the `terraform_remote_state` blocks in the files, from the reads that the
+server has recorded, and from `after` in .kl.toml. The *writer* of a state is the root that owns it.
+
+Two cases have no exact order. Roots that read each other form a *cycle*: only `after` orders its
+members, and other readers wait for all of them. A root with a state address that kl cannot evaluate
+may read any state, so it runs last.
+"""
 
 import os
 from collections import defaultdict
@@ -21,12 +29,12 @@ _Graph = Mapping[DiscoveredRoot, list[DiscoveredRoot]]
 class Order:
     """The order of the repository's roots, which `learn` refines during a run.
 
-    With -destroy, `roots`, `edges`, `follows` and `late` are reversed, so that readers come first.
+    With -destroy, the list of roots and the graphs are reversed, so that readers come first.
     """
 
     # For each root, the roots that it reads or names in `after`.
     edges: dict[DiscoveredRoot, list[DiscoveredRoot]]
-    # For each root, the roots that must end first.
+    # For each root, the roots that must end first. Unlike `edges`, this graph has no cycles.
     follows: dict[DiscoveredRoot, list[DiscoveredRoot]]
     # For each root, all roots of its cycle of reads, or only itself.
     cycles: dict[DiscoveredRoot, tuple[DiscoveredRoot, ...]]
@@ -41,6 +49,7 @@ class Order:
         # The reads that only the server's records show.
         self.recorded = _read_records(repository)
         self._after, invalid = _declared_order(repository)
+        # Why a root cannot run: an error that the repository found, or an invalid `after`.
         self.errors = repository.errors | invalid
         if repository.is_destroy:
             self._add_readers()
@@ -49,7 +58,7 @@ class Order:
             self._reverse()
 
     def learn(self, root: DiscoveredRoot, urls: Iterable[tuple[Node, str]]) -> None:
-        """Add reads that Terraform has shown. An empty URL is unknown."""
+        """Add reads that were found while a root ran, and sort again. An empty URL is unknown."""
         self.reads[root] += [StateRead(node, url or UNKNOWN) for node, url in sorted(urls)]
         self._sort()
 
@@ -74,34 +83,45 @@ class Order:
         return {*self.follows[root], *by_files, *root.reached_by(self.sources)} - {root}
 
     def _add_readers(self) -> None:
-        """Add every recorded read, because the stored objects may be older than the files."""
+        """Add every recorded read for -destroy, as stored objects may be older than the files."""
         for root in self._repository.heads:
             for reader in find_readers(root, self._repository).roots & self.reads.keys():
+                # Only the order matters here, so the read names no block.
                 self.recorded.setdefault(reader, []).append(StateRead(Node(""), root.url))
 
     def _sort(self) -> None:
-        roots = self.roots
-        edges = {root: [w for _, w in self.sources(root)] + self._after[root] for root in roots}
-        self.edges, self.cycles = edges, _find_cycles(edges)
-        self.follows = {}
-        for root in roots:
-            # The outcome of a root in a cycle is final only when the whole cycle has ended.
-            outside = (other for other in edges[root] if other not in self.cycles[root])
-            before = [member for other in outside for member in self.cycles[other]]
-            self.follows[root] = list(dict.fromkeys(before + self._after[root]))
+        """Compute the graphs from the reads that are known now, and sort `roots`."""
+        self.edges = {}
+        for root in self.roots:
+            writers = [writer for _, writer in self.sources(root)]
+            self.edges[root] = writers + self._after[root]
+        self.cycles = _find_cycles(self.edges)
+        self.follows = {root: self._predecessors(root) for root in self.roots}
+
         self.late = set()
-        depth: dict[DiscoveredRoot, int] = {}
+        depth: dict[DiscoveredRoot, int] = {}  # the length of the longest chain before each root
         for root in TopologicalSorter(self.follows).static_order():
             depth[root] = max((depth[other] + 1 for other in self.follows[root]), default=0)
             if self.is_unknown(root) or not self.late.isdisjoint(self.follows[root]):
                 self.late.add(root)
+
         # In place, because the scheduler holds this list.
-        roots.sort(key=lambda root: (root in self.late, depth[root]))
+        self.roots.sort(key=lambda root: (root in self.late, depth[root]))
+
+    def _predecessors(self, root: DiscoveredRoot) -> list[DiscoveredRoot]:
+        """Return the roots that must end before a root starts."""
+        before: list[DiscoveredRoot] = []
+        for other in self.edges[root]:
+            if other not in self.cycles[root]:
+                # The outcome of a root in a cycle is final only when the whole cycle has ended.
+                before += self.cycles[other]
+        return list(dict.fromkeys(before + self._after[root]))
 
     def _reverse(self) -> None:
         self.edges, self.follows = _reversed(self.edges), _reversed(self.follows)
         self.roots.reverse()
-        if self.late:  # they may read any root, so all others wait for them
+        # The roots that may read any state are destroyed first, so now all others run last.
+        if self.late:
             self.late = set(self.roots) - self.late
 
 
@@ -123,6 +143,7 @@ def _find_cycles(edges: _Graph) -> dict[DiscoveredRoot, tuple[DiscoveredRoot, ..
         try:
             TopologicalSorter(graph).prepare()
         except CycleError as exc:
+            # graphlib reports the nodes of one cycle in the exception's second argument.
             members = {root for group in exc.args[1] for root in group}
             groups |= dict.fromkeys(members, tuple(sorted(members, key=lambda root: root.name)))
         else:
@@ -151,13 +172,16 @@ def _declared_order(repository: Repository) -> tuple[_Graph, dict[DiscoveredRoot
     after: dict[DiscoveredRoot, list[DiscoveredRoot]] = {root: [] for root in repository.roots}
     for root in repository.roots:
         for path in root.after:
-            if not repository.by_path[path] and (
-                path.is_relative_to(repository.top) or not _exists(path)
-            ):
+            if repository.by_path[path]:
+                continue
+            # A directory outside the top one was not searched, and may well have a root.
+            is_outside_run = not path.is_relative_to(repository.top) and _exists(path)
+            if not is_outside_run:
                 name = os.path.relpath(path, repository.top)
                 errors[root] = f'"after" in .kl.toml names {name}, which has no root module'
         # The order also holds across a root that is not selected.
-        after[root] = [each for each in repository.declared_before(root, after) if each in after]
+        after[root] = [other for other in repository.declared_before(root, after) if other in after]
+
     for root, cycle in _find_cycles(after).items():
         if len(cycle) > 1:
             after[root] = []
@@ -168,4 +192,5 @@ def _declared_order(repository: Repository) -> tuple[_Graph, dict[DiscoveredRoot
 
 
 def _exists(path: Path) -> bool:
+    """Return whether the directory of a path such as "../app" or "../app:prod" exists."""
     return path.is_dir() or Path(str(path).rpartition(":")[0] or path).is_dir()

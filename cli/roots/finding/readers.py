@@ -1,7 +1,8 @@
-"""Find the readers of a root's state, which must be destroyed before it.
+"""For -destroy, find the readers of a root module, which must be destroyed before it.
 
-The files show the readers in this checkout. The server's records add those of other repositories,
-addresses that kl cannot evaluate, and reads whose removal is not applied yet.
+A reader is a root or a state that reads the root's outputs with `terraform_remote_state`. The files
+show the readers in this checkout. The server's records add those of other repositories, addresses
+that kl cannot evaluate, and reads whose removal is not applied yet.
 """
 
 from dataclasses import dataclass, field
@@ -30,7 +31,10 @@ class StateReaders:
 def find_readers(root: DiscoveredRoot, repository: Repository) -> StateReaders:
     """Return the readers of a selected root that has a state address."""
     assert root.address is not None
-    own, found = repository.canonical(root.address), StateReaders()
+    own = repository.canonical(root.address)
+    found = StateReaders()
+
+    # The roots whose files read the state, though perhaps another slice of it.
     naming_the_state = set()
     for other in repository.discovered:
         for address in filter(None, (read.address for read in other.reads)):
@@ -38,12 +42,14 @@ def find_readers(root: DiscoveredRoot, repository: Repository) -> StateReaders:
                 naming_the_state.add(other)
                 if root in repository.all_writers(address):
                     found.roots.add(other)
+
     try:
         rows = call_server(repository.servers.settings(root), "output_consumers", state=own.state)
     except KilolockError as exc:
         rows = []
         if exc.code != "state_not_found":
             found.error = exc.message
+
     for row in rows:
         reader = StateUrl(own.server, row["state"], row["slice"] or "")
         candidates = repository.all_writers(reader)
@@ -58,14 +64,14 @@ def find_readers(root: DiscoveredRoot, repository: Repository) -> StateReaders:
 
 def is_empty(settings: Settings, address: StateUrl) -> bool:
     """Return whether a state or slice is known to have neither a managed object nor an output."""
-    place = {"state": address.state, "slice": address.slice}
+    arguments = {"state": address.state, "slice": address.slice}
     try:
-        outline = call_server(settings, "state_outline", **place)
+        outline = call_server(settings, "state_outline", **arguments)
         if not outline["version_no"]:
             return True
         if outline["outputs"]:
             return False
-        rows = call_server(settings, "list_resources", **place)
+        rows = call_server(settings, "list_resources", **arguments)
     except KilolockError:  # for example, the state is encrypted, or the token cannot read it
         return False
     return all(node_of(row["address"]).kind == "data" for row in rows)

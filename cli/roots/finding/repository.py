@@ -1,8 +1,15 @@
-"""The selected root modules with their states."""
+"""The root modules that a command selects, each with its state on the server.
+
+`Repository` takes the roots from discovery.py, applies -only and -exclude, and queries their states
+before anything runs. The rest of the run uses it to get from a state's address to its *writers*,
+the roots that own that state. There are several if the state is divided into slices.
+
+A state's *head* is its current version number, with a digest of its contents or of each output.
+"""
 
 import os
 from collections import defaultdict
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from functools import cached_property
@@ -23,17 +30,12 @@ from pyengine.errors import KilolockError
 from pyengine.settings.trust import same_server
 from pyengine.state_url import StateUrl
 
-# The states that roots read. None: the token cannot see one.
+# The heads of the states that roots read. A head is None if kl cannot read that state.
 Upstream = Mapping[StateUrl, StateHead | None]
 
 
 class Repository:
-    """`roots` has the selected ones among those `discovered`. A root in `errors` never runs.
-
-    Plans and applies use `Survey.errors`, which includes these.
-    heads: the state of each root. upstream: the result of `read_upstream` for all roots. warnings:
-    about uncovered directories and lost states. None of these changes once the roots are found.
-    """
+    """The roots below one directory. The attributes describe the start of the run, and stay so."""
 
     def __init__(
         self,
@@ -45,54 +47,48 @@ class Repository:
         only: Sequence[str] = (),
         exclude: Sequence[str] = (),
     ) -> None:
-        """Find the roots below `top`. started_in: the shell's directory. Raises KilolockError.
+        """Find the roots below `top`, and read their states' heads. Raises KilolockError.
 
-        flags, scratch: as for `Discovery`.
+        `started_in` is the shell's directory. `flags` and `scratch` are as for `Discovery`.
         """
-        self.top, self.started_in, self.servers = top, started_in, servers
-        self._flags, self.only, self.exclude = flags, list(only), list(exclude)
+        self.top = top
+        self.started_in = started_in
+        self.servers = servers
+        self._flags = flags
+        self.only, self.exclude = list(only), list(exclude)
         self.is_destroy: Final = terraform_flags.is_on(flags, "-destroy")
-        found = Discovery(top, flags, scratch)
-        self.discovered: Final = tuple(found.roots)
-        if not found.roots:
-            others = "".join(f"; {line}" for line in _uncovered(found.uncovered, most=3))
-            reasons = set(found.uncovered.values())
-            if "a Terragrunt unit" in reasons:
-                others += "; -recursive does not cover Terragrunt units, see docs/terragrunt.md"
-            elif reasons:
-                others += "; to import them, run kl migrate from, then kl migrate switch"
-            raise KilolockError(
-                "invalid_request", f"no root module below {top} has a Kilolock backend{others}"
-            )
-        names = [root.name for root in found.roots]
-        _require_matches("-only", only, names)
-        _require_matches("-exclude", exclude, [*names, *found.uncovered])
-        self.roots: Final = tuple(root for root in found.roots if self.selects(root.name))
-        if not self.roots:
-            raise KilolockError("invalid_request", "-only and -exclude leave no root module")
+
+        discovery = Discovery(top, flags, scratch)
+        _require_roots(discovery, top)
+        # All roots, selected or not.
+        self.discovered: Final = tuple(discovery.roots)
+        # The roots that -only and -exclude select.
+        self.roots: Final = self._select(discovery)
+        self._selected = set(self.roots)
         self._errors = {root: root.error for root in self.roots if root.error}
+        # Why a root cannot run. Later steps, such as `Order`, add to their own copies of this.
         self.errors: Final = MappingProxyType(self._errors)
-        self._names: dict[tuple[str, str], str] = {}  # as the server calls each state
+
+        # A state can have several names. This maps a server and a name to the server's own name.
+        self._names: dict[tuple[str, str], str] = {}
+        # For each server, a root that has credentials for it.
         self._on_server: dict[str, DiscoveredRoot] = {}
+        # The head of each selected root's own state, if it could be read.
         self.heads: Final = MappingProxyType(self._read_heads())
         self._by_state: dict[str, list[DiscoveredRoot]] = defaultdict(list)
         for root, address in own_states(self.discovered):
             self._by_state[self.canonical(address).state].append(root)
-        self._selected = set(self.roots)
         self._refuse_shared_states()
+
+        # The heads of the states that the selected roots read.
         self.upstream: Final = MappingProxyType(self.read_upstream(self.heads))
         for address, head in self.upstream.items():
             if head:
                 self._names[address.server, address.state] = head.name
+
+        # The server groups the states of one repository under this ID.
         self.id, recorded = servers.siblings(self.heads)
-        uncovered = {name: why for name, why in found.uncovered.items() if self.selects(name)}
-        warnings = [*_uncovered(uncovered), *self._lost(recorded)]
-        if self.is_destroy and found.uncovered:
-            warnings.append(
-                f"kl has not checked whether {shorten(sorted(found.uncovered))}, which -recursive"
-                " does not cover, reads a destroyed root"
-            )
-        self.warnings: Final = tuple(warnings)
+        self.warnings: Final = self._find_warnings(discovery.uncovered, recorded)
 
     def selects(self, name: str) -> bool:
         """Return whether -only and -exclude select a root or a directory."""
@@ -144,25 +140,37 @@ class Repository:
     def declared_before(
         self, root: DiscoveredRoot, ends: Container[DiscoveredRoot] = ()
     ) -> list[DiscoveredRoot]:
-        """Return the roots that `after` names for a root, and for each of those except `ends`."""
+        """Return the roots that `after` puts before a root, directly or through other roots.
+
+        The search includes a root in `ends`, but does not continue beyond it.
+        """
         found = [root]
-        for each in found:
-            if each is root or each not in ends:
-                named = (other for path in each.after for other in self.by_path[path])
-                found += [other for other in dict.fromkeys(named) if other not in found]
+        for current in found:  # the list grows during the loop
+            if current is not root and current in ends:
+                continue
+            for path in current.after:
+                for other in self.by_path[path]:
+                    if other not in found:
+                        found.append(other)
         return found[1:]
 
     def reaching(self, root: DiscoveredRoot) -> set[DiscoveredRoot]:
         """Return the roots, selected or not, that `after` or their outputs put before a root."""
 
-        def sources(reader: DiscoveredRoot) -> list[tuple[StateRead, DiscoveredRoot]]:
-            return [(read, w) for read in reader.reads for w in self.all_writers(read.address)]
+        def sources(reader: DiscoveredRoot) -> Iterator[tuple[StateRead, DiscoveredRoot]]:
+            for read in reader.reads:
+                for writer in self.all_writers(read.address):
+                    yield read, writer
 
         declared = {root, *self.declared_before(root)}
-        return declared.union(*(each.reached_by(sources) for each in declared)) - {root}
+        return declared.union(*(other.reached_by(sources) for other in declared)) - {root}
 
     def looked_up_by(self, root: DiscoveredRoot) -> list[StateUrl]:
-        """Return the states whose objects a root's data sources could look up, if that matters."""
+        """Return the upstream states whose objects a root's data sources could look up.
+
+        A write to one of them must end the root's skipping. The list is empty unless a setting
+        allows kl to skip roots that have data sources.
+        """
         settings = self.servers.settings(root)
         if not (settings.skip_unedited or settings.assume_unchanged):
             return []
@@ -178,12 +186,12 @@ class Repository:
         if address is None:
             return []
         address = self.canonical(address)
-        is_named = address.server in self._on_server
+        is_known_server = address.server in self._on_server
         found = []
         for root in self._by_state.get(address.state, ()):
             assert root.address is not None
             own = self.canonical(root.address)
-            if own.overlaps(address if is_named else replace(address, server=own.server)):
+            if own.overlaps(address if is_known_server else replace(address, server=own.server)):
                 found.append(root)
         return found
 
@@ -193,8 +201,8 @@ class Repository:
         for root in roots:
             direct = [read.address for read in root.reads if read.address]
             for address in direct + self.looked_up_by(root):
-                if other := self._client_for(root, address):
-                    wanted[address] = (other, address)
+                if client := self._client_for(root, address):
+                    wanted[address] = (client, address)
         heads = self.servers.heads(list(wanted.values()), outputs=True)
         found = (head if isinstance(head, StateHead) else None for head in heads)
         return dict(zip(wanted, found, strict=True))
@@ -218,13 +226,27 @@ class Repository:
             return {}
         return dict(found)
 
+    def _select(self, discovery: Discovery) -> tuple[DiscoveredRoot, ...]:
+        """Return the selected roots. Raises if there are none, or a pattern matches nothing."""
+        names = [root.name for root in discovery.roots]
+        _require_matches("-only", self.only, names)
+        _require_matches("-exclude", self.exclude, [*names, *discovery.uncovered])
+
+        selected = tuple(root for root in discovery.roots if self.selects(root.name))
+        if not selected:
+            raise KilolockError("invalid_request", "-only and -exclude leave no root module")
+        return selected
+
     def _read_heads(self) -> dict[DiscoveredRoot, StateHead]:
-        named, found = self.servers.named, {}
+        """Return the heads of the selected roots, and fill `_errors`, `_names` and `_on_server`."""
+        named = self.servers.named
         for root in self.roots:
             if named and root not in self.errors and not same_server(root.url, named):
                 self._errors[root] = (
                     "its backend is not on the server in KL_STATE_URL or -state-url"
                 )
+
+        found = {}
         wanted = own_states(root for root in self.roots if root not in self.errors)
         heads = self.servers.heads(wanted, outputs=False)
         for (root, address), head in zip(wanted, heads, strict=True):
@@ -239,34 +261,75 @@ class Repository:
         return found
 
     def _refuse_shared_states(self) -> None:
+        """Fail the roots whose states overlap, because each would destroy the other's objects."""
         for roots in self._by_state.values():
             included = (root for root in roots if not _matches(root.name, self.exclude))
             addresses = {root: self.canonical(root.address) for root in included if root.address}
             for root, own in addresses.items():
-                others = [o.name for o in addresses if o is not root and own.overlaps(addresses[o])]
+                others = []
+                for other, address in addresses.items():
+                    if other is not root and own.overlaps(address):
+                        others.append(other.name)
                 if others:
                     self._errors[root] = (
                         f"it shares the state {own.state} with {shorten(others)}; give each root"
                         " module its own state or slice"
                     )
 
-    def _lost(self, recorded: dict[StateUrl, str]) -> list[str]:
-        """Return a warning for each state that was planned below `top`, and has no root now."""
-        present = {self.canonical(root.address) for root in self.discovered if root.address}
-        # An address that cannot be read now may still be the recorded one.
-        unknown = {recorded_path(r.directory, self.top) for r in self.discovered if not r.address}
+    def _find_warnings(
+        self, uncovered: dict[str, str], recorded: dict[StateUrl, str]
+    ) -> tuple[str, ...]:
+        """Warn of directories that do not use Kilolock, and of states that have lost their root."""
+        selected = {name: reason for name, reason in uncovered.items() if self.selects(name)}
+        warnings = [*_describe_uncovered(selected), *self._warn_of_lost_states(recorded)]
+        if self.is_destroy and uncovered:
+            warnings.append(
+                f"kl has not checked whether {shorten(sorted(uncovered))}, which -recursive"
+                " does not cover, reads a destroyed root"
+            )
+        return tuple(warnings)
+
+    def _warn_of_lost_states(self, recorded: dict[StateUrl, str]) -> list[str]:
+        """Return a warning for each state that was planned below `top`, and has no root now.
+
+        `recorded` has the directory in which each state of the repository was last planned.
+        """
+        present = set()
+        without_address = set()
+        for root in self.discovered:
+            if root.address:
+                present.add(self.canonical(root.address))
+            else:  # an address that cannot be read now may still be the recorded one
+                without_address.add(recorded_path(root.directory, self.top))
+
         top = recorded_path(self.top, self.top)
-        return [
-            _warn_of_lost_state(address, directory)
-            for address, directory in recorded.items()
-            if address not in present
-            and not any(map(address.overlaps, present))  # it was split into slices, or joined
-            and directory not in unknown
-            and PurePosixPath(directory).is_relative_to(top)
-        ]
+        warnings = []
+        for address, directory in recorded.items():
+            # An overlap means that the state was split into slices, or its slices were joined.
+            has_root = address in present or any(map(address.overlaps, present))
+            if has_root or directory in without_address:
+                continue
+            if PurePosixPath(directory).is_relative_to(top):
+                warnings.append(_lost_state_warning(address, directory))
+        return warnings
 
 
-def _warn_of_lost_state(address: StateUrl, directory: str) -> str:
+def _require_roots(discovery: Discovery, top: Path) -> None:
+    """Raise if there is no root, with advice about the directories that were found instead."""
+    if discovery.roots:
+        return
+    advice = "".join(f"; {line}" for line in _describe_uncovered(discovery.uncovered, most=3))
+    reasons = set(discovery.uncovered.values())
+    if "a Terragrunt unit" in reasons:
+        advice += "; -recursive does not cover Terragrunt units, see docs/terragrunt.md"
+    elif reasons:
+        advice += "; to import them, run kl migrate from, then kl migrate switch"
+    raise KilolockError(
+        "invalid_request", f"no root module below {top} has a Kilolock backend{advice}"
+    )
+
+
+def _lost_state_warning(address: StateUrl, directory: str) -> str:
     abandon = "use kl state rm" if address.slice else f"run: kl delete {address.state}"
     return as_warning(
         f"the state {address} has no root module in this checkout; it was in {directory}. Its"
@@ -277,11 +340,13 @@ def _warn_of_lost_state(address: StateUrl, directory: str) -> str:
 
 def _matches(name: str, patterns: Sequence[str]) -> bool:
     """Return whether a pattern matches a root, its directory, or a parent directory."""
-    return any(
-        fnmatchcase(name, os.path.normpath(pattern) + ending) or name == pattern
-        for pattern in patterns
-        for ending in ("", "/*", ":*")
-    )
+    for pattern in patterns:
+        if name == pattern:  # a name may itself contain wildcard characters
+            return True
+        path = os.path.normpath(pattern)
+        if any(fnmatchcase(name, path + ending) for ending in ("", "/*", ":*")):
+            return True
+    return False
 
 
 def _require_matches(flag: str, patterns: Sequence[str], names: Sequence[str]) -> None:
@@ -294,7 +359,8 @@ def _require_matches(flag: str, patterns: Sequence[str], names: Sequence[str]) -
             )
 
 
-def _uncovered(found: dict[str, str], most: int = 0) -> list[str]:
+def _describe_uncovered(found: dict[str, str], most: int = 0) -> list[str]:
+    """Return a line for each reason in `found`, with up to `most` directories, or all for 0."""
     by_reason = defaultdict(list)
     for name, reason in found.items():
         by_reason[reason].append(name)

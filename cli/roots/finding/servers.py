@@ -1,4 +1,9 @@
-"""Query the servers for the states of all root modules, in batches."""
+"""Choose the credentials of each root module, and query the states of many roots in batches.
+
+A repository can have thousands of roots, on several servers. Roots with the same server,
+credentials and Kilolock environment share a request. If the server rejects it because of one state,
+the request is halved until that state is found, so that only its root fails.
+"""
 
 import os
 import uuid
@@ -25,19 +30,23 @@ from pyengine.state_url import StateUrl, split
 # A root, whose credentials are used, and the state that it needs.
 Wanted = tuple[DiscoveredRoot, StateUrl]
 
-_BATCH: Final = 500
+_BATCH_SIZE: Final = 500
 # These errors concern only one of the states in a request.
-_OF_ONE: Final = (
+_SINGLE_STATE_ERRORS: Final = (
     *("forbidden", "invalid_request", "slice_not_found", "environment_not_found"),
     "unsupported_capability",
 )
 
 
 class StateHead(Struct, frozen=True):
-    """A row of kl.state_heads."""
+    """The current version of a state or slice: a row of kl.state_heads."""
 
+    # The server's own name for the state, as in `kl list`.
     name: str
+    # 0 if the state does not exist.
     version_no: int
+    # A request returns either this digest of the contents, or the digest of each output by name. A
+    # missing or encrypted state has neither.
     digest: str | None
     outputs: dict[str, str] | None
 
@@ -46,8 +55,15 @@ class Servers:
     """The settings of each root, and the requests that cover many roots."""
 
     def __init__(self, options: Mapping[str, object], *, runs_terraform: bool) -> None:
-        """options: from the command line. runs_terraform: it sends TF_HTTP_PASSWORD anyway."""
-        self.options, self._env, self._runs_terraform = options, dict(os.environ), runs_terraform
+        """Take the connection `options` of the command line.
+
+        If the command `runs_terraform`, TF_HTTP_PASSWORD reaches every root's server anyway, so kl
+        may send it too.
+        """
+        self.options = options
+        self._env = dict(os.environ)
+        self._runs_terraform = runs_terraform
+        # The URL of the server that the user has named explicitly, or "".
         self.named = str(options.get("state_url") or self._env.get("KL_STATE_URL") or "")
         if self.named and split(self.named)[1]:
             raise KilolockError(
@@ -55,6 +71,8 @@ class Servers:
                 "with -recursive or -root, KL_STATE_URL and -state-url can name only a server, not"
                 " a state",
             )
+
+        # Roots with the same `_key` share their settings, which are loaded once.
         self._keys: dict[DiscoveredRoot, str] = {}
         self._settings: dict[str, Settings] = {}
 
@@ -63,42 +81,61 @@ class Servers:
         return replace(self._settings[self._key(root)], state_url=root.url)
 
     def _key(self, root: DiscoveredRoot) -> str:
-        """Return a key that is equal for the roots that share credentials and a .kl.toml."""
-        if root not in self._keys:
-            assert root.address is not None
-            backend = {**(root.recorded_backend() or {}), **root.backend}
-            parts = urlsplit(root.url)
-            key = self._keys[root] = repr((
-                (root.address.server, parts.netloc, find_project_file(root.directory)),
-                [pair for pair in parse_qsl(parts.query) if pair[0] != "slice"],
-                sorted(pair for pair in backend.items() if pair[0] not in ADDRESSES),
-            ))  # fmt: skip
-            if key not in self._settings:
-                self._settings[key] = self._load(root, backend)
-        return self._keys[root]
+        """Return a key that is equal for the roots that share credentials and a .kl.toml.
+
+        The first root with a key also loads the settings for that key.
+        """
+        if root in self._keys:
+            return self._keys[root]
+
+        assert root.address is not None
+        backend = {**(root.recorded_backend() or {}), **root.backend}
+        url = urlsplit(root.url)
+        origin = (root.address.server, url.netloc, find_project_file(root.directory))
+        query = [(name, value) for name, value in parse_qsl(url.query) if name != "slice"]
+        arguments = [(name, value) for name, value in backend.items() if name not in ADDRESSES]
+        key = repr((origin, query, sorted(arguments)))
+
+        self._keys[root] = key
+        if key not in self._settings:
+            self._settings[key] = self._load(root, backend)
+        return key
 
     def _load(self, root: DiscoveredRoot, backend: Mapping[str, Any]) -> Settings:
-        """Withhold the user's token from a server that only the directory names."""
+        """Load a root's settings, but withhold the user's token from an untrusted server.
+
+        Anyone who can edit a backend block could otherwise have the token sent to their own host.
+        """
         env = self._env
         found = load(self.options, env=env, cwd=root.directory, backend_only=True, recorded=backend)
         if found.token_is_trusted or same_server(root.url, self.named):
             return found
-        inherited = self._runs_terraform or is_vouched_for(root.url, env)
-        own = backend.get("password") or (env.get("TF_HTTP_PASSWORD") if inherited else None)
-        return replace(found, token=own, token_withheld=bool(found.token) and found.token != own)
+
+        may_inherit = self._runs_terraform or is_vouched_for(root.url, env)
+        inherited_password = env.get("TF_HTTP_PASSWORD") if may_inherit else None
+        password = backend.get("password") or inherited_password
+        is_withheld = bool(found.token) and found.token != password
+        return replace(found, token=password, token_withheld=is_withheld)
 
     def heads(self, wanted: Sequence[Wanted], *, outputs: bool) -> list[StateHead | KilolockError]:
-        """Return each state's head. outputs: only its output digests, which need `outputs:read`."""
+        """Return the head of each state, or the error that prevents reading it.
+
+        With `outputs`, the heads have only output digests, for which `outputs:read` is enough.
+        """
         slices = [address.slice for _, address in wanted]
         rows = self._call_batched("state_heads", wanted, {"slices": slices}, outputs=outputs)
-        return [r if isinstance(r, KilolockError) else msgspec.convert(r, StateHead) for r in rows]
+        return [
+            row if isinstance(row, KilolockError) else msgspec.convert(row, StateHead)
+            for row in rows
+        ]
 
     def match(
         self, digests: Mapping[DiscoveredRoot, list[str]], *, refresh: bool | None
     ) -> set[tuple[DiscoveredRoot, str]]:
-        """Return the digests for which a root's state has a receipt, each with its root.
+        """Return the digests that have a receipt (the record of an empty plan), with their roots.
 
-        refresh: as for kl.match_root_receipts.
+        `refresh` says whether the receipt must stand for a plan with or without a refresh. With
+        None, any receipt counts.
         """
         pairs = [(root, digest) for root in digests for digest in digests[root]]
         wanted = own_states(root for root, _ in pairs)
@@ -115,12 +152,17 @@ class Servers:
         return [{} if isinstance(row, KilolockError) else row["reads"] for row in rows]
 
     def siblings(self, roots: Iterable[DiscoveredRoot]) -> tuple[str, dict[StateUrl, str]]:
-        """Return the repository's ID, and the recorded directory of each state with resources."""
+        """Return the repository's ID, and the recorded directory of each state with resources.
+
+        The result covers all states that earlier runs found in the same repository as these roots.
+        The ID is the most common one in those records, or a new one if there are none.
+        """
         wanted = own_states(roots)
-        repositories, found = Counter[str](), dict[StateUrl, str]()
-        for numbers in self._groups(wanted):
-            root, first = wanted[numbers[0]]
-            states = [wanted[number][1].state for number in numbers]
+        repositories: Counter[str] = Counter()
+        found: dict[StateUrl, str] = {}
+        for positions in self._groups(wanted):
+            root, first = wanted[positions[0]]
+            states = [wanted[position][1].state for position in positions]
             try:
                 rows = call_server(self.settings(root), "sibling_roots", states=states)
             except KilolockError as exc:
@@ -131,7 +173,11 @@ class Servers:
             for row in rows:
                 if row.get("has_resources", True):  # an older server does not say
                     found[StateUrl(first.server, row["name"], row["slice"])] = row["directory"]
-        return next((name for name, _ in repositories.most_common(1)), str(uuid.uuid4())), found
+
+        if not repositories:
+            return str(uuid.uuid4()), found
+        repository_id, _ = repositories.most_common(1)[0]
+        return repository_id, found
 
     def _call_batched(
         self,
@@ -140,34 +186,40 @@ class Servers:
         arrays: dict[str, list[str]],
         **common: bool | None,
     ) -> list[Any]:
-        """Return one element or error for each state. A rejected request is bisected.
+        """Call a SQL function, and return one result or error for each state in `wanted`.
 
-        arrays: the arguments that have an element for each state. common: the other arguments.
+        Each argument in `arrays` has an element for each state, and is split with the request. The
+        `common` arguments go into every request.
         """
         arrays = {"states": [address.state for _, address in wanted]} | arrays
         results: dict[int, Any] = {}
 
-        def send(numbers: Sequence[int]) -> list[Any]:
-            if len(numbers) <= _BATCH:
-                root, _ = wanted[numbers[0]]
-                given = {name: [array[n] for n in numbers] for name, array in arrays.items()}
+        def send(positions: Sequence[int]) -> list[Any]:
+            if len(positions) <= _BATCH_SIZE:
+                root, _ = wanted[positions[0]]
+                given = {
+                    name: [array[position] for position in positions]
+                    for name, array in arrays.items()
+                }
                 try:
                     return list(call_server(self.settings(root), function, **given, **common))
                 except KilolockError as exc:
-                    if exc.code not in _OF_ONE or len(numbers) == 1:
-                        return [exc] * len(numbers)
-            half = len(numbers) // 2
-            return send(numbers[:half]) + send(numbers[half:])
+                    if exc.code not in _SINGLE_STATE_ERRORS or len(positions) == 1:
+                        return [exc] * len(positions)
+
+            # The request is too large, or one of its states was rejected.
+            half = len(positions) // 2
+            return send(positions[:half]) + send(positions[half:])
 
         for group in self._groups(wanted):
             results |= zip(group, send(group), strict=True)
-        return [results[number] for number in range(len(wanted))]
+        return [results[position] for position in range(len(wanted))]
 
     def _groups(self, wanted: Sequence[Wanted]) -> list[list[int]]:
         """Group the positions that can share a request. Environments may be in other databases."""
         groups = defaultdict(list)
-        for number, (root, address) in enumerate(wanted):
-            groups[self._key(root), address.environment].append(number)
+        for position, (root, address) in enumerate(wanted):
+            groups[self._key(root), address.environment].append(position)
         return list(groups.values())
 
 
