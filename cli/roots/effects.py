@@ -1,4 +1,9 @@
-"""What one root's plan does to objects, as far as other roots are concerned."""
+"""Summarize which objects a root module's plan creates, updates, imports and destroys.
+
+Each root is planned in its own process, and returns this summary with its outcome. kl compares it
+with the plans of other roots: does one import an object that this plan destroys
+(reviewing/shared_objects.py), or look up an object that it changes (lookup.py)?
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -15,7 +20,7 @@ _GENERIC: Final = {"restapi_object": "path", "azapi_resource": "type"}
 
 @dataclass(frozen=True)
 class Identity:
-    """An object of a plan or a state."""
+    """An object of a plan or a state, with the attributes by which other roots can name it."""
 
     address: str
     type: str
@@ -25,11 +30,10 @@ class Identity:
     @classmethod
     def of(cls, address: str, attributes: Mapping[str, object] | None) -> Self:
         """Return the identity in an object's attributes, which the server may have masked."""
-        values = {
-            name: str(value)
-            for name, value in (attributes or {}).items()
-            if name in _IDENTIFYING and value and value != "(sensitive value)"
-        }
+        values = {}
+        for name, value in (attributes or {}).items():
+            if name in _IDENTIFYING and value and value != "(sensitive value)":
+                values[name] = str(value)
         return cls(address, node_of(address).type, values)
 
     @property
@@ -47,10 +51,12 @@ class Identity:
 class Effects:
     """The objects that a plan changes, and its links to other states."""
 
+    # The objects of other states that are related to this plan's, such as the users of an object
+    # that it destroys.
     links: list[Link]
     # These include the replaced objects.
     destroyed: list[Identity]
-    # None if the real plan may import other objects.
+    # None if the imports are not known, because the apply may do more than this plan shows.
     imported: list[Identity] | None
     # By address, the new value of each changed attribute.
     rewritten: dict[str, dict[str, object]] = field(repr=False)
@@ -61,28 +67,35 @@ class Effects:
     @classmethod
     def of(cls, plan: Plan, links: list[Link]) -> Self:
         """Return the effects of a plan."""
-        changes = plan.managed
-        return cls(
-            links,
-            [Identity.of(c.stored_address, c.before) for c in changes if "delete" in c.actions],
-            [Identity.of(c.address, c.before) for c in changes if c.is_import],
-            {c.stored_address: _rewritten(c) for c in changes if not c.deposed},
-            [Identity.of(c.stored_address, c.before) for c in changes if "update" in c.actions],
-            {
-                (c.node.type, subtype_of(c.node.type, c.after))
-                for c in changes
-                if "create" in c.actions
-            },
-        )
+        destroyed, imported, updated = [], [], []
+        rewritten = {}
+        created_types = set()
+        for change in plan.managed:
+            if "delete" in change.actions:
+                destroyed.append(Identity.of(change.stored_address, change.before))
+            if change.is_import:
+                imported.append(Identity.of(change.address, change.before))
+            if not change.deposed:
+                rewritten[change.stored_address] = _changed_attributes(change)
+            if "update" in change.actions:
+                updated.append(Identity.of(change.stored_address, change.before))
+            if "create" in change.actions:
+                created_types.add((change.node.type, subtype_of(change.node.type, change.after)))
+        return cls(links, destroyed, imported, rewritten, updated, created_types)
 
 
 def subtype_of(name: str, attributes: Mapping[str, object] | None) -> str | None:
-    """Return the kind of an object of a generic type, without an API version. None: any kind."""
+    """Return the kind of an object of the generic type `name`, without an API version.
+
+    For a `restapi_object` with the path "/users", that is "users". The result is None if the type
+    is not generic, or the kind is unknown.
+    """
     value = (attributes or {}).get(_GENERIC[name]) if name in _GENERIC else None
     return value.partition("@")[0].strip("/").lower() if isinstance(value, str) else None
 
 
-def _rewritten(change: PlannedChange) -> dict[str, object]:
+def _changed_attributes(change: PlannedChange) -> dict[str, object]:
+    """Return the new value of each existing attribute that changes. A deletion makes it None."""
     before = change.before or {}
     after = {} if change.actions == ("delete",) else change.after or before
     return {name: after.get(name) for name in before if before[name] != after.get(name)}

@@ -1,6 +1,12 @@
-"""The environment in which Terraform and `kl` work on one declared root module.
+"""Select one root module through environment variables.
 
-`-root` gives it to the process, and `kl env` to the user's shell.
+A `[[root]]` table in .kl.toml declares a root's state address, variables and data directory.
+Terraform does not read that file, so kl passes them in variables such as TF_DATA_DIR and
+TF_CLI_ARGS_plan. `-root` sets these in its own process, and `kl env` prints them for the shell.
+
+A shell keeps its variables after `cd`, so Terraform could apply another directory to the selected
+state. To prevent that, the flags name *guard files* in the root's data directory by relative paths.
+In any other directory those files are missing, and Terraform fails.
 """
 
 import hashlib
@@ -25,27 +31,33 @@ Changes = dict[str, str | None]  # None removes a variable
 OF_ONE_ROOT: Final = (*ADDRESSES.values(), "TF_DATA_DIR")
 # As JSON, the flags that kl has put in front of the user's own in each TF_CLI_ARGS_COMMAND.
 ADDED: Final = "KL_ADDED_ARGS"
-_FILES: Final = "kl/repeat-kl-env-here-"  # Terraform prints the name of a missing one
+# Terraform prints the name of a missing file, so the name tells the user what to do.
+_GUARD_PREFIX: Final = "kl/repeat-kl-env-here-"
 _COMMANDS: Final = ("init", "plan", "apply", "destroy", "refresh", "import", "console")
 
 
 def entering(root: "DiscoveredRoot", scratch: Path) -> Changes:
-    """Return the changes that select a root, in an environment that selects none."""
+    """Return the changes that select a root, in an environment that selects none.
+
+    Variable files in the temporary directory `scratch` are copied, because a shell outlives it.
+    """
     _refuse_inherited_variables(root)
-    # The first file is empty. It exists only for this directory, so Terraform fails in any other
-    # one instead of applying that configuration to this state.
-    flags = [f"-var-file={_keep(root, b'{}', '.tfvars.json')}"]
+
+    # An empty guard file comes first, so that even a root without variables has one.
+    flags = [f"-var-file={_write_guard_file(root, b'{}', '.tfvars.json')}"]
     for flag in root.flags:
         file = Path(flag.removeprefix("-var-file="))
         if file.is_relative_to(scratch):
-            flags.append(f"-var-file={_keep(root, file.read_bytes(), '.tfvars.json')}")
+            flags.append(f"-var-file={_write_guard_file(root, file.read_bytes(), '.tfvars.json')}")
         else:
             flags.append(flag)
     added = {f"TF_CLI_ARGS_{command}": shlex.join(flags) for command in _COMMANDS}
+
     # Before 1.15, `init` ignores variable files, so it needs a file of its own.
     addresses = json.dumps({} if root.sharing else root.overrides).encode()
-    backend = f"-backend-config={_keep(root, addresses, '.tfbackend.json')}"
+    backend = f"-backend-config={_write_guard_file(root, addresses, '.tfbackend.json')}"
     added["TF_CLI_ARGS_init"] = shlex.join([*flags, backend])
+
     changes: Changes = dict.fromkeys((*OF_ONE_ROOT, "TF_WORKSPACE"))
     changes |= {name: f"{added[name]} {os.environ.get(name, '')}".strip() for name in added}
     return changes | root.environment | {ADDED: json.dumps(added)}
@@ -72,7 +84,7 @@ def change(changes: Mapping[str, str | None]) -> None:
 
 def invalidate_shells(root: "DiscoveredRoot") -> None:
     """Make Terraform fail in the shells that rely on the backend in a root's data directory."""
-    for file in (root.directory / root.data).glob(f"{_FILES}*"):
+    for file in (root.directory / root.data).glob(f"{_GUARD_PREFIX}*"):
         file.unlink(missing_ok=True)
 
 
@@ -89,23 +101,30 @@ def require_intact() -> None:
 
 
 def _refuse_inherited_variables(root: "DiscoveredRoot") -> None:
-    """They would override the root's own, and may be left from another environment."""
-    own, automatic = Variables(root.directory, root.flags), Variables(root.directory, [])
+    """Raise if the user's TF_CLI_ARGS would override a variable that .kl.toml gives the root.
+
+    Such a flag may be left over from work on another deployment environment.
+    """
+    # `texts` has all assignments of each variable, and the last one wins.
+    own = Variables(root.directory, root.flags)
+    automatic = Variables(root.directory, [])
     declared = {name for name, texts in own.texts.items() if texts != automatic.texts.get(name)}
+
     for command in _COMMANDS:
         inherited = Variables(root.directory, [*root.flags, *from_environment(command)])
-        if names := [name for name in declared if inherited.texts[name][-1] != own.texts[name][-1]]:
+        overridden = [name for name in declared if inherited.texts[name][-1] != own.texts[name][-1]]
+        if overridden:
             raise KilolockError(
                 "invalid_configuration",
-                f"TF_CLI_ARGS or TF_CLI_ARGS_{command} would override the variable {min(names)} of"
-                " this root module; remove it there",
+                f"TF_CLI_ARGS or TF_CLI_ARGS_{command} would override the variable"
+                f" {min(overridden)} of this root module; remove it there",
             )
 
 
-def _keep(root: "DiscoveredRoot", content: bytes, suffix: str) -> str:
-    """Write a file into the data directory, and return its relative path."""
+def _write_guard_file(root: "DiscoveredRoot", content: bytes, suffix: str) -> str:
+    """Write a file whose name is unique to the root and the content. Return its relative path."""
     facts = repr((root.directory, root.url, root.environment, content))
-    path = f"{root.data}/{_FILES}{hashlib.sha256(facts.encode()).hexdigest()[:16]}{suffix}"
+    path = f"{root.data}/{_GUARD_PREFIX}{hashlib.sha256(facts.encode()).hexdigest()[:16]}{suffix}"
     if not (root.directory / path).exists():
         (root.directory / path).write_bytes(content)
     return path

@@ -1,4 +1,8 @@
-"""Hash the bytes of a root module's files, by relative path, so that any checkout agrees."""
+"""Hash the bytes of a root module's files.
+
+The digest tells whether a root was edited since its last empty plan (skipping/inputs.py), or since
+its review (reviewing/review_file.py). Paths are relative, so checkouts in different places agree.
+"""
 
 import hashlib
 import os
@@ -27,21 +31,27 @@ def short_digests(checkout: Checkout) -> dict[str, str]:
     files: list[tuple[bytes, bytes | None]] = list(checkout.variables.file_digests)
     for directory, inside in _files_by_directory(checkout).items():
         files += [(os.fsencode(directory) + b"/" + name, digest) for name, digest in inside]
-    return {
-        os.path.normpath(path).decode(errors="replace"): (digest or b"").hex()[:8]
-        for path, digest in files
-        if path != TABLE_VARIABLES.encode()  # the user has never seen that file
-    }
+
+    digests = {}
+    for path, digest in files:
+        # kl generates this file from a [[root]] table, so its name would mean nothing to the user.
+        if path != TABLE_VARIABLES.encode():
+            shown_path = os.path.normpath(path).decode(errors="replace")
+            digests[shown_path] = (digest or b"").hex()[:8]
+    return digests
 
 
 def _files_by_directory(checkout: Checkout) -> dict[str, list[tuple[bytes, bytes | None]]]:
+    """Return the names and digests of the files of the root, its tests and its local modules."""
     found = {"tests": list(_files_in(checkout.directory / "tests", {}))}
     for module in checkout.modules:
         if module not in checkout.remote:
             directory = checkout.module(module)
             parsed = {file.name: file.digest for file in directory.files}
             found[f"./{checkout.module_path(module)}"] = list(_files_in(directory.path, parsed))
-    if checkout.problem:  # any directory may be one of its modules
+
+    # If kl could not locate a module, any directory of the repository may be that module.
+    if checkout.problem:
         top = repository_of(checkout.directory) or checkout.directory
         for path, _ in configuration_directories(top, lambda _: None):
             if files := list(_files_in(path, {})):
@@ -50,6 +60,11 @@ def _files_by_directory(checkout: Checkout) -> dict[str, list[tuple[bytes, bytes
 
 
 def _files_in(directory: Path, parsed: dict[str, bytes]) -> Iterator[tuple[bytes, bytes | None]]:
-    """Yield the files of either binary. `init` also reads test files, here and in `tests`."""
-    for path in sorted(configuration_files(directory, tests=True)) if directory.is_dir() else ():
+    """Yield the name and digest of each file that Terraform or OpenTofu would read.
+
+    Test files count, because `init` reads them. `parsed` has the digests that are already known.
+    """
+    if not directory.is_dir():
+        return
+    for path in sorted(configuration_files(directory, tests=True)):
         yield os.fsencode(path.name), parsed.get(path.name) or content_digest(path)

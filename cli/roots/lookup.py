@@ -1,4 +1,10 @@
-"""What a data source has found in a plan, and whether another root's plan changes that."""
+"""Tell whether one root module's plan changes the result of another root's data source.
+
+A *lookup* is a data source that finds objects through a provider, such as `aws_subnets`. A plan of
+many roots reads it before any root is applied, so it may find something else during the apply. The
+tests here are heuristics on type names and identifiers. reviewing/lookups.py uses them to warn that
+a root may change more than its plan shows.
+"""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -32,6 +38,7 @@ class Lookup:
     """One instance of a data source. Its strings are in lower case, and may be secret."""
 
     node: Node
+    # For a generic type such as `restapi_object`, the kind of object (see `subtype_of`).
     subtype: str | None
     # The identifiers of the objects that it has found.
     results: frozenset[str] = field(repr=False)
@@ -47,7 +54,7 @@ class Lookup:
         )
 
     def sees(self, effects: Effects) -> bool:
-        """Return whether a plan changes an object that it has found, or adds one of its type."""
+        """Return whether a plan changes an object that this lookup found, or adds one like it."""
         for name, subtype in effects.created_types:
             is_other_kind = subtype and self.subtype and subtype != self.subtype
             if finds_type(self.node.type, name) and not is_other_kind:
@@ -55,6 +62,7 @@ class Lookup:
         return any(map(self._identifies, [*effects.updated, *effects.destroyed]))
 
     def _identifies(self, changed: Identity) -> bool:
+        """Return whether this lookup's values show that it has read the changed object."""
         if finds_type(self.node.type, changed.type):
             return any(value.lower() in self.strings for value in changed.values.values())
         if _provider_of(self.node.type) == _provider_of(changed.type):
@@ -71,7 +79,7 @@ def lookups_of(configuration: Configuration, plan: Plan) -> list[Lookup]:
     """
     deferred = {change.address for change in plan.changes if change.actions == ("read",)}
     found = []
-    for node in _blocks(configuration):
+    for node in _lookup_blocks(configuration):
         for address, values in plan.state.instances(node):
             if address not in deferred:
                 found.append(Lookup.of(node, values))
@@ -81,7 +89,7 @@ def lookups_of(configuration: Configuration, plan: Plan) -> list[Lookup]:
 def has_lookups(configuration: Configuration) -> bool:
     """Return whether a root may look up any object, also in a module that is not downloaded."""
     is_partial = isinstance(configuration, Checkout) and bool(configuration.remote)
-    return is_partial or bool(_blocks(configuration))
+    return is_partial or bool(_lookup_blocks(configuration))
 
 
 def finds_type(data_type: str, resource_type: str) -> bool:
@@ -89,7 +97,7 @@ def finds_type(data_type: str, resource_type: str) -> bool:
     return _stem(data_type) == _stem(resource_type)
 
 
-def _blocks(configuration: Configuration) -> list[Node]:
+def _lookup_blocks(configuration: Configuration) -> list[Node]:
     return [node for node in find_lookups(configuration) if node.type not in _OF_THE_CALLER]
 
 

@@ -1,7 +1,8 @@
-"""Record the root modules that an apply has not finished, with the results of its final table.
+"""Record on the server which root modules an apply has not finished, and why.
 
-An applied or unchanged root has recorded its own run. A skipped root has no row, and costs no
-request.
+The main process does this at the end of `kl apply -recursive`, so that the history also shows the
+roots that failed, were stopped, are incomplete or were not run. An applied or unchanged root has
+recorded its own run. A skipped root has no record, and costs no request.
 """
 
 from dataclasses import replace
@@ -17,17 +18,24 @@ from cli.roots.reviewing.review_file import Review
 from pyengine.errors import KilolockError
 
 # After one of these errors, a further request to that server would only cost time.
-_OF_THE_SERVER: Final = ("server_unavailable", "server_too_old")
+_SERVER_ERRORS: Final = ("server_unavailable", "server_too_old")
 
 
 def record_unfinished(
     repository: Repository, outcomes: Outcomes, review: Review | None, missing: list[str]
 ) -> None:
-    """Record and announce them. `missing` describes the reviewed roots that the checkout lacks."""
+    """Record each unfinished root, and add it to the failures that the command will announce.
+
+    `missing` describes the roots that are in the review file, but not in the checkout. If a result
+    cannot be recorded, the user only gets a notice.
+    """
     invocation = current_invocation()
     if missing:
         invocation.to_announce["the review"] = Failure(STOPPED, "; ".join(missing))
-    unfinished = {root: each for root, each in outcomes.items() if each.status.is_unfinished}
+
+    unfinished = {
+        root: outcome for root, outcome in outcomes.items() if outcome.status.is_unfinished
+    }
     commit = git.current_commit(repository.top) if unfinished else None
     unusable_servers: dict[str, str] = {}  # with their errors
     unrecorded: dict[str, list[str]] = {}  # the names of roots, by error
@@ -39,14 +47,16 @@ def record_unfinished(
         if error := unusable_servers.get(root.address.server):
             unrecorded[error].append(root.name)
             continue
+
         info = invocation.describe(review.checksum if review else None, root.name)
         try:
             reason = failures.record(repository.servers.settings(root), failure, info, commit)
         except KilolockError as exc:
             unrecorded.setdefault(exc.message, []).append(root.name)
-            if exc.code in _OF_THE_SERVER:
+            if exc.code in _SERVER_ERRORS:
                 unusable_servers[root.address.server] = exc.message
         else:
             invocation.to_announce[root.name] = replace(failure, reason=reason)
+
     for error, names in unrecorded.items():
         print_notice(f"cannot record the result of {shorten(names)}: {error}")

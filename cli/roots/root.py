@@ -1,4 +1,8 @@
-"""One root module of a repository, as its files describe it."""
+"""One root module of a repository, as its files describe it before any `init`.
+
+finding/discovery.py creates a `DiscoveredRoot` from a backend block, and from a `[[root]]` table if
+.kl.toml declares one. Roots are compared by identity, and are the keys of most mappings of a run.
+"""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -21,25 +25,29 @@ Sources = Callable[["DiscoveredRoot"], Iterable[tuple[StateRead, "DiscoveredRoot
 
 @dataclass(frozen=True, eq=False)
 class DiscoveredRoot:
-    """A directory with one state.
+    """A directory with one state. Several `[[root]]` tables make several roots of one directory."""
 
-    name: its path, and ":" with any `table_name`. data: its TF_DATA_DIR, relative to it. sharing:
-    the addresses of the other roots with that directory. flags: its declared variables. backend:
-    the arguments that Terraform must use; `overrides` are those that its backend block lacks.
-    after: the paths that it is declared to follow. error: why its files cannot be planned.
-    """
-
+    # The path below the top directory, followed by any `table_name`: "app" or "app:prod".
     name: str
     directory: Path
+    # Terraform's data directory (TF_DATA_DIR), relative to `directory`.
     data: str = ".terraform"
+    # The state addresses of the other roots that use the same data directory. Usually empty.
     sharing: Sequence[str | None] = field(default=(), repr=False)
+    # The flags that pass the variables which .kl.toml declares for the root.
     flags: Sequence[str] = ()
+    # The backend arguments that Terraform must use, including `overrides`.
     backend: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    # The state and lock addresses that kl supplies, instead of the backend block.
     overrides: Mapping[str, str] = field(default_factory=dict, repr=False)
+    # The paths of the roots that must run first, from `after` in its table.
     after: Sequence[Path] = ()
+    # Its parsed files and its state. Either is None only if there is an `error`.
     checkout: Checkout | None = None
     address: StateUrl | None = None
+    # Why the root cannot be planned.
     error: str | None = None
+    # The `name` in its `[[root]]` table.
     table_name: str = ""
 
     @property
@@ -55,7 +63,9 @@ class DiscoveredRoot:
         can reach the state of whichever root happened to run there last.
         """
         addresses = self.overrides if self.sharing else {}
-        return {"TF_DATA_DIR": self.data} | {ADDRESSES[k]: url for k, url in addresses.items()}
+        return {"TF_DATA_DIR": self.data} | {
+            ADDRESSES[name]: url for name, url in addresses.items()
+        }
 
     @property
     def backend_flags(self) -> list[str]:
@@ -75,7 +85,11 @@ class DiscoveredRoot:
         return is_unreadable or any(read.url is UNKNOWN for read in self.reads)
 
     def hides_address_of(self, block: Node) -> bool:
-        """Return whether the root may have a data source whose address its files do not show."""
+        """Return whether `block` may be a remote state block whose address kl cannot see.
+
+        That is so if a file or a module is unreadable, if the block is in a module that `init` must
+        download, or if kl cannot evaluate its address.
+        """
         assert self.checkout is not None
         if self.checkout.problem or self.checkout.unreadable:
             return True
@@ -85,39 +99,43 @@ class DiscoveredRoot:
 
     def reached_by(self, sources: Sources) -> set["DiscoveredRoot"]:
         """Return the roots whose outputs reach this one, also through the outputs of others."""
-        found, seen, todo = set(), set(), list(sources(self))
+        found = set()
+        seen = set()
+        todo = list(sources(self))
         while todo:
             read, writer = todo.pop()
             found.add(writer)
-            for further, other in sources(writer):
-                step = (writer, further.node, other)
-                if step not in seen and writer.passes_on(further.node, read.outputs):
+            for next_read, next_writer in sources(writer):
+                step = (writer, next_read.node, next_writer)
+                if step not in seen and writer.passes_on(next_read.node, read.outputs):
                     seen.add(step)
-                    todo.append((further, other))
+                    todo.append((next_read, next_writer))
         return found
 
     def passes_on(self, block: Node, outputs: set[str] | None) -> bool:
-        """Return whether one of these outputs may depend on a block. None: any output."""
+        """Return whether one of these outputs may depend on a block. None means all outputs."""
         checkout = self.checkout
         if checkout is None or block not in checkout:
             return True
         start = checkout.root("output") if outputs is None else map(Node.root_output, outputs)
-        needs = checkout.closure(start)
-        calls = {each.called_module for each in needs if each.kind == "module"}
-        return block in needs or not calls.isdisjoint(checkout.remote)
+        dependencies = checkout.closure(start)
+        calls = {node.called_module for node in dependencies if node.kind == "module"}
+        # kl cannot see the dependencies inside a module that is not downloaded.
+        return block in dependencies or not calls.isdisjoint(checkout.remote)
 
     def recorded_backend(self) -> dict[str, Any] | None:
         """Return the backend arguments that `init` recorded, if they are for the root's state."""
         record = initialized_backend(self.directory, {"TF_DATA_DIR": self.data})
         if record is None:
             return None
-        if self.sharing:
+        if self.sharing:  # a recorded address would override the one in `environment`
             return None if any(map(record.get, ADDRESSES)) else record
+
         for name in ADDRESSES:
-            found = record.get(name)
-            if found != self.backend.get(name, found) or (
-                found and StateUrl.of_lock(found) != StateUrl.parse(self.url)
-            ):
+            recorded = record.get(name)
+            if name in self.backend and recorded != self.backend[name]:
+                return None
+            if recorded and StateUrl.of_lock(recorded) != StateUrl.parse(self.url):
                 return None
         return record
 
