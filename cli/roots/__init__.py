@@ -1,5 +1,25 @@
-"""`-recursive`: a loop around the one planner, for all root modules below a directory.
+"""`-recursive`: plan, apply or refresh all root modules below a directory.
 
-`finding` discovers and orders the root modules ("roots"), and `skipping` proves some unchanged.
-`running` starts a process for each of the others. `reviewing` has the previews and the report.
+Start with running/decisions.py, which follows one root module from its discovery to its result.
+
+A *root* is a root module with one state; a directory with several states has several roots. A
+*reader* is a root that reads outputs with a `terraform_remote_state` block, and the *writer*, or
+*upstream* root, is the root whose state has them. A *run* is one command for all selected roots.
+
+run.py is the entry point of a plan or an apply. The subpackages are its steps:
+
+    finding/        discovers the roots and their states, and orders them
+    skipping/       proves without Terraform that a root is unchanged
+    running/        decides for each root, and calls the ordinary planner in a child process
+    reviewing/      has the previews, the review file, the guards of an apply, and the report
+
+The other files are:
+
+    root.py         a root as its files describe it
+    outcome.py      the result of a root
+    effects.py      the objects that a root's plan changes
+    lookup.py       the objects that a root's data sources have found
+    files.py        the digest of a root's files
+    recording.py    stores the results of the roots that an apply has not finished
+    environment.py  the shell variables with which `-root` and `kl env` select one root
 """

@@ -1,4 +1,8 @@
-"""The outcome of one root module's run."""
+"""The result of one root module in a run of `-recursive`.
+
+The root's process sends a `RootOutcome` to the main process, which creates one itself for a root
+that needs no process. The decisions for later roots, the report and the review file all use it.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -20,13 +24,20 @@ from cli.roots.root import DiscoveredRoot
 class Status(Enum):
     """The result of a root, in the order of the final table."""
 
+    # Its plan has changes, which were not applied.
     CHANGED = "changes"
     APPLIED = "applied"
     FAILED = "failed"
+    # kl refused its plan, for example because of a change that was not reviewed.
     STOPPED = "stopped"
+    # It may change more than its plan shows, usually because an upstream root must be applied
+    # first.
     INCOMPLETE = "incomplete"
+    # An upstream root is unfinished, the run was cut short, or the user declined the plan.
     NOT_RUN = "not run"
+    # Terraform planned it, and found no changes.
     UNCHANGED = "unchanged"
+    # kl knew without Terraform that there is nothing to do.
     SKIPPED = "skipped"
 
     @property
@@ -42,11 +53,10 @@ class Status(Enum):
 
 @dataclass(frozen=True)
 class Output:
-    """The planned value of an output, as the plan file has it: its type in JSON, and its value.
+    """The planned value of an output."""
 
-    typed: None if the output is removed or null, and an extension of msgpack if nothing is known.
-    """
-
+    # The type in JSON and the value, as the plan file has them. This is None if the output is
+    # removed or null, and a msgpack extension if it is entirely unknown.
     typed: Any = field(repr=False)
     is_sensitive: bool
 
@@ -56,6 +66,7 @@ class RootOutcome:
     """The result of one root. Its changes, notices and details have no attribute values."""
 
     status: Status
+    # The explanation beside the status in the final table.
     detail: str = ""
     # "full", "partial" or "preview", or None if the root has no plan.
     plan: str | None = None
@@ -67,8 +78,10 @@ class RootOutcome:
     outputs: dict[str, Output] = field(default_factory=dict)
     # If the root is incomplete, the outputs that will be as planned all the same.
     certain_outputs: set[str] = field(default_factory=set)
-    # Each data source that has unexpectedly read a root that must come first, with the URL.
+    # The root started too early, and must run again: these remote state blocks, each with its URL,
+    # have unexpectedly read a root that must come first.
     early_reads: set[tuple[Node, str]] = field(default_factory=set, repr=False)
+    # The objects that its plan changes.
     effects: Effects | None = None
     # The names of the roots whose imports must be known before this one destroys objects.
     awaits: list[str] = field(default_factory=list)
@@ -87,8 +100,8 @@ class RootOutcome:
     # The data sources that its plan has read, and those that it has failed to read.
     lookups: list[Lookup] = field(default_factory=list)
     failed_lookups: set[Node] = field(default_factory=set)
-    # Why it is incomplete, if `detail` says more than that.
-    gap: str = ""
+    # Why the root is incomplete. `detail` may also describe its changes.
+    incomplete_reason: str = ""
     # If it is incomplete only through other roots, what happened to the first of that chain.
     first_cause: str = ""
     # It has failed, and its apply may have changed objects before that.
@@ -109,17 +122,20 @@ class RootOutcome:
         return list(filter(is_warning, self.notices))
 
     def is_uncertain(self, used: set[str] | None) -> bool:
-        """Return whether one of these outputs may differ from its plan. None: any output."""
+        """Return whether a `used` output may differ from its plan. None stands for all outputs."""
         return self.status.is_unfinished and (used is None or not used <= self.certain_outputs)
 
     def mark_incomplete(self, reason: str) -> None:
         """Say that the root may change in more ways than its plan shows."""
         if not self.status.is_unfinished:
             self.detail = f"{self.detail}; {reason}" if self.changes else reason
-            self.status, self.gap = Status.INCOMPLETE, reason
+            self.status = Status.INCOMPLETE
+            self.incomplete_reason = reason
 
-    def inherit_gap(self, unfinished: Sequence[DiscoveredRoot], outcomes: "Outcomes") -> None:
-        """Mark the root as incomplete if it reads uncertain outputs of any unfinished roots."""
+    def mark_incomplete_after(
+        self, unfinished: Sequence[DiscoveredRoot], outcomes: "Outcomes"
+    ) -> None:
+        """Mark the root as incomplete if there are `unfinished` roots whose outputs it needs."""
         if unfinished and not self.status.is_unfinished:
             self.mark_incomplete(name_unfinished(unfinished, outcomes))
             first = unfinished[0]
@@ -137,12 +153,14 @@ def name_unfinished(roots: Iterable[DiscoveredRoot], outcomes: Outcomes) -> str:
         Status.INCOMPLETE: "is incomplete",
         Status.NOT_RUN: "was not run",
     }
-    found, has_cause = [], False
+    found = []
+    has_cause = False  # only the first incomplete root is explained, to keep the phrase short
     for root in roots:
         outcome = outcomes[root]
         phrase = f"{root.name} {phrases[outcome.status]}"
         if outcome.status is Status.INCOMPLETE and not has_cause:
-            phrase += f", because {outcome.first_cause or outcome.gap or outcome.detail}"
+            cause = outcome.first_cause or outcome.incomplete_reason or outcome.detail
+            phrase += f", because {cause}"
             has_cause = True
         found.append(phrase)
     return shorten(found)

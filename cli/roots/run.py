@@ -1,4 +1,11 @@
-"""Plan or apply the roots of a repository, and write the reports."""
+"""The entry point of `kl plan -recursive` and `kl apply -recursive`, once the roots are found.
+
+This file has the steps that concern the whole run: it starts the scheduler, compares the results of
+all root modules, and writes the reports. running/decisions.py follows a single root.
+
+A *review file* lists the changes of all plans. `-out` writes it, and an apply that is given the
+file makes no other changes.
+"""
 
 import sys
 from collections.abc import Callable
@@ -29,20 +36,24 @@ def run_repository(
     options: RunOptions,
     command_with: Callable[[list[str]], str],
 ) -> int:
-    """Return the exit status of -detailed-exitcode. command_with: this command for other roots."""
+    """Plan or apply the selected roots, and return the exit status as for -detailed-exitcode.
+
+    For advice in the report, `command_with` returns the user's command for other roots.
+    """
     missing = find_missing(options.review, repository) if options.review else []
     if request.ignored_policies:
         require_known(request.ignored_policies, find_policies(repository))
     request = _with_reviewed_overrides(request, options.review)
     if options.plan_json:
         plan_json.create_directory(options.plan_json)
-    # An edit during the plan must not count as reviewed.
+    # The files are hashed first, so that an edit during the plan does not count as reviewed.
     digests = {root: digest_of(root, root.checkout) for root in repository.roots if options.out}
+
     decisions = Decisions(repository, request, options)
     jobs = Jobs(options.confirm or (lambda: False), sys.stdout.buffer)
     run_roots(
         decisions.order.roots,
-        decisions.survey.errors,
+        decisions.comparison.errors,
         decisions.decide,
         decisions.outcomes,
         jobs,
@@ -51,12 +62,14 @@ def run_repository(
         on_end=decisions.reconsider,
     )
     outcomes = {root: decisions.outcomes[root] for root in decisions.order.roots}
+
     warnings = add_warnings(repository, outcomes)
     if request.will_apply:
         record_unfinished(repository, outcomes, options.review, missing)
         policies = sum((outcome.policies for outcome in outcomes.values()), Report())
     else:
         policies = check_run(repository, outcomes, request.ignored_policies)
+
     if options.out:
         review_of(repository, outcomes, digests, request, policies).write(options.out)
     if options.plan_json:
@@ -64,12 +77,14 @@ def run_repository(
             options.plan_json, outcomes, changed=not request.full, refresh=request.refreshes
         )
     conclusion = Conclusion(
-        repository, request, options, decisions.order, decisions.survey, command_with
+        repository, request, options, decisions.order, decisions.comparison, command_with
     )
     conclusion.report(outcomes, missing, warnings, policies)
     if jobs.is_interrupted or missing or policies.refusal:
         return EXIT_FAILED
-    return report.exit_code(request.command, {root.name: each for root, each in outcomes.items()})
+    return report.exit_code(
+        request.command, {root.name: outcome for root, outcome in outcomes.items()}
+    )
 
 
 def _with_reviewed_overrides(request: Request, review: Review | None) -> Request:
@@ -89,8 +104,13 @@ def _count_jobs(repository: Repository, request: Request, options: RunOptions) -
     """
     review = options.review
     is_concurrent_apply = request.will_apply and min(options.most_jobs, len(repository.roots)) > 1
-    if not is_concurrent_apply or (review and sum(bool(root.changes) for root in review.roots) < 2):
+    if not is_concurrent_apply:
         return options.most_jobs
+    if review:
+        changing_roots = [root for root in review.roots if root.changes]
+        if len(changing_roots) < 2:
+            return options.most_jobs
+
     unchecked = find_policies(repository, only_mandatory=True) - set(request.ignored_policies)
     if review and review.passed_policies:
         unchecked -= set(review.passed_policies)

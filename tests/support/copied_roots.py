@@ -13,20 +13,21 @@ from cli.configuration.addresses import show
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.finding.servers import Servers
-from cli.roots.skipping.receipts import Basis, digests_of
+from cli.roots.skipping.receipts import SkipRule, digests_of
 from cli.roots.skipping.survey import Survey
 
 
 def record_empty_plans(repository, names):
-    survey = Survey(repository, Order(repository), changed=True)
+    """Store the directory, reads and receipts of each named root, so that -changed skips it."""
+    comparison = Survey(repository, Order(repository), changed=True)
     for root in repository.roots:
         if root.name not in names:
             continue
         head = repository.heads[root]
-        digests = digests_of(root, repository, survey.inputs[root], head, survey.upstream)
+        digests = digests_of(root, repository, comparison.inputs[root], head, comparison.upstream)
         receipts = [
             {"address": f"root::{number}", "digest": digest, "reads": []}
-            for number, digest in enumerate([*digests.steps, digests.skips[Basis.EXACT]])
+            for number, digest in enumerate([*digests.steps, digests.skips[SkipRule.EXACT]])
         ]
         reads = [
             {
@@ -36,6 +37,7 @@ def record_empty_plans(repository, names):
             }
             for read in root.reads
         ]
+
         calls = {
             "record_root": {"repository": repository.id, "directory": root.name},
             "record_state_reads": {"reads": reads, "complete": True},
@@ -47,6 +49,7 @@ def record_empty_plans(repository, names):
 
 
 if __name__ == "__main__":
-    top, servers = Path(sys.argv[1]), Servers({}, runs_terraform=True)
+    top = Path(sys.argv[1])
+    servers = Servers({}, runs_terraform=True)
     with tempfile.TemporaryDirectory() as scratch:
         record_empty_plans(Repository(top, top, servers, [], Path(scratch)), set(sys.argv[2:]))

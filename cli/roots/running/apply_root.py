@@ -1,4 +1,17 @@
-"""Plan one root module and apply that plan, unless a guard stops it."""
+"""Plan one root module and apply that plan, unless a guard stops it.
+
+This runs in the root's own process, and uses the same `apply_request` as a plain `kl apply`.
+Between the plan and the apply, `RootApply._approve` checks in this order that:
+
+1. the plan has not unexpectedly read a root that must be applied first;
+2. the credentials are not for the wrong account, in which a provider finds none of its objects;
+3. the plan stays within the review file, if there is one;
+4. it does not conflict with another state, as by destroying an object that another root imports;
+5. it passes the policies;
+6. the user confirms it, if the apply is *attended*, that is, has a prompt.
+
+An attended apply omits check 3, and only warns of 2 and 4, because the user decides.
+"""
 
 from dataclasses import replace
 
@@ -22,55 +35,79 @@ from cli.roots.reviewing.later_changes import name_later_changes
 from cli.roots.reviewing.policies import pending_removals
 from cli.roots.reviewing.shared_objects import root_names, with_imports
 from cli.roots.running.jobs import Confirm
-from cli.roots.running.work import RootTask, outcome_of
+from cli.roots.running.results import conclude_failure, conclude_success, outcome_of
+from cli.roots.running.work import RootTask
 
 
-def apply_root(task: RootTask, confirm: Confirm, module: RootModule) -> RootOutcome:
-    """confirm: prompts the user, if the apply is attended."""
-    is_attended = task.options.confirm is not None
-    refusal: RootOutcome | None = None
-    is_checked, policies = False, Report()
-    module.review = task.options.review.checksum if task.options.review else None
-    invocation = current_invocation()
-    invocation.root_name = task.root.name
+class RootApply:
+    """The apply of one initialized root."""
 
-    def approve(planned: Planned) -> bool:
-        nonlocal refusal, is_checked, policies
-        is_checked, last = True, planned.last
-        task.check_reads(module, last)
+    def __init__(self, task: RootTask, module: RootModule, confirm: Confirm) -> None:
+        self._task = task
+        self._module = module
+        self._confirm = confirm
+        self._is_attended = task.options.confirm is not None
+
+        # `_approve` can return only a Boolean to its caller, and leaves its findings here.
+        self._is_checked = False
+        self._refusal: RootOutcome | None = None
+        self._policies = Report()
+
+    def run(self) -> RootOutcome:
+        """Plan, check and apply the root, and return its outcome."""
+        task, module = self._task, self._module
+        module.review = task.options.review.checksum if task.options.review else None
+        invocation = current_invocation()
+        invocation.root_name = task.root.name
+
+        exit_code, planned = apply_request(
+            module, task.request, no_input, self._approve, is_attended=self._is_attended
+        )
+        failure = invocation.failure
+        if failure and failure.addresses:  # the main process records the rest, from the outcome
+            record_in(module, failure)
+        if planned is None:
+            return conclude_failure(task, module, "the plan failed")
+        if not self._is_checked:  # a plan that stores nothing is not offered for approval
+            self._approve(planned)
+
+        if self._refusal:
+            task.drop_receipts()
+            outcome = self._refusal
+        elif exit_code:
+            outcome = _unapplied(task, module, planned.last, failure)
+        else:
+            outcome = _succeeded(task, module, planned)
+        outcome.effects = Effects.of(planned.last.plan, planned.links)
+        outcome.policies = self._policies
+        return outcome
+
+    def _approve(self, planned: Planned) -> bool:
+        """Return whether the plan may be applied. If not, `_refusal` is the root's outcome."""
+        task, module = self._task, self._module
+        self._is_checked = True
+        task.check_reads(module, planned.last)
+
         wrong_account = planned.find_wrong_account()
-        refusal = _find_refusal(task, module, planned, wrong_account)
-        if not refusal:
-            policies = _check_policies(task, module, last)
-            refusal = RootOutcome(Status.STOPPED, policies.refusal) if policies.refusal else None
-        if refusal:
-            print_notice(refusal.detail)
-            invocation.failure = Failure(STOPPED, refusal.detail)
-        elif is_attended and (last.has_changes or wrong_account) and not confirm():
-            refusal = RootOutcome(Status.NOT_RUN, "the plan was not approved")
-        return refusal is None
+        self._refusal = _find_refusal(task, module, planned, wrong_account)
+        if not self._refusal:
+            self._policies = _check_policies(task, module, planned.last)
+            if self._policies.refusal:
+                self._refusal = RootOutcome(Status.STOPPED, self._policies.refusal)
+        if self._refusal:
+            print_notice(self._refusal.detail)
+            current_invocation().failure = Failure(STOPPED, self._refusal.detail)
+            return False
 
-    code, planned = apply_request(module, task.request, no_input, approve, is_attended=is_attended)
-    failure = invocation.failure
-    if failure and failure.addresses:  # the main process records the rest, from the outcome
-        record_in(module, failure)
-    if planned is None:
-        return task.failed(module, "the plan failed")
-    if not is_checked:  # a plan that stores nothing is not offered for approval
-        approve(planned)
-    if refusal:
-        task.end_skipping()
-        outcome = refusal
-    elif code:
-        outcome = _unapplied(task, module, planned.last, failure)
-    else:
-        outcome = _succeeded(task, module, planned)
-    outcome.effects = Effects.of(planned.last.plan, planned.links)
-    outcome.policies = policies
-    return outcome
+        needs_prompt = self._is_attended and (planned.last.has_changes or wrong_account)
+        if needs_prompt and not self._confirm():
+            self._refusal = RootOutcome(Status.NOT_RUN, "the plan was not approved")
+            return False
+        return True
 
 
 def _check_policies(task: RootTask, module: RootModule, last: Round) -> Report:
+    """Run the server's policies on the plan, and print their report."""
     if not (last.plan.managed and stored_policies(module.settings)):
         return Report()
     removals = pending_removals(task.root, task.repository, task.outcomes, task.options.review)
@@ -82,7 +119,7 @@ def _check_policies(task: RootTask, module: RootModule, last: Round) -> Report:
 
 
 def _succeeded(task: RootTask, module: RootModule, planned: Planned) -> RootOutcome:
-    outcome = task.conclude(module, planned)
+    outcome = conclude_success(task, module, planned)
     if planned.last.needs_apply:
         outcome.status = Status.APPLIED
     return outcome
@@ -93,32 +130,39 @@ def _unapplied(
 ) -> RootOutcome:
     """Return the outcome of an apply that Terraform has refused as stale, or that has failed."""
     if failure and failure.result == STOPPED:
-        task.end_skipping()
+        task.drop_receipts()
         return RootOutcome(Status.STOPPED, failure.reason)
-    return task.failed(module, "the apply failed", last)
+    return conclude_failure(task, module, "the apply failed", last)
 
 
 def _find_refusal(
     task: RootTask, module: RootModule, planned: Planned, wrong_account: str | None
 ) -> RootOutcome | None:
-    """Run the guards. For an attended apply they only warn, because the user can overrule them."""
-    options, repository, last = task.options, task.repository, planned.last
-    if options.confirm is None and (reason := wrong_account or _check_review(task, module, last)):
-        return RootOutcome(Status.STOPPED, reason)
-    if options.confirm is None and options.ignore_other_states:
-        return None
+    """Run checks 2 to 4, and return the root's outcome if its plan must not be applied now."""
+    repository = task.repository
+    last = planned.last
+    is_unattended = task.options.confirm is None
+    if is_unattended:
+        reason = wrong_account or _check_review(task, module, last)
+        if reason:
+            return RootOutcome(Status.STOPPED, reason)
+        if task.options.ignore_other_states:
+            return None
+
     effects = Effects.of(last.plan, planned.links)
     # In a cycle, a root is planned on stored outputs, so it may import more when it runs again.
-    outcomes = {
-        root: outcome if len(task.order.cycles[root]) == 1 else RootOutcome(Status.INCOMPLETE)
-        for root, outcome in task.first_outcomes.items()
-    }
+    outcomes = {}
+    for root, first_outcome in task.first_outcomes.items():
+        is_in_cycle = len(task.order.cycles[root]) > 1
+        outcomes[root] = RootOutcome(Status.INCOMPLETE) if is_in_cycle else first_outcome
     links, awaits = with_imports(task.root, effects, repository, outcomes)
     if awaits:
+        # The main process plans those roots on this plan's outputs, and then runs this root again.
         detail = f"{shorten(awaits)} may import what this plan destroys; kl previews that first"
-        outcome = outcome_of(module, last, "full", planned.links)  # they are previewed on it
+        outcome = outcome_of(module, last, "full", planned.links)
         return replace(outcome, detail=detail, awaits=awaits)
-    if options.confirm is None:
+
+    if is_unattended:
         reason = find_refusal(links, root_names(repository)) or name_lookups(links, repository)
         return RootOutcome(Status.STOPPED, reason) if reason else None
     if wrong_account:
@@ -129,14 +173,19 @@ def _find_refusal(
 
 
 def _check_review(task: RootTask, module: RootModule, last: Round) -> str | None:
+    """Return why the review file does not cover the plan, or None if nothing is wrong."""
     review, root = task.options.review, task.root
     if review is None or not last.needs_apply:
         return None
     # An upstream apply, or anyone else, may have written a file since the run began.
     if difference := guards.find_difference(root, task.repository.read_again(root), review):
         return difference
-    changes, reviewed = records_of(last.plan), review.by_name[root.name]
+
+    changes = records_of(last.plan)
+    reviewed = review.by_name[root.name]
     unreviewed = guards.name_unreviewed(changes, reviewed)
+    # The plan could undo a colleague's change since the review, even within the reviewed
+    # attributes.
     if later := name_later_changes(module.state, changes, review, reviewed):
         return f"{later}; {unreviewed or 'review again'}"
     return unreviewed

@@ -1,8 +1,10 @@
-"""Judge root modules that read each other, once all of them have ended.
+"""Check the outcomes of root modules that read each other, once all of them have ended.
 
-No order is right for them, so each is planned on the stored outputs of the others. That is exact
-unless those outputs change. A plan then marks the cycle as incomplete, and an apply runs the roots
-again that came too early.
+No order is right for such a *cycle*, so each root is planned on the stored outputs of the others.
+That is exact unless those outputs change. A plan then marks the whole cycle as *incomplete*: its
+apply may do more than the plans show. An apply runs the roots again that came too early.
+
+A *writer* is a root whose state another root, the *reader*, reads.
 """
 
 from dataclasses import dataclass
@@ -33,17 +35,22 @@ class Cycles:
     def judge(self, root: DiscoveredRoot) -> None:
         """Judge the cycle of a root, if there is one and it has ended with this root."""
         cycle = self.order.cycles[root]
-        if len(cycle) == 1 or any(self.progress.stage(each) is not Stage.ENDED for each in cycle):
+        if len(cycle) == 1:
             return
+        if any(self.progress.stage(member) is not Stage.ENDED for member in cycle):
+            return
+
         unseen = {member: self._unseen_writers(member) for member in cycle}
         if self.is_apply:
-            self._repeat(unseen)
+            self._run_again(unseen)
         else:
-            self._mark(unseen)
+            self._mark_incomplete(unseen)
 
     def _unseen_writers(self, root: DiscoveredRoot) -> list[DiscoveredRoot]:
+        """Return the writers whose changes may affect a root, but were not visible to its plan."""
         outcomes = self.progress.outcomes
-        ended, found = list(outcomes), []
+        ended = list(outcomes)  # in the order in which the roots ended
+        found = []
         for read, writer in self.order.sources(root):
             outcome = outcomes[writer]
             if self.is_apply:  # a root that runs again ends after those that follow it
@@ -61,13 +68,21 @@ class Cycles:
         return list(dict.fromkeys(found))
 
     def _may_look_up(self, reader: RootOutcome, writer: RootOutcome) -> bool:
-        """A mark needs evidence. But an apply can simply run a root again that has not changed."""
-        if reader.plan is None or (self.is_apply and not reader.changes):
+        """Return whether the reader's data sources may find an object that the writer changes.
+
+        Calling a root incomplete needs evidence from its plan. The mere possibility is enough if
+        there is no plan, or if an apply can simply run the unchanged reader again.
+        """
+        can_run_again = self.is_apply and not reader.changes
+        if reader.plan is None or can_run_again:
             return writer.changes_objects and reader.has_lookups
         return bool(find_affected(reader, writer))
 
-    def _mark(self, unseen: _Unseen) -> None:
-        """Mark all roots as incomplete, including one that failed only for a pending output."""
+    def _mark_incomplete(self, unseen: _Unseen) -> None:
+        """Mark the whole cycle as incomplete if any of its roots has missed a change.
+
+        This includes a root whose plan failed only because another root is not applied yet.
+        """
         outcomes = self.progress.outcomes
         names = name_roots(writer for writers in unseen.values() for writer in writers)
         if not names:
@@ -78,7 +93,7 @@ class Cycles:
             pending = Pending(
                 shorten([writer.name for writer in planned]),
                 outputs={name for writer in planned for name in outcomes[writer].outputs},
-                lacks_state=any(not self.repository.heads[each].version_no for each in planned),
+                lacks_state=any(not self.repository.heads[writer].version_no for writer in planned),
             )
             if planned and (reason := pending.explain(outcome.errors)):
                 outcome.status = Status.INCOMPLETE
@@ -86,11 +101,16 @@ class Cycles:
             outcome.certain_outputs = set()
             outcome.mark_incomplete(f"it is in a cycle, and may see the changes of {names}")
 
-    def _repeat(self, unseen: _Unseen) -> None:
-        """Run the roots again that came too early. This ends, because none is applied twice."""
+    def _run_again(self, unseen: _Unseen) -> None:
+        """Run the roots again that have missed a change, unless they have applied changes already.
+
+        Those become incomplete instead. No root is applied twice, so the repetition ends.
+        """
         outcomes = self.progress.outcomes
         for root, writers in unseen.items():
-            applied = [each.name for each in writers if each in outcomes and outcomes[each].changes]
+            # This loop may already have withdrawn a writer's outcome.
+            ended = [writer for writer in writers if writer in outcomes]
+            applied = [writer.name for writer in ended if outcomes[writer].changes]
             if not applied:
                 continue
             outcome = outcomes[root]
@@ -99,4 +119,5 @@ class Cycles:
                     f"{shorten(applied)} changed later in its cycle; apply again"
                 )
             elif outcome.errors or not outcome.status.is_unfinished:
+                # It had nothing to do, or its plan failed, perhaps for lack of that change.
                 self.progress.run_again(root)

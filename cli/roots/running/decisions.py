@@ -1,16 +1,29 @@
-"""Decide whether `-recursive` skips, plans, previews or applies each root module.
+"""The way of one root module through `-recursive`: is it skipped, planned, previewed or applied?
 
-The scheduler calls `Decisions.decide` for each root until that root has an outcome. Ordinarily:
+Suppose that `app` reads an output of `network`. Both were found by their backend blocks, and are in
+the `Repository`. This happens to `app`:
 
-1. The root waits until the roots that it reads have ended (progress.py).
-2. In a plan, it gets their planned outputs (planned_outputs.py). In an apply, it is not run if one
-   of them is unfinished, and is stopped if its files differ from the reviewed ones.
-3. It is skipped if nothing has changed since it last had an empty plan (skips.py).
-4. Otherwise its own process plans it (plan_root.py), or plans and applies it (apply_root.py).
+1. `Decisions.__init__` orders it after `network`. With -changed, it also compares the files and
+   states of `app` with its *receipt*, the server's record of its last empty plan.
+2. The scheduler calls `decide` whenever it could start a process. The result is None until
+   `network` has ended.
+3. In a plan, `_decide_plan` skips `app` if its receipt matches, and the output stays the same. If
+   `network` plans a new value, `app` gets a *preview*: a plan on that value, which is never
+   applied. Otherwise it gets an ordinary plan.
+4. In an apply, `_decide_apply` does not run `app` if `network` is unfinished, and stops it if its
+   files differ from a review file. It skips `app` if the receipt still matches. Otherwise `app` is
+   planned on the outputs that are now stored, and applied.
+5. For a plan or an apply, `decide` returns `Work`: a function that the scheduler calls in a child
+   process. There `RootTask.run` enters the directory and runs `init` if necessary, and `RootPlan`
+   or `RootApply` does the rest. With -changed, an empty plan stores a new receipt.
+6. The scheduler puts the `RootOutcome` into `outcomes`, and calls `reconsider`. Ordinarily the
+   outcome stays: the readers of `app` can start, and the final table shows its `Status`.
+
+So a root ordinarily goes from the stage PENDING to ENDED. progress.py has the other stages, and the
+four reasons to run a root again.
 """
 
 from dataclasses import replace
-from functools import partial
 
 from cli.configuration.addresses import node_of
 from cli.planning.request import Request
@@ -21,7 +34,7 @@ from cli.roots.outcome import Outcomes, RootOutcome, Status, name_unfinished
 from cli.roots.reviewing.destruction import name_lookups, name_remaining_readers, skip_if_empty
 from cli.roots.reviewing.guards import find_difference
 from cli.roots.root import DiscoveredRoot
-from cli.roots.running.apply_root import apply_root
+from cli.roots.running.apply_root import RootApply
 from cli.roots.running.cycles import Cycles
 from cli.roots.running.jobs import Work
 from cli.roots.running.plan_root import RootPlan
@@ -36,16 +49,20 @@ class Decisions:
     """Decides in the main process. `outcomes` has the roots that have ended, in that order."""
 
     def __init__(self, repository: Repository, request: Request, options: RunOptions) -> None:
-        self.repository, self._request, self._options = repository, request, options
+        self.repository = repository
+        self._request = request
+        self._options = options
         self._is_apply = request.command == "apply"
+
         self.order = Order(repository)
-        self.survey = Survey(
+        self.comparison = Survey(
             repository, self.order, changed=not request.full, refreshes=request.refreshes
         )
+
         self._progress = Progress(self.order, is_apply=self._is_apply)
         self.outcomes = self._progress.outcomes
         self._skips = Skips(
-            self.survey, self.order, self.outcomes, options.review, is_apply=self._is_apply
+            self.comparison, self.order, self.outcomes, options.review, is_apply=self._is_apply
         )
         self._cycles = Cycles(repository, self.order, self._progress, self._is_apply)
 
@@ -53,10 +70,13 @@ class Decisions:
         """Return a root's work, its outcome if it needs no work, or None if it must wait."""
         if self._request.is_destroy and not self._is_apply:
             return self._decide_destroy_plan(root)
+
         if self._progress.is_ready(root):
             if self._is_apply:
                 return self._decide_apply(root)
             return self._decide_plan(root, self._request, self.outcomes)
+
+        # An earlier root may be waiting to learn whether this one imports objects that it destroys.
         if self._progress.start_early_preview(root):
             request = replace(self._request, command="plan", will_apply=False)
             return self._decide_plan(root, request, self._progress.first_outcomes | self.outcomes)
@@ -73,32 +93,44 @@ class Decisions:
     def _decide_plan(
         self, root: DiscoveredRoot, request: Request, outcomes: Outcomes
     ) -> RootOutcome | Work:
+        """Return the work that plans or previews a root, or the outcome of its skip."""
         sources = find_preview_sources(root, self.repository, self.order, outcomes)
         task = self._task(root, request, sources, outcomes)
         unfinished = find_uncertain_writers(root, self.order, outcomes)
-        if task.reason or self._options.verify:
+        if task.reason_to_plan or self._options.verify:
             return lambda _: task.run(lambda module: RootPlan(task, module, unfinished).run())
-        outcome = self._skips.outcome_of(root)  # its receipt is a plan on the stored outputs
-        outcome.inherit_gap(unfinished, outcomes)
+
+        # The receipt holds for the stored outputs, which an unfinished root may yet change.
+        outcome = self._skips.outcome_of(root)
+        outcome.mark_incomplete_after(unfinished, outcomes)
         return outcome
 
     def _decide_apply(self, root: DiscoveredRoot) -> RootOutcome | Work:
-        review, outcomes = self._options.review, self.outcomes
-        # In a cycle, a root whose plan failed may need an output that this one adds.
-        writers = [
-            w for _, w in self.order.sources(root) if w in outcomes and not outcomes[w].errors
-        ]
-        before = dict.fromkeys(self.order.follows[root] + writers)
-        if unfinished := [each for each in before if outcomes[each].status.is_unfinished]:
-            return RootOutcome(Status.NOT_RUN, name_unfinished(unfinished, outcomes))
+        """Return the work that applies a root, or the outcome that says why there is none."""
+        if unfinished := self._unfinished_before(root):
+            return RootOutcome(Status.NOT_RUN, name_unfinished(unfinished, self.outcomes))
+        review = self._options.review
         if review and (difference := find_difference(root, root.checkout, review)):
             return RootOutcome(Status.STOPPED, difference)
         if self._request.is_destroy and (outcome := self._check_destruction(root)):
             return outcome
-        task = self._task(root, self._request, {}, outcomes)
-        if task.reason is None:
+
+        task = self._task(root, self._request, {}, self.outcomes)
+        if task.reason_to_plan is None:
             return self._skips.outcome_of(root)
-        return lambda confirm: task.run(partial(apply_root, task, confirm))
+        return lambda confirm: task.run(lambda module: RootApply(task, module, confirm).run())
+
+    def _unfinished_before(self, root: DiscoveredRoot) -> list[DiscoveredRoot]:
+        """Return the earlier roots whose results prevent the apply of a root."""
+        before = list(self.order.follows[root])
+        # The roots of its own cycle count once they have ended, except one whose plan failed:
+        # that plan may need an output that this root adds.
+        for _, writer in self.order.sources(root):
+            if writer in self.outcomes and not self.outcomes[writer].errors:
+                before.append(writer)
+        return [
+            other for other in dict.fromkeys(before) if self.outcomes[other].status.is_unfinished
+        ]
 
     def _check_destruction(self, root: DiscoveredRoot) -> RootOutcome | None:
         """Return the outcome of a root that -destroy need not apply, or must not apply."""
@@ -110,7 +142,11 @@ class Decisions:
         return RootOutcome(Status.STOPPED, reason) if reason else None
 
     def _decide_destroy_plan(self, root: DiscoveredRoot) -> RootOutcome | Work:
-        """A root is destroyed before its upstream roots, so it needs no preview, and no order."""
+        """Return the work that plans a root's destruction, unless its state is empty.
+
+        A root is destroyed before its upstream roots change, so it needs no preview, and need not
+        wait.
+        """
         if outcome := skip_if_empty(root, self.repository):
             return outcome
         task = self._task(root, self._request, {}, self.outcomes)
@@ -134,6 +170,7 @@ class Decisions:
         sources: dict[str, PreviewSource],
         outcomes: Outcomes,
     ) -> RootTask:
+        """Collect everything that a root's process needs, including the reason not to skip it."""
         request = replace(
             request,
             flags=[*root.flags, *request.flags],
@@ -142,16 +179,16 @@ class Decisions:
         if self._options.review and (reviewed := self._options.review.by_name.get(root.name)):
             blocks = frozenset(node_of(change.address) for change in reviewed.changes)
             request = replace(request, reviewed=blocks)
-        reason = self._skips.find_reason_to_plan(root, sources.values())
+
         return RootTask(
-            root,
-            request,
-            reason,
-            sources,
-            self.repository,
-            self.order,
-            self.survey,
-            outcomes,
-            self._progress.first_outcomes,
-            self._options,
+            root=root,
+            request=request,
+            reason_to_plan=self._skips.find_reason_to_plan(root, sources.values()),
+            sources=sources,
+            repository=self.repository,
+            order=self.order,
+            comparison=self.comparison,
+            outcomes=outcomes,
+            first_outcomes=self._progress.first_outcomes,
+            options=self._options,
         )

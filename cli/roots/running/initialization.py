@@ -1,4 +1,12 @@
-"""Run `init` in a root module if it needs one."""
+"""Run `init` in a root module, unless the result of the last one is still valid.
+
+After each `init`, kl writes a *stamp* into the data directory (usually .terraform): a digest of the
+inputs of `init` and of the files that it wrote. While the stamp matches, and the recorded backend
+is the root's own, the root needs no `init`.
+
+kl never migrates a state here. It replaces another recorded backend only if the root's state exists
+on the server. Otherwise the plan would create every object again.
+"""
 
 import fcntl
 import hashlib
@@ -29,7 +37,8 @@ def initialize(
 ) -> None:
     """Leave the data directory initialized for the root's own state, or raise.
 
-    flags: -var, -var-file and -no-color. exists: the server has that state.
+    `flags` has the -var, -var-file and -no-color flags. `exists` says whether the server has the
+    state.
     """
     if (os.environ.get("TF_WORKSPACE") or "default") != "default":
         raise KilolockError(
@@ -38,9 +47,10 @@ def initialize(
             " -root or -only",
         )
     _leave_other_state(root, binary, exists=exists)
+
     lock = _UsageLock(root)
     lock.take(fcntl.LOCK_SH)
-    is_current = _read(_stamp(root)) == _describe(root, binary, flags)
+    is_current = _read(_stamp_file(root)) == _init_digest(root, binary, flags)
     if not is_current or root.recorded_backend() is None or terraform_flags.init_upgrades():
         lock.take(fcntl.LOCK_EX)
         _initialize(root, binary, flags)
@@ -48,18 +58,20 @@ def initialize(
 
 
 def forget(root: DiscoveredRoot) -> None:
-    """Run `init` again next time, since that may fix the failure."""
-    _stamp(root).unlink(missing_ok=True)
+    """Remove the stamp, so that `init` runs next time. That may fix a root that has failed."""
+    _stamp_file(root).unlink(missing_ok=True)
 
 
 class _UsageLock:
     """Keeps `init` out of a shared data directory until the processes that use it have ended."""
 
     def __init__(self, root: DiscoveredRoot) -> None:
-        self._name, self._descriptor = root.data, None
+        self._name = root.data
+        # It is never closed, so the lock lasts until the process exits.
+        self._descriptor: int | None = None
         if root.sharing:
-            _stamp(root).parent.mkdir(parents=True, exist_ok=True)
-            self._descriptor = os.open(_stamp(root).parent, os.O_RDONLY)
+            _stamp_file(root).parent.mkdir(parents=True, exist_ok=True)
+            self._descriptor = os.open(_stamp_file(root).parent, os.O_RDONLY)
 
     def take(self, mode: int) -> None:
         if self._descriptor is not None:
@@ -87,6 +99,7 @@ def _leave_other_state(root: DiscoveredRoot, binary: TerraformBinary, *, exists:
 
 
 def _has_other_backend(root: DiscoveredRoot, binary: TerraformBinary) -> bool:
+    """Return whether the recorded backend is neither the root's nor that of a sharing root."""
     if root.recorded_backend() is not None or not (binary.data / RECORD).exists():
         return False
     record = initialized_backend(root.directory, {"TF_DATA_DIR": root.data}) or {}
@@ -94,21 +107,26 @@ def _has_other_backend(root: DiscoveredRoot, binary: TerraformBinary) -> bool:
 
 
 def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str]) -> None:
+    """Run `init`, check that it has recorded the root's state, and write the stamp."""
     print_notice(f"running {binary.name} init")
     forget(root)  # a failed init may leave anything behind
     had_lock_file = (root.directory / LOCK_FILE).exists()
-    is_own, anew = root.recorded_backend() is not None, ["-reconfigure", *root.backend_flags]
-    if not is_own:
+    has_own_backend = root.recorded_backend() is not None
+    reconfigure = ["-reconfigure", *root.backend_flags]
+    if not has_own_backend:
         invalidate_shells(root)
     _forget_moved_modules(_checkout(root), binary.data)
+
     with plugin_cache(_checkout(root), binary) as variables:
         # Without -reconfigure, credentials from an earlier -backend-config stay.
-        code, output = _run(binary, [*flags, *([] if is_own else anew)], variables)
-        if code and is_own and b"Backend configuration changed" in output:
-            code, output = _run(binary, [*flags, *anew], variables)
+        first_flags = flags if has_own_backend else [*flags, *reconfigure]
+        code, output = _run_init(binary, first_flags, variables)
+        if code and has_own_backend and b"Backend configuration changed" in output:
+            code, output = _run_init(binary, [*flags, *reconfigure], variables)
         if code:
             print_output(output)
             raise KilolockError("terraform_failed", f"{binary.name} init failed")
+
     if root.recorded_backend() is None:
         raise KilolockError(
             "invalid_configuration",
@@ -120,18 +138,21 @@ def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[s
             f"init created {LOCK_FILE}, perhaps only for this platform; before you commit it, run:"
             f" {binary.name} providers lock"
         )
-    _stamp(root).write_bytes(_describe(root, binary, flags))
+    _stamp_file(root).write_bytes(_init_digest(root, binary, flags))
 
 
 def _forget_moved_modules(checkout: Checkout, data: Path) -> None:
-    """If a link to a local module has a new target, `init` would keep the old one.
+    """Remove the local modules whose directory has changed from Terraform's modules.json.
 
-    The other entries stay, or `init` would upgrade every module that is not pinned.
+    If a symbolic link to a module has a new target, `init` would keep the old one. The other
+    entries stay, or `init` would upgrade every module that is not pinned.
     """
     installed = read_installed(data)
     moved = {module.key for module in installed if _has_moved(module, checkout)}
     if moved:
-        write_installed(data, [each for each in installed if moved.isdisjoint(enclosing(each.key))])
+        write_installed(
+            data, [module for module in installed if moved.isdisjoint(enclosing(module.key))]
+        )
 
 
 def _has_moved(old: InstalledModule, checkout: Checkout) -> bool:
@@ -141,15 +162,16 @@ def _has_moved(old: InstalledModule, checkout: Checkout) -> bool:
     return (checkout.directory / old.dir).resolve() != (checkout.directory / new.dir).resolve()
 
 
-def _stamp(root: DiscoveredRoot) -> Path:
+def _stamp_file(root: DiscoveredRoot) -> Path:
     """Return the file that describes the root's last `init`."""
     suffix = f"-{root.table_name}" if root.sharing else ""
     return root.directory / root.data / "kl" / f"initialized{suffix}"
 
 
-def _run(
+def _run_init(
     binary: TerraformBinary, flags: Sequence[str], variables: dict[str, str]
 ) -> tuple[int, bytes]:
+    """Return the exit status and the output of `init`, with these environment variables added."""
     log = binary.data / "kl" / f"init-{os.getpid()}.log"
     log.parent.mkdir(parents=True, exist_ok=True)
     with log.open("w+b") as file:
@@ -164,23 +186,28 @@ def _run(
         return code, file.read()
 
 
-def _describe(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str]) -> bytes:
+def _init_digest(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str]) -> bytes:
     """Hash the inputs of `init`, which may be secret, and the files that it writes."""
-    checkout, data, given = _checkout(root), binary.data, terraform_flags.of_init()
+    checkout = _checkout(root)
+    data = binary.data
+    init_flags = terraform_flags.of_init()
     # A backend block or a module source can use variables.
-    variables = sorted(Variables(root.directory, [*given, *flags]).texts.items())
-    named = [root.directory / name for name in terraform_flags.values(given, "-backend-config")]
-    settings = [
-        item.digest
-        for node in checkout.nodes("module", "required", "terraform")
-        for item in checkout.items(node)
+    variables = sorted(Variables(root.directory, [*init_flags, *flags]).texts.items())
+    backend_files = [
+        root.directory / name for name in terraform_flags.values(init_flags, "-backend-config")
     ]
-    files = (root.directory / LOCK_FILE, data / RECORD, data / MANIFEST)
+    block_digests = []
+    for node in checkout.nodes("module", "required", "terraform"):
+        block_digests += [item.digest for item in checkout.items(node)]
+
+    written_files = (root.directory / LOCK_FILE, data / RECORD, data / MANIFEST)
     installed = sorted(path for path in data.glob("providers/*/*/*/*/*") if path.exists())
     modules = (checkout.installed, list(pins.downloads(checkout, checkout.variables)))
-    facts = (binary.release, modules, settings, sorted(checkout.providers.installable))
-    contents = [_read(path) for path in (*files, *named)]
-    return hashlib.sha256(repr((facts, given, variables, contents, installed)).encode()).digest()
+    facts = (binary.release, modules, block_digests, sorted(checkout.providers.installable))
+    contents = [_read(path) for path in (*written_files, *backend_files)]
+    return hashlib.sha256(
+        repr((facts, init_flags, variables, contents, installed)).encode()
+    ).digest()
 
 
 def _checkout(root: DiscoveredRoot) -> Checkout:

@@ -31,6 +31,7 @@ from pyengine.errors import KilolockError
 
 # Prompts the user whether to apply the plan that was just printed.
 Confirm = Callable[[], bool]
+# Runs in the child process.
 Work = Callable[[Confirm], RootOutcome]
 
 INTERRUPTED: Final = "it was interrupted"
@@ -53,9 +54,13 @@ _SAME_SIGNAL_SECONDS: Final = 0.05
 
 @dataclass
 class _Job:
+    """A child process, as the main process sees it."""
+
     root: DiscoveredRoot
     pid: int
+    # The child sends None to request approval, and gets a Boolean back. It sends its outcome last.
     pipe: Connection
+    # The temporary file with the child's standard output and standard error.
     output: IO[bytes]
     unprinted: bytes
     position: int = 0  # in `output`
@@ -63,14 +68,15 @@ class _Job:
     is_done: bool = False
 
     def read(self) -> None:
-        while not self.output.closed and (
-            text := os.pread(self.output.fileno(), 1 << 20, self.position)
-        ):
+        """Add the new output to `unprinted`, without moving the child's file offset."""
+        if self.output.closed:
+            return
+        while text := os.pread(self.output.fileno(), 1 << 20, self.position):
             self.unprinted += text
             self.position += len(text)
 
     def was_signalled(self, outcome: RootOutcome | None) -> bool:
-        """Return whether a process of the job has had a signal. outcome: None while it runs."""
+        """Return whether a process of the job has had a signal. A running job has no `outcome`."""
         size = os.fstat(self.output.fileno()).st_size
         tail = os.pread(self.output.fileno(), _TAIL_BYTES, max(0, size - _TAIL_BYTES))
         text = _COLOR.sub(b"", tail)
@@ -140,6 +146,8 @@ class Jobs:
                 os.kill(pid, signal.SIGINT)
             signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
             return
+
+        # Only the child gets here.
         for pipe in (ours, *(job.pipe for job in self._jobs)):
             pipe.close()
         _serve(work, theirs, output)
@@ -150,27 +158,35 @@ class Jobs:
         while not ended:
             active = [job for job in self._jobs if not job.is_done]
             ready = wait([job.pipe for job in active], _POLL_SECONDS)
-            for job in (job for job in active if job.pipe in ready):
-                try:
-                    outcome = job.pipe.recv()
-                except (EOFError, OSError):
-                    outcome = RootOutcome(
-                        Status.FAILED, "its process was killed", may_have_changed=True
-                    )
-                job.needs_approval = outcome is None
-                if outcome is not None:
-                    os.waitpid(job.pid, 0)
-                    job.read()
-                    self._notice_signal(job, outcome)
-                    job.output.close()
-                    job.pipe.close()
-                    job.is_done = True
+            for job in active:
+                if job.pipe not in ready:
+                    continue
+                if outcome := self._receive(job):
                     ended.append((job.root, outcome))
             self._print()
+
         for job in self._jobs:  # the caller is about to start further roots
             if not job.is_done:
                 self._notice_signal(job, None)
         return ended
+
+    def _receive(self, job: _Job) -> RootOutcome | None:
+        """Read a job's message: its outcome if it has ended, or None if it needs approval."""
+        outcome: RootOutcome | None
+        try:
+            outcome = job.pipe.recv()
+        except (EOFError, OSError):
+            outcome = RootOutcome(Status.FAILED, "its process was killed", may_have_changed=True)
+
+        job.needs_approval = outcome is None
+        if outcome is not None:
+            os.waitpid(job.pid, 0)
+            job.read()
+            self._notice_signal(job, outcome)
+            job.output.close()
+            job.pipe.close()
+            job.is_done = True
+        return outcome
 
     def _notice_signal(self, job: _Job, outcome: RootOutcome | None) -> None:
         if not self.is_interrupted and job.was_signalled(outcome):
@@ -187,6 +203,10 @@ class Jobs:
                     os.kill(job.pid, number)
 
     def _print(self) -> None:
+        """Print the jobs' output in starting order, up to the first job that is still running.
+
+        Only that job can prompt, so a prompt always follows the plan that it is about.
+        """
         while self._jobs:
             job = self._jobs[0]
             job.read()

@@ -1,4 +1,8 @@
-"""Let a process work in one root module, as if the user had started `kl` there."""
+"""Let a process work in one root module, as if the user had started `kl` there.
+
+A command calls `prepare_environment` once, before it looks for roots. `open_root` then changes the
+working directory and the environment of the whole process, so each root needs its own process.
+"""
 
 import os
 import shlex
@@ -19,7 +23,7 @@ _PATHS: Final = ("TF_CLI_CONFIG_FILE", "TERRAFORM_CONFIG", "TF_PLUGIN_CACHE_DIR"
 
 
 def prepare_environment(started_in: Path) -> None:
-    """Make the environment of this process fit every root module."""
+    """Remove the variables that belong to a single root, and make relative paths absolute."""
     for name in (*OF_ONE_ROOT, "PWD"):
         os.environ.pop(name, None)
     for name in _PATHS:
@@ -30,6 +34,8 @@ def prepare_environment(started_in: Path) -> None:
 
 
 class _Module(RootModule):
+    """A root module whose suggested commands work from `shell`, the user's own directory."""
+
     def __init__(
         self, binary: TerraformBinary, settings: Settings, root: DiscoveredRoot, shell: Path
     ) -> None:
@@ -37,23 +43,30 @@ class _Module(RootModule):
         self._root, self._shell = root, shell
 
     def command(self, *args: str) -> str:
+        """Return a kl command line that selects this root, with -root or else with variables."""
         is_declared = self._root.table_name or self._root.flags
         if is_declared and args[0] in ("plan", "apply", "recover"):
             selected = (args[0], f"-root={self._root.table_name or '.'}", *args[1:])
             return kl_command_in(self.directory, self._shell, *selected)
-        variables = self._root.environment.items()
-        prefix = "".join(f"{k}={shlex.quote(v)} " for k, v in variables if v != ".terraform")
+
+        prefix = ""
+        for name, value in self._root.environment.items():
+            if value != ".terraform":  # the default of TF_DATA_DIR
+                prefix += f"{name}={shlex.quote(value)} "
         return prefix + kl_command_in(self.directory, self._shell, *args)
 
 
 def open_root(root: DiscoveredRoot, repository: Repository) -> RootModule:
     """Change into a root and initialize it. The caller must call `runs.close()`."""
     settings = repository.servers.settings(root)
-    binary = find_binary(root.directory, root.directory, settings)  # the same as in the survey
+    # This must be the same binary that was hashed for the root's receipts.
+    binary = find_binary(root.directory, root.directory, settings)
     os.chdir(root.directory)
     os.environ.update(root.environment)
     if settings.token_withheld:
+        # The root's server is not trusted with the user's token.
         os.environ.pop("KL_TOKEN", None)
+
     for_init = [
         flag for flag in repository.flags_of(root) if flag.startswith(("-var", "-no-color"))
     ]

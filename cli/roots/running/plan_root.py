@@ -1,4 +1,13 @@
-"""Plan one root module: on planned outputs if it can be previewed, and else on stored outputs."""
+"""Plan one root module for `kl plan -recursive`, in the root's own process.
+
+Most roots get an ordinary plan, in which Terraform reads the *stored* outputs of other states. But
+an upstream root, a *writer*, may have planned new values for those outputs. The root then gets a
+*preview*: a plan of a temporary copy that reads the *planned* outputs (reviewing/preview.py).
+
+If a preview is impossible, for example because `count` needs a value that is still unknown, the
+root is planned on the stored outputs after all. It is then *incomplete*: its apply may do more than
+its plan shows. A plan that fails only because a writer is not applied yet is incomplete, too.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -32,8 +41,10 @@ from cli.roots.reviewing.masking import mask_keys, without_secrets
 from cli.roots.reviewing.plan_json import write_plan
 from cli.roots.reviewing.preview import PlannedState, preview
 from cli.roots.root import DiscoveredRoot, name_roots
-from cli.roots.running.work import PreviewSource, RootTask, outcome_of
+from cli.roots.running.results import conclude_failure, conclude_success, outcome_of
+from cli.roots.running.work import PreviewSource, RootTask
 from pyengine.errors import KilolockError
+from pyengine.state_url import StateUrl
 
 
 class _NoPreviewError(Exception):
@@ -42,10 +53,11 @@ class _NoPreviewError(Exception):
 
 @dataclass(frozen=True)
 class RootPlan:
-    """unfinished: the upstream roots whose outputs are uncertain."""
+    """The plan of one initialized root."""
 
     task: RootTask
     module: RootModule
+    # The upstream roots whose outputs are uncertain, for example because their plans failed.
     unfinished: list[DiscoveredRoot]
 
     def run(self) -> RootOutcome:
@@ -57,66 +69,79 @@ class RootPlan:
             print_notice(f"{reason}; planning on the stored outputs, so its review is incomplete")
             outcome = self._plan_stored()
             if not (outcome.status.is_unfinished or self.unfinished):
-                writers = (self.task.outcomes[writer] for writer in self.task.writers)
-                changed = {name for writer in writers for name in writer.outputs}
+                # Its own readers can still rely on the outputs that depend on no changed value.
+                changed = self._changed_outputs(self.task.writers)
                 outcome.certain_outputs = unaffected_outputs(self.module.readers, changed)
             outcome.mark_incomplete(str(reason))
+
         outcome.version_id = version_id
-        outcome.inherit_gap(self.unfinished, self.task.outcomes)
+        outcome.mark_incomplete_after(self.unfinished, self.task.outcomes)
         if outcome.status is Status.INCOMPLETE and outcome.effects:
+            # Its apply may import objects that this plan does not show.
             outcome.effects = replace(outcome.effects, imported=None)
         return outcome
 
-    def _plan_stored(self, obstacle: FallbackError | None = None) -> RootOutcome:
+    def _plan_stored(self, preview_error: FallbackError | None = None) -> RootOutcome:
         """Plan on the stored outputs.
 
-        `obstacle` has prevented the preview of a root whose addresses kl cannot evaluate. Only this
-        plan shows whether the root reads planned outputs, and is therefore incomplete.
+        `preview_error` has prevented the preview of a root whose state addresses kl cannot
+        evaluate. Only this plan shows whether the root reads planned outputs, and is therefore
+        incomplete.
         """
-        task, module, planned = self.task, self.module, None
+        task, module = self.task, self.module
+        planned = None
         try:
             planned = plan_request(Planner(module), task.request, no_input)
             task.check_reads(module, planned.last)
             if task.options.verify and not planned.strategy.verify(planned.last):
-                return task.failed(module, "the plan differs from the unscoped plan")
+                return conclude_failure(task, module, "the plan differs from the unscoped plan")
         except PlanFailedError as exc:
+            # The planner has printed its own errors, but not those of the second plan of -verify.
             print_output(exc.output if planned else b"")
-            if reason := self._explain(exc.output, None):
+            if reason := self._explain_failure(exc.output, None):
                 print_notice(f"{reason}, so none of its changes can be reviewed yet")
                 return RootOutcome(
                     Status.INCOMPLETE,
                     f"it cannot be planned yet: {reason}",
                     failed_lookups=find_failed_lookups(exc.output),
                 )
-            return task.failed(module, "the plan failed")
-        outcome = task.conclude(module, planned)
+            return conclude_failure(task, module, "the plan failed")
+
+        outcome = conclude_success(task, module, planned)
         show = cache(Workplace(module, planned.last.run, task.request.flags).show)
         self._pass_on_json(outcome, planned.last, show)
         for warning in filter(None, (planned.objection, planned.find_wrong_account())):
             outcome.notices.insert(0, as_warning(warning))
             print_notice(warning)
-        if obstacle:
+
+        if preview_error:
             urls = planned_urls(module.configuration, planned.last.plan)
             read = [task.sources[url] for _, url in urls if url in task.sources]
             if names := name_roots(writer for source in read for writer in source.writers):
-                outcome.mark_incomplete(f"it cannot be previewed after {names}: {obstacle}")
+                outcome.mark_incomplete(f"it cannot be previewed after {names}: {preview_error}")
         return outcome
 
     def _preview(self) -> RootOutcome | None:
-        """Return None if the root reads no planned outputs. Raises _NoPreviewError."""
+        """Plan on the planned outputs, or return None if the root reads none of them.
+
+        Raises _NoPreviewError if the root needs a preview, but cannot have one.
+        """
         task, module, sources = self.task, self.module, self.task.sources
         if not sources:
             return None
         if not task.repository.heads[task.root].version_no:
             Orphans(module)  # raises if the state was deleted
+
         flags = task.request.plan_flags
         is_certain = any(source.is_certain for source in sources.values())
-        shown: list[bytes] = []  # only the preview's temporary directory can show its plan
+        # `show -json` needs the preview's temporary directory, so its result is collected
+        # meanwhile.
+        plan_json_texts: list[bytes] = []
         needs_json = task.options.plan_json or stored_policies(module.settings)
-        keep_json = shown.append if needs_json else None
+        keep_json = plan_json_texts.append if needs_json else None
         try:
             states = {url: self._planned_state(source) for url, source in sources.items()}
-            last, used = preview(module, flags, self._reading_blocks(), states, keep_json)
+            last, used_urls = preview(module, flags, self._previewed_blocks(), states, keep_json)
         except FallbackError as reason:
             if not is_certain:
                 return self._plan_stored(reason)
@@ -124,11 +149,15 @@ class RootPlan:
             raise _NoPreviewError(f"it cannot be previewed after {names}: {reason}") from None
         except PlanFailedError as exc:
             return self._failed_preview(exc.output, states)
+
         task.check_reads(module, last)
-        if not (used or is_certain):
+        if not (used_urls or is_certain):
             return None
-        names = name_roots(writer for url in used or sources for writer in sources[url].writers)
-        return self._conclude_preview(last, names, lambda: shown[-1])
+        writers = []
+        for url in used_urls or sources:
+            writers += sources[url].writers
+        names = name_roots(writers)
+        return self._conclude_preview(last, names, lambda: plan_json_texts[-1])
 
     def _conclude_preview(self, last: Round, names: str, show: Callable[[], bytes]) -> RootOutcome:
         """Print a preview on the planned outputs of the roots in `names`, without their secrets."""
@@ -136,13 +165,17 @@ class RootPlan:
         print_notice(f"a preview on the planned outputs of {names}; the apply plans it again")
         secrets = list(self._secrets())
         print_output(without_secrets(last.output, secrets))
+
         links = find_links(module, last.plan, read_moves(module.state))
         outcome = outcome_of(module, last, "preview", links)
         self._pass_on_json(outcome, last, show, secrets)
         if task.options.verify and outcome.changes:
-            task.end_skipping()
+            task.drop_receipts()
         outcome.detail += f" (preview after {names})"
-        outcome.masked_addresses = mask_keys((each.address for each in outcome.changes), secrets)
+
+        outcome.masked_addresses = mask_keys(
+            (change.address for change in outcome.changes), secrets
+        )
         if outcome.masked_addresses and task.options.out:
             outcome.notices.append(
                 as_warning("a for_each key is a sensitive output, and is in the review file")
@@ -155,73 +188,90 @@ class RootPlan:
         return outcome
 
     def _failed_preview(self, output: bytes, states: dict[str, PlannedState]) -> RootOutcome:
-        reason = self._explain(output, states)
+        """Return a failure, or raise _NoPreviewError if the pending applies explain the errors."""
+        reason = self._explain_failure(output, states)
         # Terraform's advice for an unknown value is to use -target, which would not help.
-        if not reason or self.task.request.explain or b"-target" not in output:
+        is_misleading = bool(reason) and b"-target" in output
+        if self.task.request.explain or not is_misleading:
             print_output(without_secrets(output, self._secrets()))
         if reason:
             raise _NoPreviewError(reason)
         names = name_roots(self.task.writers)
-        return self.task.failed(self.module, f"the plan failed on the planned outputs of {names}")
+        return conclude_failure(
+            self.task, self.module, f"the plan failed on the planned outputs of {names}"
+        )
 
-    def _explain(self, output: bytes, states: dict[str, PlannedState] | None) -> str | None:
-        """Return how pending applies explain a failure. states: of a preview."""
+    def _explain_failure(self, output: bytes, states: dict[str, PlannedState] | None) -> str | None:
+        """Return why a plan failed, if the only cause is that upstream roots are not applied yet.
+
+        `states` has the planned outputs of a preview, and is None for a plan on stored outputs.
+        """
         task, configuration = self.task, self.module.configuration
         changing = find_changing(task.root, task.order, task.outcomes)
-        names = name_roots(task.writers + self.unfinished or changing)
+        names = name_roots([*task.writers, *self.unfinished] or changing)
         if not names or self.module.binary.interrupts or task.request.is_destroy:
             return None
-        unplanned = [each for each in self.unfinished if task.outcomes[each].plan is None]
+
+        unplanned = [writer for writer in self.unfinished if task.outcomes[writer].plan is None]
+        # The writers whose new outputs the failed plan did not get. Without a plan, a writer may
+        # change any output.
         unseen = unplanned if states else unplanned + task.writers
         heads = task.repository.heads
-        of_providers = configuration.closure(configuration.nodes("provider"))
+        provider_dependencies = configuration.closure(configuration.nodes("provider"))
         return Pending(
             names,
             has_unknown_values=any(state.unknown for state in (states or {}).values()),
-            in_provider=not of_providers.isdisjoint(self._reading_blocks()),
-            outputs=None if unplanned else {n for w in unseen for n in task.outcomes[w].outputs},
-            lacks_state=any(not heads[each].version_no for each in unseen if each in heads),
+            in_provider=not provider_dependencies.isdisjoint(self._previewed_blocks()),
+            outputs=None if unplanned else self._changed_outputs(unseen),
+            lacks_state=any(not heads[writer].version_no for writer in unseen if writer in heads),
         ).explain(output)
 
-    def _reading_blocks(self) -> list[Node]:
-        """Return the data sources that may read planned outputs."""
+    def _changed_outputs(self, writers: list[DiscoveredRoot]) -> set[str]:
+        """Return the names of the outputs that the plans of these roots change."""
+        names: set[str] = set()
+        for writer in writers:
+            names.update(self.task.outcomes[writer].outputs)
+        return names
+
+    def _previewed_blocks(self) -> list[Node]:
+        """Return the remote state blocks, except those that are known to read no planned output."""
         task = self.task
-        others = {read.node for read in task.root.reads} - {
-            read.node
-            for read in task.order.reads[task.root]
-            if read.url is UNKNOWN or read.url in task.sources
-        }
-        return [node for node in reading_blocks(self.module.configuration) if node not in others]
+        unaffected = {read.node for read in task.root.reads}
+        for read in task.order.reads[task.root]:
+            if read.url is UNKNOWN or read.url in task.sources:
+                unaffected.discard(read.node)
+        blocks = reading_blocks(self.module.configuration)
+        return [node for node in blocks if node not in unaffected]
 
     def _planned_state(self, source: PreviewSource) -> PlannedState:
-        task, address, writers = self.task, source.address, source.writers
-        for own in filter(None, (writer.address for writer in writers)):
-            if own.server != address.server:
-                raise FallbackError(f"it reads from the server {address.server}, not {own.server}")
-            if address.slice and not own.slice:
+        """Return a state's stored outputs with their planned changes. Raises FallbackError."""
+        task = self.task
+        address, writers = source.address, source.writers
+        for written in filter(None, (writer.address for writer in writers)):
+            if written.server != address.server:
+                raise FallbackError(
+                    f"it reads from the server {address.server}, not {written.server}"
+                )
+            if address.slice and not written.slice:
                 raise FallbackError(f"it reads only the slice {address.slice}")
         try:
             stored = task.repository.read_outputs(writers[0], address)
         except KilolockError as exc:
             raise FallbackError(exc.message) from exc
-        changes = {n: o for writer in writers for n, o in task.outcomes[writer].outputs.items()}
+
+        changes = {}
+        for writer in writers:
+            changes.update(task.outcomes[writer].outputs)
         return PlannedState(stored, changes)
 
     def _secrets(self) -> Iterator[object]:
         """Yield the sensitive outputs, planned and stored, that can reach the root."""
         task = self.task
-        # A root in between can pass a secret on in an output that is not sensitive.
-        readers = [task.root, *task.writers]
-        wanted = {source.address: task.root for source in task.sources.values()}
-        for reader in readers:
-            reads = task.order.reads.get(reader, reader.reads)
-            for read in (*reads, *task.order.recorded.get(reader, ())):
-                if read.address:
-                    wanted[read.address] = reader if reader in task.order.reads else task.root
-                    readers += set(task.repository.all_writers(read.address)).difference(readers)
-        for outcome in filter(None, map(task.outcomes.get, readers)):
-            yield from (each.typed for each in outcome.outputs.values() if each.is_sensitive)
-        for address, reader in wanted.items():
+        roots, states = self._all_upstream()
+        for outcome in filter(None, map(task.outcomes.get, roots)):
+            yield from (output.typed for output in outcome.outputs.values() if output.is_sensitive)
+
+        for address, reader in states.items():
             try:
                 stored = task.repository.read_outputs(reader, address)
             except KilolockError as exc:
@@ -231,7 +281,25 @@ class RootPlan:
                     f"the sensitive outputs of {address} cannot be read, and are not masked"
                 )
                 continue
-            yield from (each["value"] for each in stored.values() if each["sensitive"])
+            yield from (output["value"] for output in stored.values() if output["sensitive"])
+
+    def _all_upstream(self) -> tuple[list[DiscoveredRoot], dict[StateUrl, DiscoveredRoot]]:
+        """Return this root with all roots upstream of it, and the states that any of them reads.
+
+        Indirect reads count, because a root in between can pass a secret on in an output that is
+        not sensitive. Each state comes with a selected root, on whose behalf kl reads it.
+        """
+        task = self.task
+        roots = [task.root, *task.writers]
+        states = {source.address: task.root for source in task.sources.values()}
+        for reader in roots:  # the list grows during the loop
+            is_selected = reader in task.order.reads
+            reads = task.order.reads.get(reader, reader.reads)
+            for read in (*reads, *task.order.recorded.get(reader, ())):
+                if read.address:
+                    states[read.address] = reader if is_selected else task.root
+                    roots += set(task.repository.all_writers(read.address)).difference(roots)
+        return roots, states
 
     def _pass_on_json(
         self,

@@ -1,4 +1,10 @@
-"""Find the planned outputs that a root module reads, so that it must be previewed on them."""
+"""Find out how the plans of earlier root modules affect the outputs that a root reads.
+
+A plan stores nothing, so Terraform would give a reader the old outputs of the *writer*, the root
+that owns the state. decisions.py therefore has two questions. Does a writer plan a new value? Then
+the reader needs a *preview*, a plan on that value. Is a value uncertain, as after a failed plan?
+Then the reader is *incomplete*: its apply may do more than its plan shows.
+"""
 
 from cli.configuration.addresses import Node
 from cli.configuration.remote_state_urls import StateRead
@@ -13,15 +19,18 @@ def find_preview_sources(
     root: DiscoveredRoot, repository: Repository, order: Order, outcomes: Outcomes
 ) -> dict[str, PreviewSource]:
     """Return by URL the states whose planned outputs a root reads, or may read."""
+    # A read that only the server has recorded may be out of date. An address that kl cannot
+    # evaluate may name any root that has ended.
     possible = list(order.recorded.get(root, ()))
     if order.is_unknown(root):
         possible += [StateRead(Node(""), other.url) for other in outcomes if other.address]
+
     found = {}
     # A certain read comes last, and replaces a possible one of the same state.
     for reads, is_certain in ((possible, False), (order.reads[root], True)):
         for read in reads:
-            planned = filter(outcomes.__contains__, repository.writers(read.address))
-            writers = [writer for writer in planned if order.comes_first(writer, root)]
+            ended = [writer for writer in repository.writers(read.address) if writer in outcomes]
+            writers = [writer for writer in ended if order.comes_first(writer, root)]
             is_changing = any(
                 changes_read(writer, outcomes[writer], read, repository) for writer in writers
             )

@@ -3,6 +3,9 @@
 For a package that the lock file does not list, Terraform either overwrites the cached copy, which
 another root may be running, or trusts it, although it may be incomplete. So `init` gets a private
 cache with links to the packages that are known to be intact. The shared cache only gains packages.
+
+A package is intact if it has a hash from the lock file. Without such a hash, it needs a *stamp*: an
+empty file in kl's own cache, which kl writes after it has added or checked that copy.
 """
 
 import fcntl
@@ -28,40 +31,53 @@ _MOST_STAMPS: Final = 1000
 
 @contextmanager
 def plugin_cache(checkout: Checkout, binary: TerraformBinary) -> Iterator[dict[str, str]]:
-    """Yield the variables for `init`, which runs inside the block. Its failure must raise."""
-    needed, locked = checkout.providers.installable, read_lock_file(checkout.directory) or {}
-    own = platformdirs.user_cache_path("kilolock", appauthor=False)
-    chosen = find_plugin_cache(os.environ, str(Path.home()), tofu=binary.is_tofu)
-    shared, private = checkout.directory / (chosen or own / "plugins"), binary.data / "kl/plugins"
+    """Yield the environment variables for an `init` that runs inside the `with` block.
+
+    Afterwards its downloads are shared. A failed `init` must raise, because they may be incomplete.
+    """
+    needed = checkout.providers.installable
+    locked = read_lock_file(checkout.directory) or {}
+    kl_cache = platformdirs.user_cache_path("kilolock", appauthor=False)
+    configured = find_plugin_cache(os.environ, str(Path.home()), tofu=binary.is_tofu)
+    shared = checkout.directory / (configured or kl_cache / "plugins")
+    private = binary.data / "kl/plugins"
     shutil.rmtree(private, ignore_errors=True)
     private.mkdir(parents=True)
+
     with ExitStack() as lock:
         with suppress(OSError):  # the lock only saves downloads
             shared.mkdir(parents=True, exist_ok=True)
             descriptor = os.open(shared, os.O_RDONLY)
             lock.callback(os.close, descriptor)
             fcntl.flock(descriptor, fcntl.LOCK_EX)
+
         linked = set()
         for name in _packages(shared):
-            pin = locked.get(name.parents[1].as_posix())
-            if pin and pin.hashes and pin.version == name.parent.name:
-                is_intact = package_hash(shared / name, own) in pin.hashes
+            source, version = name.parents[1].as_posix(), name.parent.name
+            pin = locked.get(source)
+            if pin and pin.hashes and pin.version == version:
+                is_intact = package_hash(shared / name, kl_cache) in pin.hashes
             else:
-                is_intact = os.access(own / "intact" / package_stamp(shared / name), os.F_OK)
+                is_intact = os.access(kl_cache / "intact" / package_stamp(shared / name), os.F_OK)
             if is_intact:
                 (private / name).parent.mkdir(parents=True)
                 (private / name).symlink_to(shared / name)
                 linked.add(name)
+
+        # Other roots wait for the lock only if this one may download a package that they could use.
         pinned = {Path(source, pin.version, os_arch()) for source, pin in locked.items()}
-        if pinned <= linked and len(pinned) >= len(needed) and (pinned or not checkout.remote):
-            lock.close()  # no download is expected
+        has_all_packages = pinned <= linked and len(pinned) >= len(needed)
+        modules_may_need_more = not pinned and bool(checkout.remote)
+        if has_all_packages and not modules_may_need_more:
+            lock.close()
+
         yield {
             "TF_PLUGIN_CACHE_DIR": str(private),
             "TF_PLUGIN_CACHE_MAY_BREAK_DEPENDENCY_LOCK_FILE": "1",
         }
         for name in _packages(private) - linked:
             with suppress(OSError):  # the root keeps its own copy
-                _share(private / name, shared / name, own)
+                _share(private / name, shared / name, kl_cache)
 
 
 def _packages(cache: Path) -> set[Path]:
@@ -70,19 +86,21 @@ def _packages(cache: Path) -> set[Path]:
     return {path.relative_to(cache) for path in found if path.is_dir()}
 
 
-def _share(installed: Path, cached: Path, own: Path) -> None:
+def _share(installed: Path, cached: Path, kl_cache: Path) -> None:
     """Add a package that `init` has just installed to the shared cache, or check the copy there."""
     cached.parent.mkdir(parents=True, exist_ok=True)
     if cached.exists():
-        if package_hash(cached, own) != package_hash(installed, own):
+        if package_hash(cached, kl_cache) != package_hash(installed, kl_cache):
             print_notice(f"{cached} differs from the provider that init installed; remove it")
             return
     elif installed.is_symlink():  # to an unpacked mirror
         cached.symlink_to(installed.resolve())
     else:
-        with tempfile.TemporaryDirectory(prefix=".kl-", dir=cached.parents[4]) as place:
-            shutil.copytree(installed, Path(place, "package")).rename(cached)
-    write_cache_file(own / "intact" / package_stamp(cached), b"", _MOST_STAMPS)
+        # The rename is atomic, so no other process sees half a package.
+        with tempfile.TemporaryDirectory(prefix=".kl-", dir=cached.parents[4]) as staging:
+            shutil.copytree(installed, Path(staging, "package")).rename(cached)
+
+    write_cache_file(kl_cache / "intact" / package_stamp(cached), b"", _MOST_STAMPS)
     if not installed.is_symlink():
         shutil.rmtree(installed)
         installed.symlink_to(cached)

@@ -1,11 +1,21 @@
-"""Track how far each root module has come, and tell whether its turn has come.
+"""Track the stage of each root module in a run, and tell decisions.py whose turn has come.
 
-Most roots go from PENDING to ENDED, and run once. There are four reasons to run one again:
+Most roots take only the first of these transitions, and run once:
 
-1. Its plan has read a root that kl did not expect. It is PENDING again, now after that root.
-2. Its apply would destroy objects that a later root may import. It is AWAITING_PLANS of that root.
-3. That later root is PREVIEWED_EARLY to show its imports, and is then PENDING for its real turn.
-4. A later root of its cycle has changed what it reads. It is PENDING again (see cycles.py).
+    PENDING         -> ENDED            it has an outcome, whose `Status` says how it ended
+    ENDED           -> PENDING          reason 1 or 4 below
+    ENDED           -> AWAITING_PLANS   reason 2
+    PENDING         -> PREVIEWED_EARLY  another root awaits its plan
+    PENDING         -> AWAITING_PLANS   the same, but the roots before it have no plan yet
+    AWAITING_PLANS  -> PENDING          all awaited roots have had an outcome
+    PREVIEWED_EARLY -> PENDING          reason 3
+
+There are four reasons to withdraw a root's outcome, so that the scheduler runs it again:
+
+1. It has read a root that kl did not expect, and must run after that root.
+2. Its apply would destroy objects that a later root may import. Only that root's plan can tell.
+3. It is that later root, and was planned only to show its imports. Its real turn is still to come.
+4. A later root of its cycle of reads has changed a value that it reads (see cycles.py).
 """
 
 from collections.abc import Iterable
@@ -25,6 +35,7 @@ class Stage(Enum):
     AWAITING_PLANS = auto()
     # It is being planned before its turn. That plan is never applied.
     PREVIEWED_EARLY = auto()
+    # It has an outcome. In a cycle, that is final only when the whole cycle has ended.
     ENDED = auto()
 
 
@@ -53,12 +64,16 @@ class Progress:
         """Return whether a root's turn has come."""
         if self.stage(root) is Stage.AWAITING_PLANS:
             return False
+
         order, roots = self._order, self._order.roots
         before = list(order.follows[root])
         if root in order.late:
+            # Such roots are at the end of the list, and wait for all others.
             before += roots[: len(roots) - len(order.late)]
-        if self._is_apply and len(order.cycles[root]) > 1:  # each sees the earlier ones' outputs
-            before += [other for other in roots[: roots.index(root)] if other in order.cycles[root]]
+        if self._is_apply and len(order.cycles[root]) > 1:
+            # The roots of a cycle take turns, so that each sees the outputs of the earlier ones.
+            earlier = roots[: roots.index(root)]
+            before += [other for other in earlier if other in order.cycles[root]]
         return all(other in self.outcomes for other in reversed(before))
 
     def start_early_preview(self, root: DiscoveredRoot) -> bool:
@@ -75,19 +90,22 @@ class Progress:
         return True
 
     def note_end(self, root: DiscoveredRoot) -> None:
-        """Take in the outcome that the scheduler has just stored, which may not be the last one."""
-        outcome, was_early = self.outcomes[root], self.stage(root) is Stage.PREVIEWED_EARLY
+        """Keep the outcome that the scheduler has just stored, or withdraw it (reasons 1 to 3)."""
+        outcome = self.outcomes[root]
+        was_early_preview = self.stage(root) is Stage.PREVIEWED_EARLY
         self._previewed_early.discard(root)
         if outcome.early_reads:
             self.run_again(root)
             self._order.learn(root, outcome.early_reads)
             return
+
         self.first_outcomes.setdefault(root, outcome)
         for names in self._awaited.values():
             names.discard(root.name)
+
         if outcome.awaits:
             self._await(root, outcome.awaits)
-        if outcome.awaits or was_early:
+        if outcome.awaits or was_early_preview:
             self.run_again(root)
 
     def run_again(self, root: DiscoveredRoot) -> None:
@@ -95,4 +113,5 @@ class Progress:
         del self.outcomes[root]
 
     def _await(self, root: DiscoveredRoot, names: Iterable[str]) -> None:
+        """Make a root wait for those of the named roots that have had no outcome yet."""
         self._awaited[root] = set(names) - {other.name for other in self.first_outcomes}

@@ -1,4 +1,8 @@
-"""Refresh each root module for `kl refresh -recursive`."""
+"""Refresh each root module for `kl refresh -recursive`.
+
+This uses the same scheduler and child processes as a plan, but no root waits for the roots that it
+reads. Each root is initialized first, because the refresh needs its providers and modules.
+"""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -21,14 +25,20 @@ def refresh_roots(
     search_path: Sequence[Path],
     most_jobs: int,
 ) -> dict[DiscoveredRoot, Result | str]:
-    """Return the result or the error of each root that has a state. Failures do not propagate."""
+    """Return the result or the error message of each root, except those without a state yet."""
     outcomes: dict[DiscoveredRoot, RootOutcome] = {}
-    places = [path.absolute() for path in search_path]
+    # Each process changes into its root's directory.
+    absolute_paths = [path.absolute() for path in search_path]
 
     def refresh(root: DiscoveredRoot) -> RootOutcome:
         open_root(root, repository)
-        own, given = repository.flags_of(root), repository.servers.options
-        result = refresh_root_module(root.directory, own, options, given=given, search_path=places)
+        result = refresh_root_module(
+            root.directory,
+            repository.flags_of(root),
+            options,
+            given=repository.servers.options,
+            search_path=absolute_paths,
+        )
         print_notice(f"the refresh {result.status}")
         status = Status.UNCHANGED if result.status == "succeeded" else Status.FAILED
         return RootOutcome(status, refreshed=result)

@@ -1,4 +1,8 @@
-"""Run the root modules of a repository, several at a time."""
+"""The main loop of `-recursive`: start root modules, several at a time, until all have ended.
+
+The loop knows nothing about dependencies. It offers each root that has no outcome to the caller's
+`decide`, waits until a process ends, and offers the remaining roots again.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 
@@ -21,9 +25,10 @@ def run_roots(
     fail_fast: bool,
     on_end: Callable[[DiscoveredRoot], None] = lambda _: None,
 ) -> None:
-    """Fill `outcomes`, in the order in which roots end. on_end: may remove one to run it again.
+    """Fill `outcomes`, in the order in which the roots end.
 
-    errors: why a root fails without running.
+    A root in `errors` fails with that message, without running. `on_end` is called after each
+    outcome is stored, and may remove outcomes so that those roots run again.
     """
 
     def end(root: DiscoveredRoot, outcome: RootOutcome) -> None:
@@ -32,33 +37,41 @@ def run_roots(
 
     def start(root: DiscoveredRoot) -> None:
         error = errors.get(root)
-        step = RootOutcome(Status.FAILED, error) if error else decide(root)
-        if isinstance(step, RootOutcome):
-            end(root, step)
-        elif step and (jobs.is_interrupted or (fail_fast and _has_failed(roots, errors, outcomes))):
+        decision = RootOutcome(Status.FAILED, error) if error else decide(root)
+        if isinstance(decision, RootOutcome):
+            end(root, decision)
+        elif decision is None:
+            return  # its turn has not come
+        elif jobs.is_interrupted or (fail_fast and _has_failed(roots, errors, outcomes)):
             cause = "kl was interrupted" if jobs.is_interrupted else "stopped by -fail-fast"
             end(root, RootOutcome(Status.NOT_RUN, cause))
-        elif step:
+        else:
             number = len(outcomes) + len(jobs.running) + 1
-            jobs.start(root, f"{root.name} ({number} of {len(roots)})", step)
+            jobs.start(root, f"{root.name} ({number} of {len(roots)})", decision)
 
     with jobs.handling_signals():
         while len(outcomes) < len(roots):
             for root in roots:
                 if root not in outcomes and _has_room(root, jobs.running, most_jobs):
                     start(root)
-            for root, outcome in jobs.wait() if jobs.running else ():
+            ended = jobs.wait() if jobs.running else []
+            for root, outcome in ended:
                 end(root, outcome)
 
 
 def _has_failed(
     roots: Sequence[DiscoveredRoot], errors: Mapping[DiscoveredRoot, str], outcomes: Outcomes
 ) -> bool:
+    """Return whether any root has failed or was stopped, or is certain to fail at its turn."""
     return any(root in errors for root in roots) or any(
         outcome.status.is_failure for outcome in outcomes.values()
     )
 
 
 def _has_room(root: DiscoveredRoot, running: list[DiscoveredRoot], most_jobs: int) -> bool:
-    """The states of one directory share its lock file, its generated files and errored.tfstate."""
-    return len(running) < most_jobs and all(each.directory != root.directory for each in running)
+    """Return whether a job is free, and no root of the same directory is running.
+
+    Such roots share the lock file, generated files and errored.tfstate. This test also keeps a
+    running root from starting twice.
+    """
+    return len(running) < most_jobs and all(other.directory != root.directory for other in running)

@@ -1,8 +1,16 @@
-"""Read the inputs of a root module's plan, other than states.
+"""Hash the inputs of a root module's plan, other than states, so that `-changed` can skip it.
 
-They are the bytes of its files, and the inputs of its blocks' receipts, read from the checkout
-alone. A downloaded module's inputs are checked when the receipt is stored, and its pinned version
-then stands for its content.
+The inputs are the root's files, its variables, the files that its blocks read, the binary, and some
+settings. receipts.py adds the states, and builds the *receipt* that records an empty plan.
+
+Equal inputs do not always prove an equal plan, so each root is in one of three classes:
+
+- It is never skipped, for example because a data source runs a program.
+- It is skipped only with `skip_unedited` in .kl.toml, for example because it calls `timestamp()`.
+- It is skipped whenever a receipt matches.
+
+A skip must work without `init`, on a `Checkout`, which lacks the downloaded modules. Their inputs
+are checked when the receipt is stored, and a pinned version then stands for a module's content.
 """
 
 import os
@@ -20,7 +28,7 @@ from cli.configuration.addresses import Node, show
 from cli.configuration.checkout import Checkout
 from cli.configuration.directory import stamp
 from cli.configuration.expressions import PATH_NAME
-from cli.configuration.fingerprints import PURE, Fingerprints
+from cli.configuration.fingerprints import PURE, Fingerprint, Fingerprints
 from cli.configuration.graph import Configuration
 from cli.configuration.named_files import content_digest
 from cli.configuration.remote_state_urls import reading_blocks
@@ -54,17 +62,26 @@ _PLANNED_NIGHTLY: Final = ("aws_acm_certificate", "okta_app_oauth")
 class Inputs:
     """The inputs of a plan, and how far equal inputs prove an equal plan."""
 
-    obstacle: str | None  # why no setting allows a skip
-    doubt: str | None = None  # why only `skip_unedited` allows one
-    digest: bytes = b""  # without the lock file, which `init` may extend
-    lock_file: bytes | None = None  # the hash of that file
-    versions: Mapping[str, str] = field(default_factory=dict)  # of the locked providers
+    # Why no setting allows a skip. If this is set, the other fields may be empty.
+    never_skip_reason: str | None
+    # Why equal inputs are no proof, so that only `skip_unedited` allows a skip.
+    unproven_reason: str | None = None
+    # The hash of all inputs except the lock file, which `init` may extend.
+    digest: bytes = b""
+    # The hash of the lock file.
+    lock_file: bytes | None = None
+    # The version of each provider in the lock file, by source.
+    versions: Mapping[str, str] = field(default_factory=dict)
+    # The files that blocks read, as with `file()`.
     files: set[Path] = field(default_factory=set)
-    lookups: frozenset[str] = frozenset()  # the types of data sources and ephemeral resources
+    # The types of the blocks that `find_lookups` returns.
+    lookups: frozenset[str] = frozenset()
 
     def find_reason(self, settings: Settings) -> str | None:
         """Return why the root cannot be skipped with these settings."""
-        return self.obstacle or (None if settings.skip_unedited else self.doubt)
+        if self.never_skip_reason:
+            return self.never_skip_reason
+        return None if settings.skip_unedited else self.unproven_reason
 
 
 def read_inputs(
@@ -76,54 +93,74 @@ def read_inputs(
 ) -> Inputs:
     """Hash the inputs of a root, from its checkout or from its initialized configuration."""
     assert root.address is not None
-    if obstacle := _find_obstacle(configuration, variables, binary):
-        return Inputs(obstacle)
+    if reason := _find_never_skip_reason(configuration, variables, binary):
+        return Inputs(never_skip_reason=reason)
     lookups = find_lookups(configuration)
-    readers = frozenset(configuration.nodes("data", "ephemeral"))
-    for node in sorted(readers):
-        is_never_assumed = node in lookups and _is_listed(node.type, _NEVER_ASSUMED)
-        if is_never_assumed or _is_listed(node.type, settings.always_plan):
-            return Inputs(
-                f"{show(node)} is always planned: its type reads local files or another backend,"
-                " runs a program, or is in always_plan"
-            )
-    nightly = {
-        node
-        for node in configuration.nodes("resource")
-        if node.type in _PLANNED_NIGHTLY and not _is_listed(node.type, settings.always_plan)
-    }
+    if reason := _find_always_planned_type(configuration, lookups, settings):
+        return Inputs(never_skip_reason=reason)
+
+    # A "volatile" fingerprint forbids any skip. A setting can allow these blocks and the clock, so
+    # they are exempt here, and `_find_unproven_reason` reports them instead.
     surroundings = msgspec.structs.replace(
         surroundings_of(binary, root.address.slice, settings.always_plan, {}),
-        settled=readers | nightly,  # a setting could cover them, so they become a doubt below
+        settled=_blocks_left_to_settings(configuration, settings),
         has_clock=False,
     )
-    prints = Fingerprints(configuration, Statements(configuration), variables, surroundings)
-    blocks = dict(prints.blocks())
-    blocks |= {n: prints.of(n) for n in (*configuration.root("var"), *configuration.nodes("check"))}
-    volatile = (
-        f"{show(node)} is always planned: {found.volatile}"
-        for node, found in blocks.items()
-        if found.volatile and node.kind != "check"
-    )
+    fingerprints = Fingerprints(configuration, Statements(configuration), variables, surroundings)
+    blocks = dict(fingerprints.blocks())
+    for node in (*configuration.root("var"), *configuration.nodes("check")):
+        blocks[node] = fingerprints.of(node)
+
     locked = read_lock_file(root.directory) or {}
+    unproven_reason = _find_unproven_reason(configuration, lookups, settings)
     return Inputs(
-        next(volatile, None),
-        _find_doubt(configuration, lookups, settings)
-        or pins.find_unpinned(configuration, variables, locked),
-        hash_values(
+        never_skip_reason=_find_volatile_block(blocks),
+        unproven_reason=unproven_reason or pins.find_unpinned(configuration, variables, locked),
+        digest=hash_values(
             files_digest(configuration) if isinstance(configuration, Checkout) else None,
             surroundings.common,
-            sorted(found.digest for found in blocks.values()),
+            sorted(fingerprint.digest for fingerprint in blocks.values()),
             # Terraform refuses a value for a variable that is not declared.
             sorted(variables.flagged),
             [settings.always_plan, os.environ.get("TF_WORKSPACE")],
             list(_addresses_for_init(root.directory)),
         ),
-        content_digest(root.directory / LOCK_FILE),
-        {source: each.version for source, each in locked.items()},
-        prints.files,
-        frozenset(node.type for node in lookups),
+        lock_file=content_digest(root.directory / LOCK_FILE),
+        versions={source: provider.version for source, provider in locked.items()},
+        files=fingerprints.files,
+        lookups=frozenset(node.type for node in lookups),
     )
+
+
+def _find_always_planned_type(
+    configuration: Configuration, lookups: set[Node], settings: Settings
+) -> str | None:
+    """Describe the first data source or ephemeral resource whose type forbids any skip."""
+    for node in sorted(configuration.nodes("data", "ephemeral")):
+        is_never_assumed = node in lookups and _is_listed(node.type, _NEVER_ASSUMED)
+        if is_never_assumed or _is_listed(node.type, settings.always_plan):
+            return (
+                f"{show(node)} is always planned: its type reads local files or another backend,"
+                " runs a program, or is in always_plan"
+            )
+    return None
+
+
+def _blocks_left_to_settings(configuration: Configuration, settings: Settings) -> frozenset[Node]:
+    """Return the blocks that can change without an edit, but do not forbid every skip."""
+    blocks = set(configuration.nodes("data", "ephemeral"))
+    for node in configuration.nodes("resource"):
+        if node.type in _PLANNED_NIGHTLY and not _is_listed(node.type, settings.always_plan):
+            blocks.add(node)
+    return frozenset(blocks)
+
+
+def _find_volatile_block(blocks: Mapping[Node, Fingerprint]) -> str | None:
+    """Describe the first block with an input that kl cannot hash. A `check` block only warns."""
+    for node, fingerprint in blocks.items():
+        if fingerprint.volatile and node.kind != "check":
+            return f"{show(node)} is always planned: {fingerprint.volatile}"
+    return None
 
 
 def _addresses_for_init(directory: Path) -> Iterator[bytes]:
@@ -142,12 +179,15 @@ def _addresses_for_init(directory: Path) -> Iterator[bytes]:
 def find_lookups(configuration: Configuration) -> set[Node]:
     """Return the blocks that read something other than a state while Terraform plans."""
     nodes = configuration.nodes("data", "ephemeral")
-    return {n for n in nodes if not n.key.startswith(PURE)} - {*reading_blocks(configuration)}
+    # A pure data source only computes its result from its arguments.
+    impure = {node for node in nodes if not node.key.startswith(PURE)}
+    return impure - set(reading_blocks(configuration))
 
 
-def _find_obstacle(
+def _find_never_skip_reason(
     configuration: Configuration, variables: Variables, binary: TerraformBinary
 ) -> str | None:
+    """Describe a property of the whole root that forbids any skip."""
     if isinstance(configuration, Checkout) and configuration.problem:
         return configuration.problem
     if configuration.unreadable:
@@ -162,7 +202,10 @@ def _find_obstacle(
     return find_full_plan_reason(configuration, variables, binary)
 
 
-def _find_doubt(configuration: Configuration, lookups: set[Node], settings: Settings) -> str | None:
+def _find_unproven_reason(
+    configuration: Configuration, lookups: set[Node], settings: Settings
+) -> str | None:
+    """Describe a block whose plan can change although all hashed inputs are equal."""
     for node in configuration.nodes():
         if node.kind == "ephemeral":
             return f"{show(node)} is ephemeral"
@@ -171,6 +214,7 @@ def _find_doubt(configuration: Configuration, lookups: set[Node], settings: Sett
         calls = [name for item in configuration.items(node) for name in item.impure_calls]
         if calls and node.kind != "check":
             return f"{show(node)} calls {calls[0]}()"
+
     types = sorted({node.type for node in lookups})
     if unassumed := [name for name in types if not _is_listed(name, settings.assume_unchanged)]:
         return f"it has data sources that are not in assume_unchanged: {shorten(unassumed)}"
@@ -178,18 +222,24 @@ def _find_doubt(configuration: Configuration, lookups: set[Node], settings: Sett
 
 
 def find_hidden_input(
-    checkout: Checkout, seen: Inputs, module: RootModule, whole: Inputs, plan: Plan
+    checkout: Checkout, of_checkout: Inputs, module: RootModule, of_initialized: Inputs, plan: Plan
 ) -> str | None:
-    """Describe an input of the plan that the checkout alone does not show."""
+    """Describe an input of a plan that a later run could not see without `init`.
+
+    Such a plan must get no receipt. `of_checkout` has the inputs of `checkout`, and
+    `of_initialized` has those of `module`, which includes the downloaded modules.
+    """
     configuration = module.configuration
     local = [name for name in checkout.modules if name not in checkout.remote]
-    if any(checkout.module(m).sources != configuration.module(m).sources for m in local):
+    if any(checkout.module(name).sources != configuration.module(name).sources for name in local):
         return f"{module.binary.name} reads different configuration files than kl expected"
-    for path in sorted(whole.files - seen.files):
+
+    for path in sorted(of_initialized.files - of_checkout.files):
         if not path.is_relative_to(module.binary.data / "modules"):
             # The name of a missing file may be a secret, as in `try(file(var.key), var.key)`.
             name = os.path.relpath(path, module.directory) if stamp(path) else "a missing file"
             return f"a downloaded module reads {name}"
+
     for node in configuration.nodes():
         if node.module in local:
             continue
@@ -197,18 +247,26 @@ def find_hidden_input(
             return f"{show(node)} is in a downloaded module"
         if configuration.fact(node, "location") is not None:
             return f"{show(node)} depends on the path of the checkout"
+
     for node in configuration.nodes("data"):
-        if node.type in whole.lookups and any(_local_reads(module.directory, node, plan)):
+        if node.type in of_initialized.lookups and _names_local_file(module.directory, node, plan):
             return f"{show(node)} may read a local file or a state"
     return None
 
 
-def _local_reads(directory: Path, node: Node, plan: Plan) -> Iterator[bool]:
-    """The list of types that are never assumed cannot be complete."""
-    for name, value in (pair for values in plan.state.values(node) for pair in values.items()):
-        if isinstance(value, str) and value.strip("/"):
-            is_local = bool(PATH_NAME.search(name)) and os.path.exists(directory / value)  # noqa: PTH110
-            yield is_local or value.endswith(".tfstate") or value.startswith("file://")
+def _names_local_file(directory: Path, node: Node, plan: Plan) -> bool:
+    """Return whether an attribute of a data source looks like a local path or a state file.
+
+    This catches types that are missing from `_NEVER_ASSUMED`, which cannot be complete.
+    """
+    for attributes in plan.state.values(node):
+        for name, value in attributes.items():
+            if not isinstance(value, str) or not value.strip("/"):
+                continue
+            is_local = PATH_NAME.search(name) and os.path.exists(directory / value)  # noqa: PTH110
+            if is_local or value.endswith(".tfstate") or value.startswith("file://"):
+                return True
+    return False
 
 
 @cache

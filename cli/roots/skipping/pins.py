@@ -1,4 +1,9 @@
-"""Find the providers and modules that a new `init` could install in another version."""
+"""Find the providers and modules that a new `init` could install in another version.
+
+With one of those, unchanged files do not prove an unchanged plan, so inputs.py does not skip the
+root by default. A provider is *pinned* by the lock file. A module is pinned by an exact `version`,
+or by a git `ref` that is a commit or a full release tag.
+"""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -24,11 +29,12 @@ _COMMIT: Final = re.compile(r"[0-9a-fA-F]{7,64}")
 def find_unpinned(
     configuration: Configuration, variables: Variables, locked: Iterable[str]
 ) -> str | None:
-    """Describe the first one. locked: the providers in the lock file."""
+    """Describe the first unpinned provider or module. `locked` has the lock file's providers."""
     if missing := configuration.providers.installable - set(map(without_default_host, locked)):
         return f"the provider {min(missing)} is not in .terraform.lock.hcl"
     for module, source, version in downloads(configuration, variables):
-        if not (_EXACT.fullmatch(version) if version else _is_fixed(configuration, source)):
+        is_pinned = _EXACT.fullmatch(version) if version else _has_fixed_ref(configuration, source)
+        if not is_pinned:
             return f"{show(Node(module))} is not pinned to a full version or a commit"
     return None
 
@@ -42,26 +48,31 @@ def downloads(configuration: Configuration, variables: Variables) -> Iterator[tu
             yield module, source, str(values.source_of(module)[1])
 
 
-def _is_fixed(configuration: Configuration, source: str) -> bool:
+def _has_fixed_ref(configuration: Configuration, source: str) -> bool:
+    """Return whether a module's source names a git commit or a release tag."""
     found = _REF.search(source)
     ref = found[1].replace("%2F", "/") if found else ""
     if not (_COMMIT.fullmatch(ref) or _RELEASE_TAG.fullmatch(ref)):
         return False
     if isinstance(configuration, Checkout):  # the clone was checked when the receipt was stored
         return True
-    # Terraform copies a package that it has downloaded before, perhaps without .git.
+
+    # A branch can have such a name too, which only the clone shows. Any clone of the package will
+    # do: Terraform copies a package that it has downloaded before, perhaps without .git.
     return any(
-        _is_no_branch(configuration.data / "modules" / module, ref)
+        _is_at_commit_or_tag(configuration.data / "modules" / module, ref)
         for module, other in configuration.installed.items()
         if _package(other.source) == _package(source)
     )
 
 
 def _package(source: str) -> str:
+    """Return a module's source without its "//subdirectory"."""
     return re.sub(r"(?<![:/])//[^?]*", "", source)
 
 
-def _is_no_branch(clone: Path, ref: str) -> bool:
+def _is_at_commit_or_tag(clone: Path, ref: str) -> bool:
+    """Return whether a clone is at the commit or tag `ref`, and no branch has that name."""
     head = git.commit_in(clone, "HEAD")
     if head is None or git.commit_in(clone, f"refs/remotes/origin/{ref}"):
         return False

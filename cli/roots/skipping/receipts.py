@@ -1,4 +1,11 @@
-"""A root's receipt: Terraform found nothing to do for these inputs, state and outputs."""
+"""Compute the receipts that let `-changed` skip a root module.
+
+A *receipt* is a digest that the server keeps after Terraform has found nothing to do. It covers the
+root's local inputs (inputs.py), its state, and the outputs that it reads from *upstream* states.
+
+`receipts_for` builds the receipts after an empty plan. A later run calls `digests_of`, and skips
+the root if the server has one of the digests that allow a skip (survey.py).
+"""
 
 from dataclasses import dataclass, replace
 from enum import Enum
@@ -24,12 +31,16 @@ REASONS: Final = (
 )
 
 
-class Basis(Enum):
-    """What a skip relies on: a setting of .kl.toml, and whether data sources need it."""
+class SkipRule(Enum):
+    """The rule under which a receipt allows a skip. The names are part of the stored digests."""
 
+    # The digest covers all inputs, so no setting is needed.
     EXACT = (None, False)
+    # The root has data sources, and .kl.toml lists all their types as unchanging.
     ASSUMED = ("assume_unchanged", True)
+    # The user accepts inputs that kl cannot compare, such as the clock or an unpinned module.
     UNEDITED = ("skip_unedited", False)
+    # The same, for a root that has data sources.
     UNEDITED_WITH_DATA = ("skip_unedited", True)
 
     def __init__(self, setting: str | None, has_data_sources: bool) -> None:
@@ -44,7 +55,7 @@ class Digests:
     # changed (see REASONS). None of them allows a skip.
     steps: list[str]
     # A receipt for any of these allows a skip.
-    skips: dict[Basis, str]
+    skips: dict[SkipRule, str]
 
 
 def digests_of(
@@ -56,26 +67,30 @@ def digests_of(
 ) -> Digests:
     """Return the digests of the receipts that the root's settings accept."""
     outputs = [_used_outputs(read, upstream[read.address]) for read in root.reads if read.address]
-    place = recorded_path(root.directory, repository.top)
-    steps = [hash_values(place, inputs.digest, inputs.lock_file)]
-    for more in (head.digest, outputs):
-        steps.append(hash_values(steps[-1], more))
+    directory = recorded_path(root.directory, repository.top)
+    steps = [hash_values(directory, inputs.digest, inputs.lock_file)]
+    steps.append(hash_values(steps[-1], head.digest))
+    steps.append(hash_values(steps[-1], outputs))
+
     # A data source may look up an upstream object, whoever has changed it.
     looked_up = map(upstream.get, repository.looked_up_by(root))
     versions = [state.version_no if state else None for state in looked_up]
     settings = repository.servers.settings(root)
-    facts: dict[Basis, object] = {Basis.EXACT: None}
+    # For each rule that the settings allow, the further values that its digest must cover.
+    facts: dict[SkipRule, object] = {SkipRule.EXACT: None}
     if settings.assume_unchanged:
-        facts[Basis.ASSUMED] = (versions, settings.assume_unchanged)
+        facts[SkipRule.ASSUMED] = (versions, settings.assume_unchanged)
     if settings.skip_unedited:
-        facts |= {Basis.UNEDITED: None, Basis.UNEDITED_WITH_DATA: versions}
+        facts |= {SkipRule.UNEDITED: None, SkipRule.UNEDITED_WITH_DATA: versions}
     if None in versions:  # a change of that state would go unnoticed
-        facts = {basis: fact for basis, fact in facts.items() if not basis.has_data_sources}
-    skips = {basis: hash_values(steps[-1], basis.name, facts[basis]).hex() for basis in facts}
+        facts = {rule: fact for rule, fact in facts.items() if not rule.has_data_sources}
+
+    skips = {rule: hash_values(steps[-1], rule.name, facts[rule]).hex() for rule in facts}
     return Digests([step.hex() for step in steps], skips)
 
 
 def _used_outputs(read: StateRead, state: StateHead | None) -> list[tuple[str, str]]:
+    """Return the name and digest of each output that a remote state block may use."""
     assert state is not None  # find_unusable_state has checked
     return sorted(
         (name, digest)
@@ -93,6 +108,7 @@ def find_unusable_state(root: DiscoveredRoot, head: StateHead, upstream: Upstrea
             "its state is encrypted, or has a resource that kl refresh did not find (see"
             " kl drift list)"
         )
+
     for read in root.reads:
         if read.url is UNKNOWN:
             return f"kl cannot evaluate the state address in {show(read.node)}"
@@ -105,10 +121,11 @@ def find_unusable_state(root: DiscoveredRoot, head: StateHead, upstream: Upstrea
 
 
 class NoReceiptError(Exception):
-    """An empty plan gets no receipt. needs_setting: with `skip_unedited`, it would get one."""
+    """An empty plan gets no receipt. The message says why."""
 
     def __init__(self, reason: str, *, needs_setting: bool = False) -> None:
         super().__init__(reason)
+        # With `skip_unedited`, the plan would get a receipt.
         self.needs_setting = needs_setting
 
 
@@ -122,41 +139,62 @@ def receipts_for(
 ) -> tuple[int, list[dict[str, object]]]:
     """Return the state's version, and the receipts of an empty plan. Raises NoReceiptError.
 
-    before, upstream: the inputs and states as the survey read them, before `init`.
+    `before` and `upstream` are the inputs and states as they were read before `init`. Both are read
+    again, because a receipt must describe exactly what Terraform has planned.
     """
     checkout = repository.read_again(root)
-    after, whole = (
-        read_inputs(root, each, checkout.variables, module.binary, module.settings)
-        for each in (checkout, module.configuration)
+    # A later run sees only the checkout. Terraform has also seen the downloaded modules.
+    after = read_inputs(root, checkout, checkout.variables, module.binary, module.settings)
+    initialized = read_inputs(
+        root, module.configuration, checkout.variables, module.binary, module.settings
     )
-    if obstacle := (
-        after.obstacle
-        or whole.obstacle
+
+    reason = (
+        after.never_skip_reason
+        or initialized.never_skip_reason
         or find_unusable_state(root, repository.heads[root], upstream)
-        or find_hidden_input(checkout, after, module, whole, plan)
-    ):
-        raise NoReceiptError(obstacle)
+        or find_hidden_input(checkout, after, module, initialized, plan)
+    )
+    if reason:
+        raise NoReceiptError(reason)
     if planned_urls(module.configuration, plan) - {(read.node, read.url) for read in root.reads}:
         raise NoReceiptError(f"{module.binary.name} read a state that kl did not expect")
-    if reason := whole.find_reason(module.settings):
+    if reason := initialized.find_reason(module.settings):
         raise NoReceiptError(reason, needs_setting=True)
     head = _unchanged_head(root, repository, upstream)
     if after.digest != before.digest or head is None:
         raise NoReceiptError("a file or a state changed during the plan")
-    bases = {after.lock_file: _basis(whole, has_doubt=bool(whole.doubt))}
-    # A fresh checkout has the lock file without the additions of init, or none.
-    if all(after.versions.get(name, pin) == pin for name, pin in before.versions.items()):
-        floats = not after.versions.keys() <= before.versions.keys()
-        bases[before.lock_file] = _basis(whole, has_doubt=bool(whole.doubt) or floats)
+
     receipts: list[dict[str, object]] = []
-    for lock_file, basis in bases.items():
-        found = digests_of(root, repository, replace(after, lock_file=lock_file), head, upstream)
-        if basis in found.skips:
-            receipts += [
-                {"address": f"root:{module.state.slice_name}:{n}", "digest": digest, "reads": []}
-                for n, digest in enumerate([*found.steps, found.skips[basis]])
-            ]
+    for lock_file, rule in _rules_by_lock_file(before, after, initialized).items():
+        digests = digests_of(root, repository, replace(after, lock_file=lock_file), head, upstream)
+        if rule not in digests.skips:
+            continue
+        for number, digest in enumerate([*digests.steps, digests.skips[rule]]):
+            address = f"root:{module.state.slice_name}:{number}"
+            receipts.append({"address": address, "digest": digest, "reads": []})
     return head.version_no, receipts
+
+
+def _rules_by_lock_file(
+    before: Inputs, after: Inputs, initialized: Inputs
+) -> dict[bytes | None, SkipRule]:
+    """Return the hash of each lock file for which the plan holds, with the rule that it needs.
+
+    `init` may have created or extended the lock file. A fresh checkout has the earlier one, so that
+    gets a receipt too, unless `init` has changed a version in it.
+    """
+    is_unproven = bool(initialized.unproven_reason)
+    rules = {after.lock_file: _rule_for(initialized, is_unproven=is_unproven)}
+
+    kept_versions = all(
+        after.versions.get(source, version) == version
+        for source, version in before.versions.items()
+    )
+    if kept_versions:
+        had_unpinned = any(source not in before.versions for source in after.versions)
+        rules[before.lock_file] = _rule_for(initialized, is_unproven=is_unproven or had_unpinned)
+    return rules
 
 
 def _unchanged_head(
@@ -167,10 +205,10 @@ def _unchanged_head(
     if not isinstance(head, StateHead) or head.digest != repository.heads[root].digest:
         return None
     now = repository.read_upstream([root])
-    return head if all(now[each] == upstream.get(each) for each in now) else None
+    return head if all(now[address] == upstream.get(address) for address in now) else None
 
 
-def _basis(inputs: Inputs, *, has_doubt: bool) -> Basis:
-    if has_doubt:
-        return Basis.UNEDITED_WITH_DATA if inputs.lookups else Basis.UNEDITED
-    return Basis.ASSUMED if inputs.lookups else Basis.EXACT
+def _rule_for(inputs: Inputs, *, is_unproven: bool) -> SkipRule:
+    if is_unproven:
+        return SkipRule.UNEDITED_WITH_DATA if inputs.lookups else SkipRule.UNEDITED
+    return SkipRule.ASSUMED if inputs.lookups else SkipRule.EXACT

@@ -1,4 +1,9 @@
-"""Decide for all root modules at once which of them `-changed` need not plan."""
+"""Compare all root modules with their receipts, to find those that `-changed` need not plan.
+
+A *receipt* is a digest of a root's inputs and states, which the server keeps after an empty plan
+(receipts.py). This file computes the current digests before the run, and looks them up in batches.
+The result is provisional: running/skips.py compares a root again if a root before it has run.
+"""
 
 from collections.abc import Mapping, Sequence
 from itertools import takewhile
@@ -10,80 +15,95 @@ from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping.inputs import Inputs, read_inputs
-from cli.roots.skipping.receipts import REASONS, Basis, Digests, digests_of, find_unusable_state
+from cli.roots.skipping.receipts import REASONS, Digests, SkipRule, digests_of, find_unusable_state
 from cli.terraform.binary import find_binary
 from pyengine.errors import KilolockError
 
+# Why a matching receipt does not count, in a run with a refresh and in a run without one.
 _UNREAD: Final = "no refresh has read some of its objects since they were last written"
 _DRIFTED: Final = "it was found unchanged only after a refresh that was not stored"
 
 
 class Survey:
-    """The comparison of all roots with their receipts, in a few requests before the run."""
+    """Says for each root why it must be planned, or under which rule it can be skipped."""
 
     def __init__(
         self, repository: Repository, order: Order, *, changed: bool, refreshes: bool = False
     ) -> None:
-        """If the run `refreshes`, a skip must rest on a provider's reading of the objects."""
+        """Compare the roots if `changed` is set. Otherwise every root must be planned.
+
+        If the run `refreshes`, a receipt counts only if providers have read all objects of the root
+        since they were last written.
+        """
         self._repository, self._refreshes = repository, refreshes
         # Why a root is never planned: an error of the order, or an unreadable input.
         self.errors = dict(order.errors)
         # The states that the roots read, as they were last seen.
         self.upstream = dict(repository.upstream)
+        # The local inputs of each root that is compared.
         self.inputs: dict[DiscoveredRoot, Inputs] = {}
         # Why each root must be planned, or None if it can be skipped.
         self.reasons: dict[DiscoveredRoot, str | None] = dict.fromkeys(
             repository.roots, FULL_BY_CHOICE
         )
-        # What the skip of each root without a reason relies on.
-        self.bases: dict[DiscoveredRoot, Basis] = {}
-        for root in order.roots if changed else ():
+        # For each root that can be skipped, the rule of the receipt that matched.
+        self._rules: dict[DiscoveredRoot, SkipRule] = {}
+
+        candidates = order.roots if changed else []
+        for root in candidates:
             if root.checkout and root not in self.errors:
                 try:
-                    self.inputs[root] = self._read(root, root.checkout)
+                    self.inputs[root] = self._read_inputs(root, root.checkout)
                 except (KilolockError, OSError) as exc:
                     self.errors[root] = str(exc)
-        self._judge(list(self.inputs))
+        self._compare(list(self.inputs))
 
     def setting_of(self, root: DiscoveredRoot) -> str | None:
         """Return the setting that a root's skip relies on."""
-        return self.bases.get(root, Basis.EXACT).setting
+        return self._rules.get(root, SkipRule.EXACT).setting
 
     def has_data_sources(self, root: DiscoveredRoot) -> bool:
         """Return whether a root's skip relies on the values of data sources."""
-        return self.bases.get(root, Basis.EXACT).has_data_sources
+        return self._rules.get(root, SkipRule.EXACT).has_data_sources
 
-    def judge_again(self, root: DiscoveredRoot) -> None:
+    def compare_again(self, root: DiscoveredRoot) -> None:
         """Decide again with the outputs and files that earlier roots may have written."""
         if root in self.inputs:
             try:
-                self.inputs[root] = self._read(root, self._repository.read_again(root))
+                self.inputs[root] = self._read_inputs(root, self._repository.read_again(root))
             except (KilolockError, OSError) as exc:
-                self.inputs[root] = Inputs(str(exc))
+                self.inputs[root] = Inputs(never_skip_reason=str(exc))
             self.upstream.update(self._repository.read_upstream([root]))
-            self._judge([root])
+            self._compare([root])
 
-    def _read(self, root: DiscoveredRoot, checkout: Checkout) -> Inputs:
+    def _read_inputs(self, root: DiscoveredRoot, checkout: Checkout) -> Inputs:
         settings = self._repository.servers.settings(root)
         binary = find_binary(root.directory, root.directory, settings)
         return read_inputs(root, checkout, checkout.variables, binary, settings)
 
-    def _judge(self, roots: Sequence[DiscoveredRoot]) -> None:
-        repository, digests = self._repository, {}
+    def _compare(self, roots: Sequence[DiscoveredRoot]) -> None:
+        """Set the reason to plan, or the rule for the skip, of each of these roots."""
+        repository = self._repository
+        digests = {}
         for root in roots:
             inputs = self.inputs[root]
-            self.bases.pop(root, None)
+            self._rules.pop(root, None)
             reason = inputs.find_reason(repository.servers.settings(root))
             head = repository.heads[root]
             self.reasons[root] = reason or find_unusable_state(root, head, self.upstream)
             if not self.reasons[root]:
                 digests[root] = digests_of(root, repository, inputs, head, self.upstream)
+
         skips = {root: list(own.skips.values()) for root, own in digests.items()}
         matched = repository.servers.match(skips, refresh=self._refreshes)
+        unmatched = {}
         for root, own in digests.items():
-            if bases := [basis for basis in own.skips if (root, own.skips[basis]) in matched]:
-                self.bases[root] = bases[0]
-        self._explain({root: own for root, own in digests.items() if root not in self.bases})
+            rules = [rule for rule, digest in own.skips.items() if (root, digest) in matched]
+            if rules:
+                self._rules[root] = rules[0]
+            else:
+                unmatched[root] = own
+        self._explain(unmatched)
 
     def _explain(self, digests: Mapping[DiscoveredRoot, Digests]) -> None:
         """Find out why these roots have no receipt that counts."""
@@ -94,5 +114,8 @@ class Survey:
             if any((root, digest) in matched for digest in own.skips.values()):
                 self.reasons[root] = _UNREAD if self._refreshes else _DRIFTED
             else:
-                steps = [(root, step) in matched for step in own.steps]
-                self.reasons[root] = REASONS[len(list(takewhile(bool, steps)))]
+                # The steps add the files, the state and the outputs in turn, so the first step
+                # without a receipt shows which of them has changed.
+                has_receipt = [(root, step) in matched for step in own.steps]
+                unchanged_steps = len(list(takewhile(bool, has_receipt)))
+                self.reasons[root] = REASONS[unchanged_steps]
