@@ -1,4 +1,18 @@
-"""What a plan does to objects that other states use, manage, or have exchanged with this one."""
+"""Find out whether a plan harms other states, and word the warnings about that.
+
+Terraform sees one state. It does not know that a subnet which it destroys is used by a server in
+another state, or that another state manages the same subnet. The Kilolock server sees all states,
+so `find_links` queries it once the plan is made. Each finding is a *link*.
+
+- A *user* of an object has that object's identifier in one of its attributes.
+- A *pending move* is an object that `kl state mv -to-state` has moved to another state. Until its
+  block follows, the old root module would create the object again, and the new one would destroy
+  it. A move is *settled* once a plan shows that the block has followed.
+
+`warnings` turns links into notices, and `find_refusal` into the reason for which an apply without a
+prompt stops. Links about imports need several plans, so cli/roots/reviewing/imports.py and
+cli/policies/other_states.py make those.
+"""
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
@@ -25,8 +39,9 @@ _KEEP: Final = "to keep them, add a removed block with destroy = false"
 
 
 class Relation(Enum):
-    """Each value says what the plan does. An unattended apply stops at all but the last two."""
+    """The kind of a link. Its value completes a message that starts with "the plan"."""
 
+    # These stop an unattended apply.
     MANAGES = "destroys objects that {other} also manages: {objects}; " + _KEEP
     IMPORTS = "destroys objects that {other} imports: {objects}; " + _KEEP
     MAY_IMPORT = "destroys objects that {other} may import, but cannot plan: {objects}"
@@ -34,21 +49,22 @@ class Relation(Enum):
     ARRIVED = "destroys objects that were moved here from {other}: {objects}; move their blocks"
     LEFT = "creates objects again that were moved to {other}: {objects}; move their blocks"
     UNKNOWN = "destroys objects, and the search for other states that manage them failed: {objects}"
+    # These are only reported.
     USES = "destroys objects that {other} uses: {objects}"
     UNSEARCHED = "destroys objects, and the search for their users is incomplete: {objects}"
 
 
 @dataclass(frozen=True)
 class Link:
-    """An object of a plan, and its counterpart in another state.
-
-    address: or the cause, if the search was incomplete. attribute: where a user has the identifier.
-    """
+    """An object of a plan, and its counterpart in another state."""
 
     relation: Relation
+    # The address of the plan's object. For UNKNOWN and UNSEARCHED, why the search is incomplete.
     address: str
+    # The other state, and the address of the counterpart there, if they are known.
     state: str = ""
     other_address: str = ""
+    # The attribute in which a user has the object's identifier.
     attribute: str | None = None
 
     @property
@@ -58,7 +74,7 @@ class Link:
 
 
 def read_moves(state: RemoteState) -> list[Link]:
-    """Return the objects that `kl state mv -to-state` has moved, until they are settled."""
+    """Return the state's pending moves: ARRIVED for those into it, and LEFT for those out of it."""
     try:
         rows = state.call("pending_moves", slice=state.slice_name)
     except KilolockError as exc:
@@ -89,24 +105,43 @@ def settle_moves(state: RemoteState, moves: Iterable[Link], version_no: int) -> 
 
 
 def find_links(root: RootModule, plan: Plan, moves: Iterable[Link]) -> list[Link]:
-    """Return the moves that a plan would undo, and the other states of what it destroys."""
-    deleted = {c.stored_address for c in plan.managed if c.actions == ("delete",) and not c.deposed}
-    added = {c.node for c in plan.managed if c.actions == ("create",) or c.is_import}
-    found, stored = [], []
+    """Return the pending moves that a plan would undo, and the links of the objects it destroys."""
+    links = _undone_moves(root, plan, moves)
+
+    destroyed = []
+    for change in plan.managed:
+        if "delete" not in change.actions:
+            continue
+        if change.is_import:
+            links.append(Link(Relation.REPLACES, change.address))
+        elif not change.deposed:  # the plan that deposed an object has named its users
+            destroyed.append(change.stored_address)
+
+    if destroyed:
+        only_deletes = all(change.actions == ("delete",) for change in plan.managed)
+        links += _search(root, destroyed, may_be_destroy=only_deletes)
+    return links
+
+
+def _undone_moves(root: RootModule, plan: Plan, moves: Iterable[Link]) -> list[Link]:
+    """Return the moves whose object the plan destroys in its new state, or adds to its old one."""
+    deleted_addresses = set()
+    added_blocks = set()
+    for change in plan.managed:
+        if change.actions == ("delete",) and not change.deposed:
+            deleted_addresses.add(change.stored_address)
+        if change.actions == ("create",) or change.is_import:
+            added_blocks.add(change.node)
+
+    undone = []
     for move in moves:
         if move.relation is Relation.ARRIVED:
-            is_undone = move.address in deleted
+            is_undone = move.address in deleted_addresses
         else:  # the block may have been renamed, or have other keys by now
-            is_undone = not added.isdisjoint(root.statements.later([node_of(move.address)]))
+            is_undone = not added_blocks.isdisjoint(root.statements.later([node_of(move.address)]))
         if is_undone:
-            found.append(move)
-    for change in (change for change in plan.managed if "delete" in change.actions):
-        if change.is_import:
-            found.append(Link(Relation.REPLACES, change.address))
-        elif not change.deposed:  # the plan that deposed an object has named its users
-            stored.append(change.stored_address)
-    only_deletes = all(change.actions == ("delete",) for change in plan.managed)
-    return found + (_search(root, stored, may_be_destroy=only_deletes) if stored else [])
+            undone.append(move)
+    return undone
 
 
 def search_other_states(
@@ -153,10 +188,11 @@ def _with_stored_addresses(call: StateCall, slice_name: str, deleted: list[str])
         if {row["address"] for row in list_resources(addresses=deleted)}.issuperset(deleted):
             return deleted
     except KilolockError as exc:
-        if exc.code == "unsupported_capability":  # the search names an encrypted state
+        if exc.code == "unsupported_capability":  # encrypted, which the search itself reports
             return deleted
         if exc.code != "address_not_found":
             raise
+
     stored = {row["address"] for row in list_resources()}
     types = {node_of(address).type for address in deleted if address not in stored}
     managed = (address for address in stored if node_of(address).kind == "resource")
@@ -184,16 +220,23 @@ def _search(root: RootModule, addresses: list[str], *, may_be_destroy: bool) -> 
 
 
 def _failed_search(exc: KilolockError) -> Link:
-    """If no search can succeed with this server and token, stopping the apply would not help."""
-    is_lasting = exc.code in (*_UNSUPPORTED, "forbidden", "unauthenticated")
-    return Link(Relation.UNSEARCHED if is_lasting else Relation.UNKNOWN, exc.message)
+    """Return the link for a search that raised an error.
+
+    It stops an unattended apply, unless no search can ever succeed with this server and token.
+    """
+    is_permanent = exc.code in (*_UNSUPPORTED, "forbidden", "unauthenticated")
+    return Link(Relation.UNSEARCHED if is_permanent else Relation.UNKNOWN, exc.message)
 
 
 def describe(links: Iterable[Link], roots: Mapping[str, str] | None = None) -> list[str]:
-    """Return a sentence for each relation and state. roots: the root modules of some states."""
+    """Return a sentence for each relation and other state, first those that stop an apply.
+
+    `roots` maps states to the names of their root modules, as far as those are known.
+    """
     groups: dict[tuple[Relation, str], list[Link]] = defaultdict(list)
     for link in sorted(links, key=lambda link: (not link.stops_apply, link.state)):
         groups[link.relation, link.state].append(link)
+
     lines = []
     for (relation, state), group in groups.items():
         other = f"the state {state}"
@@ -225,8 +268,15 @@ def find_refusal(links: Iterable[Link], roots: Mapping[str, str] | None = None) 
 
 
 def warnings(links: Iterable[Link], roots: Mapping[str, str] | None = None) -> list[str]:
-    """Return the notices that follow a plan. A limit of the search is no evidence of harm."""
-    limits, findings = list[Link](), list[Link]()
+    """Return the notices that follow a plan.
+
+    A state that could not be searched is no evidence of harm, so its notice is not a warning.
+    """
+    unsearched = []
+    findings = []
     for link in links:
-        (limits if link.relation is Relation.UNSEARCHED else findings).append(link)
-    return [*map(as_warning, describe(findings, roots)), *describe(limits)]
+        if link.relation is Relation.UNSEARCHED:
+            unsearched.append(link)
+        else:
+            findings.append(link)
+    return [*map(as_warning, describe(findings, roots)), *describe(unsearched)]

@@ -1,1 +1,15 @@
-"""Policies in `kl`: read the JSON of plans, have the server check them, and report the result."""
+"""The client's side of a policy check.
+
+A policy is a SQL query on all states as they will be after a plan. Each row that the plan adds to
+its result is a violation. A check passes through these files in order:
+
+- plan_json.py parses the output of `terraform show -json`.
+- plans.py reduces that plan to the objects that differ from the stored state.
+- checking.py sends the reduced plans to the server, or to the database.
+- report.py decides whether the result stops an apply, and words it.
+
+`kl check` takes plans from any tool, and needs two more:
+
+- given_plans.py reads its arguments, and finds the state of each plan.
+- other_states.py finds the objects of other states that those plans would harm.
+"""

@@ -1,4 +1,12 @@
-"""Have policies checked, by a server or directly in the database."""
+"""Run policies on plans: through the server, or directly if `kl` is connected to the database.
+
+The plans come from plans.py, and the result is a `Report`. The queries themselves run in
+pyengine/_policies. Each Kilolock environment (a namespace of states) has its own policies, so one
+request covers the plans of one environment.
+
+`run_check` makes one request, and raises if that fails. Plans and applies call `check_plans`, which
+turns such a failure into a result.
+"""
 
 import re
 from collections import defaultdict
@@ -28,7 +36,8 @@ from pyengine.state_url import StateUrl, environment_prefix
 from pyengine.wording import count, listed
 
 _CACHE_KEY: Final = "kilolock.policies"
-_OMITS_MARKS: Final = re.compile(r"0\.|1\.[0-7]\.")  # as kl_internal.omits_marks
+# The Terraform versions that do not mark every sensitive value, as in kl_internal.omits_marks.
+_OMITS_MARKS: Final = re.compile(r"0\.|1\.[0-7]\.")
 _ALL_MASKED: Final = (
     "with Terraform before 1.8, policies see no string of a resource type until kl refresh has"
     " cached its schema"
@@ -69,10 +78,13 @@ def check_plans(
             report += run_check(settings, environment, group)
         except KilolockError as exc:
             failed = [
-                PolicyResult(p["name"], p["environment"], p["is_advisory"], error=exc.message)
-                for p in stored
+                PolicyResult(
+                    policy["name"], policy["environment"], policy["is_advisory"], error=exc.message
+                )
+                for policy in stored
             ]
             report += Report(failed)
+
     results = [replace(result, is_ignored=result.name in ignored) for result in report.policies]
     return Report(results, report.limits)
 
@@ -96,7 +108,10 @@ def run_check(
     plans: Sequence[StatePlan],
     policies: Sequence[Policy] = (),
 ) -> Report:
-    """Check plans of one environment, or audit it. `policies` replace the stored ones."""
+    """Check the plans of one environment. Without plans, check its states as they are stored.
+
+    If `policies` are given, they run instead of the stored policies.
+    """
     decoded = [msgspec.json.decode(plan.encoded, type=EncodedPlan) for plan in plans]
     request = CheckRequest(decoded, environment, list(policies))
     body = msgspec.json.encode(request)
@@ -106,11 +121,24 @@ def run_check(
             f"the changed objects take more than {MAX_REQUEST_BYTES >> 20} MiB, the limit of one"
             " check; plan fewer changes at a time",
         )
+
     if settings.transport == "http":
         encoded = client.use_server(settings, lambda server: server.check(body))
         response = msgspec.json.decode(encoded, type=CheckResponse)
     else:
         response = client.run(lambda: _check_in_database(settings, request))
+
+    limits = _describe_limits(response, plans, decoded)
+    secrets: list[object] = []
+    for plan in plans:
+        secrets += plan.secrets
+    return Report([_mask_keys(result, secrets) for result in response.policies], limits)
+
+
+def _describe_limits(
+    response: CheckResponse, plans: Sequence[StatePlan], decoded: Sequence[EncodedPlan]
+) -> list[str]:
+    """Return the notices about states, changes and values that no policy could see."""
     limits = list(response.notices)
     for plan in plans:
         if plan.is_encrypted:
@@ -118,14 +146,19 @@ def run_check(
         if plan.deferred_count:
             deferred = count(plan.deferred_count, "deferred change")
             limits.append(f"policies cannot read {deferred} of {plan.state}")
-    has_masked = any(u.reason == "masked" for result in response.policies for u in result.unchecked)
+
+    has_masked = any(map(_has_masked_values, response.policies))
     if has_masked and any(_OMITS_MARKS.match(plan.terraform_version) for plan in decoded):
         limits.append(_ALL_MASKED)
-    secrets = [secret for plan in plans for secret in plan.secrets]
-    return Report([_mask_keys(result, secrets) for result in response.policies], limits)
+    return limits
+
+
+def _has_masked_values(result: PolicyResult) -> bool:
+    return any(value.reason == "masked" for value in result.unchecked)
 
 
 async def _check_in_database(settings: Settings, request: CheckRequest) -> CheckResponse:
+    """Run the server's code for a check in this process. Only this path needs these imports."""
     from pyengine._policies.evaluation import check
     from pyengine.places import Places
     from pyengine.query import Limits, QueryDoor
@@ -133,13 +166,13 @@ async def _check_in_database(settings: Settings, request: CheckRequest) -> Check
     async with AsyncExitStack() as stack:
         opening = client.open_database(settings, admin=False, create=False, pool=False)
         database, caller = await stack.enter_async_context(opening)
-        places = await stack.enter_async_context(aclosing(Places(database)))
+        databases = await stack.enter_async_context(aclosing(Places(database)))
         if settings.embedded:
             url: str | None = await client.embedded_conninfo(settings, stack, "kl_query")
         else:
             url = settings.query_conninfo
-        door = QueryDoor(url, Limits(seconds=settings.query_seconds))
-        return await check(places, caller, door, request)
+        query_endpoint = QueryDoor(url, Limits(seconds=settings.query_seconds))
+        return await check(databases, caller, query_endpoint, request)
 
 
 def _list_policies(settings: Settings, environment: str) -> list[dict[str, Any]]:
@@ -158,7 +191,11 @@ def _list_policies(settings: Settings, environment: str) -> list[dict[str, Any]]
 
 
 def _mask_keys(result: PolicyResult, secrets: Sequence[object]) -> PolicyResult:
-    """Mask the secrets that a preview uses as keys. The views mask only values."""
+    """Mask secrets in the addresses and messages of a result.
+
+    A plan may use a sensitive output of another state as a `for_each` key. The views that policies
+    query mask attribute values, but no addresses.
+    """
     if not secrets:
         return result
 
@@ -169,9 +206,11 @@ def _mask_keys(result: PolicyResult, secrets: Sequence[object]) -> PolicyResult:
         result,
         error=result.error and mask(result.error),
         violations=[
-            replace(v, address=mask(v.address), message=mask(v.message)) for v in result.violations
+            replace(violation, address=mask(violation.address), message=mask(violation.message))
+            for violation in result.violations
         ],
         unchecked=[
-            replace(u, address=mask(u.address), path=mask(u.path)) for u in result.unchecked
+            replace(value, address=mask(value.address), path=mask(value.path))
+            for value in result.unchecked
         ],
     )

@@ -1,4 +1,13 @@
-"""The plans that `kl check` is given, and the state of each."""
+"""Read the arguments of `kl check`: plans in JSON from any tool, and the state of each.
+
+A plan's JSON does not name its state, so an argument has the form [STATE=]FILE. STATE is a name, a
+state URL, or the location from which `kl migrate from` has imported the state, such as
+s3://bucket/app.tfstate. That location is the import's *origin*.
+
+Policies see the stored state with the plan's changes laid over it. With a wrong or outdated state,
+they would check the wrong objects. So each plan is also compared with its state here: a certain
+mismatch is an error, and a possible one becomes a warning.
+"""
 
 import re
 import sys
@@ -20,7 +29,9 @@ from pyengine.errors import KilolockError
 from pyengine.state_url import StateUrl, environment_prefix
 from pyengine.wording import listed
 
-_MOST_COMPARED: Final = 1000  # objects
+# The number of a plan's objects whose IDs are compared with the state.
+_MOST_COMPARED: Final = 1000
+# Where the s3 backend stores a Terraform workspace. The groups are bucket, workspace and key.
 _S3_WORKSPACE: Final = re.compile(r"(s3://[^/]+/)env:/([^/]+)/(.+)")
 
 
@@ -53,51 +64,51 @@ class GivenPlan:
 
     def addresses_with(self, *actions: str) -> list[str]:
         """Return the stored addresses of the current objects that have one of some actions."""
-        return [
-            resource.previous_address or resource.address
-            for resource in stored_objects(self.plan)
-            if not resource.deposed and set(actions) & set(resource.change.actions)
-        ]
+        addresses = []
+        for resource in stored_objects(self.plan):
+            has_action = any(action in resource.change.actions for action in actions)
+            if has_action and not resource.deposed:
+                addresses.append(resource.previous_address or resource.address)
+        return addresses
 
 
 def read_given_plans(ctx: click.Context, arguments: Sequence[str]) -> list[GivenPlan]:
     """Read arguments of the form [STATE=]FILE."""
-    pairs = [_split(argument) for argument in arguments]
+    pairs = [_split_argument(argument) for argument in arguments]
     unnamed = [file for name, file in pairs if not name]
     if len(unnamed) > 1:
         raise click.UsageError("name the state of each plan, as in prod/network=plan.json", ctx)
     if "state" in ctx.ensure_object(dict) and not unnamed:
         raise click.UsageError("-state names the state of a plan that has no STATE=", ctx)
-    found = []
-    for name, file in pairs:
-        if file == "-":
-            plan = parse_plan(sys.stdin.buffer.read(), "standard input")
-        else:
-            plan = parse_plan(Path(file).expanduser().read_bytes(), file)
-        state, slice_name = _find_state(ctx, name, may_be_new=not any(stored_objects(plan)))
-        (head,) = call(ctx, "state_heads", states=[state], slices=[slice_name])
-        is_new = head["version_no"] == 0
-        if is_new and any(stored_objects(plan)):
-            raise KilolockError(
-                "state_not_found",
-                f'state "{state}" not found, but {file} has existing objects; see kl list, or'
-                " import the state with kl migrate from",
-            )
-        is_unrelated = not (is_new or slice_name or _shares_objects(ctx, state, plan, file))
-        found.append(
-            GivenPlan(
-                plan,
-                head["name"],
-                slice_name,
-                is_new,
-                is_unrelated,
-                [] if is_new else _find_unstored(ctx, state, slice_name, plan),
-            )
+    return [_read_given_plan(ctx, name, file) for name, file in pairs]
+
+
+def _read_given_plan(ctx: click.Context, name: str, file: str) -> GivenPlan:
+    """Parse one plan, find its state, and compare the two."""
+    if file == "-":
+        plan = parse_plan(sys.stdin.buffer.read(), "standard input")
+    else:
+        plan = parse_plan(Path(file).expanduser().read_bytes(), file)
+
+    has_existing_objects = any(stored_objects(plan))
+    state, slice_name = _find_state(ctx, name, may_be_new=not has_existing_objects)
+    (head,) = call(ctx, "state_heads", states=[state], slices=[slice_name])
+    is_new = head["version_no"] == 0
+    if is_new and has_existing_objects:
+        raise KilolockError(
+            "state_not_found",
+            f'state "{state}" not found, but {file} has existing objects; see kl list, or'
+            " import the state with kl migrate from",
         )
-    return found
+
+    can_compare_ids = not is_new and not slice_name
+    is_unrelated = can_compare_ids and not _shares_objects(ctx, state, plan, file)
+    unstored = [] if is_new else _find_unstored(ctx, state, slice_name, plan)
+    return GivenPlan(plan, head["name"], slice_name, is_new, is_unrelated, unstored)
 
 
 def _find_unstored(ctx: click.Context, state: str, slice_name: str, plan: PlanJson) -> list[str]:
+    """Return the addresses that the plan leaves unchanged, but that the stored state lacks."""
     unchanged = {
         resource.address
         for resource in stored_objects(plan)
@@ -115,7 +126,8 @@ def _find_unstored(ctx: click.Context, state: str, slice_name: str, plan: PlanJs
 def _shares_objects(ctx: click.Context, state: str, plan: PlanJson, file: str) -> bool:
     """Return False if the state has none of the plan's IDs. Raise if another workspace has more.
 
-    All Terraform workspaces of a root module have one key in its backend block.
+    All Terraform workspaces of a root module have one key in its backend block, so it is easy to
+    name the wrong one.
     """
     ids = {}
     for resource in islice(stored_objects(plan), _MOST_COMPARED):
@@ -124,6 +136,7 @@ def _shares_objects(ctx: click.Context, state: str, plan: PlanJson, file: str) -
             ids[resource.previous_address or resource.address] = before["id"]
     if not ids:
         return True
+
     best, *_ = call(ctx, "match_workspaces", state=state, ids=ids)
     if not best["is_given"]:
         raise KilolockError(
@@ -134,14 +147,14 @@ def _shares_objects(ctx: click.Context, state: str, plan: PlanJson, file: str) -
 
 
 def stored_objects(plan: PlanJson) -> Iterator[ResourceChange]:
-    """Yield the changes, including no-ops, of the managed objects that the state has."""
+    """Yield the changes, including no-ops, of the managed objects that predate the plan."""
     for resource in plan.resource_changes:
         is_added = resource.change.actions == ("create",) or resource.change.importing is not None
         if resource.mode == "managed" and not is_added:
             yield resource
 
 
-def _split(argument: str) -> tuple[str, str]:
+def _split_argument(argument: str) -> tuple[str, str]:
     """Return the state, or "", and the file. Both may contain "=", so an existing file decides."""
     parts = argument.split("=")
     for number in range(len(parts)):
@@ -167,10 +180,16 @@ def _find_state(ctx: click.Context, name: str, *, may_be_new: bool) -> tuple[str
 
 
 def _imported_from(ctx: click.Context, location: str, *, may_be_new: bool) -> str:
+    """Return the name of the state that was imported from a location.
+
+    If there is none and the state `may_be_new`, infer the name that an import would give it.
+    """
     origins = {str(row["name"]): row["origin"] for row in call(ctx, "list_imports")}
     names = [name for name, origin in origins.items() if origin == location]
-    if not names and may_be_new and (name := _name_beside_imports(location, origins)):
-        return name
+    if not names and may_be_new:
+        inferred = _infer_name(location, origins)
+        if inferred:
+            return inferred
     if not names:
         raise KilolockError(
             "state_not_found",
@@ -184,17 +203,22 @@ def _imported_from(ctx: click.Context, location: str, *, may_be_new: bool) -> st
     return names[0]
 
 
-def _name_beside_imports(location: str, origins: dict[str, str]) -> str | None:
+def _infer_name(location: str, origins: dict[str, str]) -> str | None:
     """Name a state before its first apply, as the imports from the same source are named.
 
     If s3://b/live/app.tfstate is team/app, then s3://b/live/new.tfstate is team/new. The prefix
     matters, because it selects the environment and its policies.
+
+    `origins` maps each imported state to its location. Return None if those states do not agree on
+    a prefix, or if the name is taken.
     """
     if in_workspace := _S3_WORKSPACE.fullmatch(location):
-        return _name_new_workspace(in_workspace, origins)
+        return _infer_workspace_name(in_workspace, origins)
+
+    # Try each parent directory as the source of the import, the nearest first.
     parts = location.split("/")
-    first = 3 if "://" in location else 2  # the source has at least a bucket or a directory
-    for depth in range(len(parts) - 1, first - 1, -1):
+    min_depth = 3 if "://" in location else 2  # the source has at least a bucket or a directory
+    for depth in range(len(parts) - 1, min_depth - 1, -1):
         source = "/".join(parts[:depth]) + "/"
         prefixes = set()
         for name, origin in origins.items():
@@ -207,7 +231,7 @@ def _name_beside_imports(location: str, origins: dict[str, str]) -> str | None:
     return None
 
 
-def _name_new_workspace(location: re.Match[str], origins: dict[str, str]) -> str | None:
+def _infer_workspace_name(location: re.Match[str], origins: dict[str, str]) -> str | None:
     """Name a workspace in a bucket after the other workspaces of its key, or else of other keys."""
     bucket, workspace, key = location.groups()
     defaults = {}  # the bucket's imports, as if each were the default workspace of its key
@@ -216,7 +240,8 @@ def _name_new_workspace(location: re.Match[str], origins: dict[str, str]) -> str
             defaults[re.sub(r"@[^@/]+$", "", name)] = _S3_WORKSPACE.sub(r"\1\3", origin)
     if len(set(map(environment_prefix, defaults))) > 1:
         return None  # the workspace may belong to any of these environments
+
     siblings = [name for name in defaults if defaults[name] == bucket + key]
-    family = siblings[0] if siblings else _name_beside_imports(bucket + key, defaults)
-    name = f"{family}@{workspace}"
-    return name if family and name not in origins else None
+    default_name = siblings[0] if siblings else _infer_name(bucket + key, defaults)
+    name = f"{default_name}@{workspace}"
+    return name if default_name and name not in origins else None

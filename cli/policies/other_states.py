@@ -1,4 +1,10 @@
-"""Find the objects elsewhere that use, manage or import what a plan of `kl check` destroys."""
+"""For `kl check`, find the objects elsewhere that use, manage or import an object to be destroyed.
+
+Each finding is a `Link`. cli/planning/links.py finds the same for kl's own plans, and has the
+search that both share. `kl check` differs in two ways: it has a plan's JSON but no configuration,
+and it may be given the plans of several states. One of those may import the destroyed object, or
+remove its *user*, the object that has its identifier in an attribute.
+"""
 
 from collections.abc import Sequence
 from functools import partial
@@ -15,7 +21,10 @@ from pyengine.errors import KilolockError
 
 
 def find_users(ctx: click.Context, given: GivenPlan, plans: Sequence[GivenPlan]) -> list[Link]:
-    """Return the objects that use or manage what a plan destroys, unless `plans` remove them."""
+    """Return the links of the objects that `given` destroys.
+
+    `plans` has all plans of the check, including `given`.
+    """
     resources = given.plan.resource_changes
     links = [
         Link(Relation.REPLACES, resource.address)
@@ -88,10 +97,16 @@ def _find_arrived(ctx: click.Context, given: GivenPlan) -> list[Link]:
 
 def _find_imports(ctx: click.Context, given: GivenPlan, other: GivenPlan) -> list[Link]:
     """Return the objects that one plan destroys and another, or the same one, imports."""
-    imported = [each for each in other.plan.resource_changes if each.change.importing is not None]
+    imported = [
+        resource
+        for resource in other.plan.resource_changes
+        if resource.change.importing is not None
+    ]
     if not imported:
         return []
-    deleted = [each for each in stored_objects(given.plan) if "delete" in each.change.actions]
+    deleted = [
+        resource for resource in stored_objects(given.plan) if "delete" in resource.change.actions
+    ]
     pairs = call(
         ctx,
         "same_objects",
@@ -102,12 +117,14 @@ def _find_imports(ctx: click.Context, given: GivenPlan, other: GivenPlan) -> lis
     )
     links = []
     for pair in pairs:
-        own, theirs = deleted[pair["object_no"] - 1], imported[pair["other_no"] - 1]
+        own = deleted[pair["object_no"] - 1]  # SQL counts from 1
+        theirs = imported[pair["other_no"] - 1]
         links.append(Link(Relation.IMPORTS, own.address, other.state, theirs.address))
     return links
 
 
 def _identity_of(resource: ResourceChange) -> dict[str, object]:
+    """Return an object's type and identifying attributes, as kl.same_objects takes them."""
     before = msgspec.json.decode(resource.change.before)
     identity = Identity.of(resource.address, before if isinstance(before, dict) else None)
     return {"type": resource.type, "attributes": identity.values}

@@ -1,4 +1,11 @@
-"""Parse the output of `terraform show -json PLAN`, and recognize files that are not one."""
+"""Parse the output of `terraform show -json PLAN`, as the first step of a policy check.
+
+The structs follow Terraform's JSON format, with only the fields that a check needs. Attribute
+values stay undecoded (`Raw`), because most are passed on or dropped unread.
+
+Users easily give `kl check` a similar file, such as a binary plan, a state, or the log of `plan
+-json`. `parse_plan` recognizes those, and names the command that writes the right file.
+"""
 
 import re
 from decimal import Decimal
@@ -14,16 +21,19 @@ Json = Any
 
 _COMMAND: Final = "terraform plan -out=tfplan && terraform show -json tfplan > plan.json"
 _NULL: Final = Raw(b"null")
-_EVENT: Final = re.compile(r'\s*\{\s*"@(level|message)"')
+_ZIP_SIGNATURE: Final = b"PK\x03\x04"
+_LOG_LINE: Final = re.compile(r'\s*\{\s*"@(level|message)"')
 
 
 class Change(Struct):
-    """The change of an object or an output. The last three fields mirror its values with `true`."""
+    """The change of an object or an output."""
 
     actions: tuple[str, ...]
     before: Raw = _NULL
     after: Raw = _NULL
+    # None unless the plan imports the object.
     importing: Json = None
+    # These three have the shape of the value, with `true` at each unknown or sensitive part.
     after_unknown: Json = None
     before_sensitive: Json = None
     after_sensitive: Json = None
@@ -112,21 +122,23 @@ class PlanJson(Struct):
 
 def parse_plan(data: bytes, name: str) -> PlanJson:
     """Return the plan in the file `name`. Raises `invalid_request`, which quotes no value."""
-    if data.startswith(b"PK\x03\x04"):
+    if data.startswith(_ZIP_SIGNATURE):
         advice = f"terraform show -json {name} > plan.json (kl show -json, if kl saved it)"
         raise _refused(name, "is a binary plan", advice)
     text = textfile.decode(data, name, code="invalid_request")
     if not text.strip():
         raise _refused(name, "is empty")
-    if _EVENT.match(text):
+    if _LOG_LINE.match(text):
         raise _refused(name, "has the log lines of plan -json, which lack the planned values")
+
     try:
         fields = msgspec.json.decode(text, type=dict[str, Raw])
         if "planned_values" not in fields and "resource_changes" not in fields:
-            raise _refused(name, _describe_other(fields))
+            raise _refused(name, _describe_non_plan(fields))
         plan = msgspec.json.Decoder(PlanJson, float_hook=Decimal).decode(text)
     except (msgspec.DecodeError, RecursionError) as exc:
         raise _refused(name, f"is not one plan in JSON ({exc})") from None
+
     if plan.format_version.partition(".")[0] not in ("0", "1"):
         raise KilolockError("invalid_request", f"{name} has an unknown format_version; upgrade kl")
     if plan.errored:
@@ -134,7 +146,7 @@ def parse_plan(data: bytes, name: str) -> PlanJson:
     return plan
 
 
-def _describe_other(fields: dict[str, Raw]) -> str:
+def _describe_non_plan(fields: dict[str, Raw]) -> str:
     if "encrypted_data" in fields:
         return "is an encrypted plan or state"
     if "lineage" in fields or "serial" in fields:

@@ -1,6 +1,12 @@
-"""Reduce a plan to the objects in which it differs from the stored state.
+"""Reduce a parsed plan to the objects in which it differs from the stored state.
 
-The server lays these over all stored objects, so a partial plan needs no special treatment.
+Those are the objects that the plan changes, moves or imports, and those that its refresh found
+changed. checking.py sends them to the server, which lays them over all stored objects. So a partial
+plan needs no special treatment.
+
+The server runs each policy twice, on the values `before` and `after` the plan. Only a row that is
+new in the second run is a violation. It first masks the secrets, so the reduced plan also has the
+sensitive paths, the changed outputs, and the locations of the states that the plan reads.
 """
 
 import re
@@ -23,6 +29,7 @@ from cli.policies.plan_json import (
 )
 from pyengine._policies.messages import EncodedPlan
 
+# The attribute names, map keys and list indexes that lead to a part of a value.
 Path = tuple[str | int, ...]
 
 _NULL: Final = Raw(b"null")
@@ -115,31 +122,48 @@ def _raw(items: Iterable[object]) -> Raw:
 
 
 def _touched_objects(plan: PlanJson) -> Iterable[_Object]:
+    """Return one entry for each managed object that has drifted, or that the plan changes."""
     configuration = plan.configuration
     providers = dict(_providers(configuration.root_module, configuration.provider_config))
-    objects: dict[tuple[str, str | None], _Object] = {}
+    objects: dict[tuple[str, str | None], _Object] = {}  # by address and deposed key
+
+    # Drift is not the plan's doing, so a policy's first run already sees the refreshed values.
     stored_values = {}
     for resource in plan.resource_drift:
         if resource.mode == "managed":
-            refreshed = objects[resource.address, resource.deposed] = _identify(resource)
+            refreshed = _identify(resource)
             refreshed.before = resource.change.after
+            objects[resource.address, resource.deposed] = refreshed
             stored_values[resource.address] = resource.change.before
+
     for resource in filter(_is_change, plan.resource_changes):
-        change, planned = resource.change, _identify(resource)
-        planned.provider = providers.get(_INSTANCE_KEY.sub("", resource.address))
-        planned.actions, planned.is_import = change.actions, change.importing is not None
-        if not planned.is_import:
-            planned.before = change.before
-        if change.actions not in (("delete",), ("forget",)):
-            planned.after = Raw(b"{}") if change.after == _NULL else change.after
-            planned.unknown = [path for path in _true_paths(change.after_unknown) if path]
+        planned = _planned_object(resource, providers)
         if drifted := objects.get((resource.address, resource.deposed)):
             planned.previous_address = planned.previous_address or drifted.previous_address
-            if change.actions == ("create",):  # restoring a deleted object adds no violation
+            if planned.actions == ("create",):  # restoring a deleted object adds no violation
                 planned.before = stored_values[resource.address]
                 planned.marks = planned.marks + drifted.marks
         objects[resource.address, resource.deposed] = planned
     return objects.values()
+
+
+def _planned_object(resource: ResourceChange, providers: dict[str, str]) -> _Object:
+    """Return an object with its values before and after its change."""
+    change = resource.change
+    block_address = _INSTANCE_KEY.sub("", resource.address)
+
+    planned = _identify(resource)
+    planned.provider = providers.get(block_address)
+    planned.actions = change.actions
+    planned.is_import = change.importing is not None
+    if not planned.is_import:
+        planned.before = change.before
+
+    leaves_state = change.actions in (("delete",), ("forget",))
+    if not leaves_state:
+        planned.after = Raw(b"{}") if change.after == _NULL else change.after
+        planned.unknown = [path for path in _true_paths(change.after_unknown) if path]
+    return planned
 
 
 def _is_change(resource: ResourceChange) -> bool:
@@ -164,12 +188,14 @@ def _identify(resource: ResourceChange) -> _Object:
     )
 
 
-def _true_paths(mirror: Json, path: Path = ()) -> Iterator[Path]:
-    if mirror is True:
+def _true_paths(tree: Json, path: Path = ()) -> Iterator[Path]:
+    """Yield the path to each `true` in a tree such as `after_unknown` or `after_sensitive`."""
+    if tree is True:
         yield path
-    elif isinstance(mirror, dict | list):
-        for step, inner in mirror.items() if isinstance(mirror, dict) else enumerate(mirror):
-            yield from _true_paths(inner, (*path, step))
+    elif isinstance(tree, dict | list):
+        children = tree.items() if isinstance(tree, dict) else enumerate(tree)
+        for step, child in children:
+            yield from _true_paths(child, (*path, step))
 
 
 def _mark_step(step: str | int) -> Json:
@@ -193,12 +219,15 @@ def _providers(
 
 
 class _RemoteState(Struct):
+    """The arguments of a `terraform_remote_state` block."""
+
     backend: str | None = None
     workspace: str | None = None
     config: Json = None
 
 
 def _state_reads(module: PriorModule) -> Iterator[_RemoteState]:
+    """Yield the location that each remote state block reads, without its other arguments."""
     for resource in module.resources:
         if (resource.mode, resource.type) == ("data", "terraform_remote_state"):
             try:

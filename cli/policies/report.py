@@ -1,4 +1,11 @@
-"""The outcome of policies: whether it stops a run, and its lines for a terminal and a summary."""
+"""The result of a policy check: whether it stops a run, and its text for a terminal or a summary.
+
+checking.py makes the `Report`. A policy has not passed if it has a violation, or could not run.
+That stops an apply only if the policy is *enforced*: neither advisory, nor named in -ignore-policy.
+
+An *unchecked* value is one that a policy could not see, because the value is masked, or unknown
+until the apply. Unchecked values are reported, but fail nothing.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -17,7 +24,7 @@ class Report:
     """The outcome of one or more checks."""
 
     policies: Sequence[PolicyResult] = ()
-    # What no policy could see, such as encrypted states.
+    # Notices about data that no policy could see, such as encrypted states.
     limits: Sequence[str] = ()
 
     def __add__(self, other: "Report") -> "Report":
@@ -31,9 +38,9 @@ class Report:
     @property
     def passed(self) -> list[str]:
         """Return the names of the policies that have passed, and have met no unknown value."""
-        failed = {result.name for result in self._not_passed()}
-        failed.update(result.name for result in self.policies if _may_have_unknown_values(result))
-        return sorted({result.name for result in self.policies} - failed)
+        unproven = {result.name for result in self._not_passed()}
+        unproven.update(result.name for result in self.policies if _may_have_unknown_values(result))
+        return sorted({result.name for result in self.policies} - unproven)
 
     @property
     def refusal(self) -> str | None:
@@ -47,11 +54,13 @@ class Report:
 
     def lines(self) -> list[str]:
         """Return a line for each violation and error, mandatory ones first, and the notices."""
-        found = [text for result in self._not_passed() for _, text in _findings(result)]
-        return found + self.notices()
+        lines = []
+        for result in self._not_passed():
+            lines += [text for _, text in _findings(result)]
+        return lines + self.notices()
 
     def notices(self) -> list[str]:
-        """Return what the policies could not check. It fails nothing."""
+        """Return the notices about values and states that the policies could not check."""
         partial = [result for result in self.policies if result.unchecked_count]
         return [*map(_describe_unchecked, partial), *dict.fromkeys(self.limits)]
 
@@ -64,12 +73,15 @@ class Report:
         return [Callout(noun, findings) for noun, findings in groups.items()]
 
     def _not_passed(self) -> list[PolicyResult]:
+        """Return the results with a violation or an error, the enforced ones first."""
         found = [result for result in self.policies if not result.has_passed]
         return sorted(found, key=lambda result: not _is_enforced(result))
 
 
 def _may_have_unknown_values(result: PolicyResult) -> bool:
-    return result.unchecked_count > sum(value.reason == "masked" for value in result.unchecked)
+    """Return False only if every unchecked value is listed as masked. The list may be truncated."""
+    masked_count = sum(value.reason == "masked" for value in result.unchecked)
+    return result.unchecked_count > masked_count
 
 
 def _is_enforced(result: PolicyResult) -> bool:
@@ -93,10 +105,10 @@ def _findings(result: PolicyResult) -> Iterator[tuple[str, str]]:
         yield "", f"{policy} could not run: {result.error}"
     for violation in result.violations:
         state = result.state_prefix + violation.state_name
-        place = " in ".join(filter(None, (violation.address, state)))
-        yield state, ": ".join(filter(None, (policy, place, violation.message)))
-    if more := result.violation_count - result.hidden_count - len(result.violations):
-        yield "", f"{policy}: {count(more, 'more violation')}"
+        location = " in ".join(filter(None, (violation.address, state)))
+        yield state, ": ".join(filter(None, (policy, location, violation.message)))
+    if unlisted_count := result.violation_count - result.hidden_count - len(result.violations):
+        yield "", f"{policy}: {count(unlisted_count, 'more violation')}"
     if result.hidden_count:
         hidden = count(result.hidden_count, "violation")
         yield "", f"{policy}: {hidden} in states that this token cannot view"
