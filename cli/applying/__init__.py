@@ -1,1 +1,22 @@
-"""Save a scoped plan, apply it, and recover from an apply that did not finish."""
+"""Apply the plan of one root module, record that apply, and recover if it did not finish.
+
+There are two ways in, and both end in apply.py, which runs `terraform apply`:
+
+- scope.py plans a request, and applies that plan.
+- from_file.py applies a saved plan.
+
+Before Terraform starts:
+
+- saved_plan.py describes a plan in a manifest, and saves both in one file.
+- guard.py stops an apply that harms another state or violates a policy.
+- apply_run.py records the apply in kl.apply_runs, and then watches for an abort.
+- found_drift.py tells the server about the drift that the apply will store.
+
+While it runs, and afterwards:
+
+- terraform_output.py passes on its output, in which diagnosis.py finds the failed addresses.
+- missing_version.py examines an apply that succeeded without saving a state.
+- withheld_outputs.py computes the outputs that a scoped apply did not write.
+- invocation.py holds the command's ID and failures, which failures.py records and announces.
+- recovery.py implements `kl recover`.
+"""

@@ -1,7 +1,15 @@
-"""Apply a plan with the real binary.
+"""Run `terraform apply` on a plan file, and record the result on the server.
 
-Terraform applies it in the real directory, so provisioners and relative paths work as always. It
-locks, saves and unlocks by itself, and continues if `kl` is killed.
+scope.py and from_file.py call `apply_plan` once the plan is approved. It takes these steps:
+
+1. Begin a row in kl.apply_runs, whose ID is `apply_id`. `run` is the local counterpart: a directory
+   below .terraform/kl and, for a plan in the native lane (of a reduced copy of the configuration),
+   a temporary slice of the state.
+2. Run Terraform in the real directory, so that provisioners and relative paths work as always.
+   Terraform locks, saves and unlocks by itself, and continues if `kl` is killed.
+3. Check that the server has received the state, and write the outputs that a scoped plan omitted.
+4. Finish the row, and delete the local run. If the state or the row could not be written, the run
+   stays for `kl recover`.
 """
 
 import os
@@ -47,11 +55,13 @@ def apply_plan(
 ) -> int:
     """Apply a plan file as a row of kl.apply_runs. Return the exit code.
 
-    may_plan_again: raise StalePlanError if another run has written the state since the plan.
+    If another run has written the state since the plan, Terraform applies nothing. That raises
+    StalePlanError if the caller `may_plan_again`, and is a failure otherwise.
     """
     root.runs.lock_directory()
     require_saved(root)
-    is_saved = plan != run.plan
+    # A saved plan can be tried again, so its slice outlives an apply that did not start.
+    is_saved_plan = plan != run.plan
     locks = terraform_flags.is_on(flags, "-lock", default=True)
     try:
         if manifest.destroys:
@@ -60,8 +70,9 @@ def apply_plan(
             root, manifest, locks=locks and bool(root.backend.address("lock_address"))
         )
     except KilolockError:
-        root.runs.end(run, keep_slice=is_saved)
+        root.runs.end(run, keep_slice=is_saved_plan)
         raise
+
     run.apply_id.write_text(apply_id, encoding="ascii")
     state_reads.record(root, manifest.reads, is_applied=False)  # the apply may end halfway
     drift = found_drift.announce(root, apply_id, plan, flags)
@@ -69,18 +80,20 @@ def apply_plan(
     code, diagnosis = _run_and_diagnose(
         root, run, apply_id, manifest, flags, plan=plan, may_plan_again=may_plan_again
     )
+
     if diagnosis.is_stale:
-        reason = _STALE_FILE if is_saved else _STALE
+        reason = _STALE_FILE if is_saved_plan else _STALE
         apply_run.finish(root, apply_id, "aborted", reason)
-        _clean_up(root, run, has_failed=False, keep_slice=is_saved)
+        _clean_up(root, run, has_failed=False, keep_slice=is_saved_plan)
         if may_plan_again:
             raise StalePlanError
         current_invocation().failure = Failure(STOPPED, reason)
         return EXIT_FAILED
-    if _is_unsaved(root, run):
+    if _abandon_if_unsaved(root, run):
         reason = "the state could not be saved during the apply"
         current_invocation().failure = Failure(FAILED, reason, diagnosis.addresses)
         return EXIT_FAILED
+
     code = _conclude(
         root, run, apply_id, manifest, flags, code=code, plan=plan, diagnosis=diagnosis
     )
@@ -100,10 +113,12 @@ def _run_and_diagnose(
 ) -> tuple[int, Diagnosis]:
     """Return Terraform's exit code, and what its output says about a failure."""
     is_json = terraform_flags.is_on(flags, "-json")
-    errors = "stdout" if is_json else "stderr"
+    error_stream = "stdout" if is_json else "stderr"
     # Only the progress lines name an object that could not be destroyed.
-    streams = ["stdout", errors] if manifest.deletes_objects and not is_json else [errors]
-    apply = partial(_run, root, plan, manifest, flags)
+    needs_progress = manifest.deletes_objects and not is_json
+    streams = ["stdout", error_stream] if needs_progress else [error_stream]
+
+    apply = partial(_run_terraform, root, plan, manifest, flags)
     with apply_run.watching(root, apply_id) as watch:
         code, printed = run_reading(
             apply, watch, run, streams, continues_json=is_json and may_plan_again
@@ -111,7 +126,9 @@ def _run_and_diagnose(
     if code == 0:
         return code, Diagnosis([])
     progress = printed.get("stdout", b"")
-    return code, Diagnosis.read(printed[errors], root.configuration, progress, manifest.blocks)
+    return code, Diagnosis.read(
+        printed[error_stream], root.configuration, progress, manifest.blocks
+    )
 
 
 def _conclude(
@@ -126,27 +143,26 @@ def _conclude(
     diagnosis: Diagnosis,
 ) -> int:
     """Check and record the end of an apply whose Terraform has exited with `code`."""
-    name, is_saved = root.binary.name, plan != run.plan
+    is_saved_plan = plan != run.plan
     if code < 0:
         print_notice(
-            f"{name} was killed; the state may lack resources created in the last 20 seconds"
+            f"{root.binary.name} was killed; the state may lack resources created in the last 20"
+            " seconds"
         )
-    error = None
-    if code:
-        ending = "was interrupted" if root.binary.interrupts else f"exited with status {code}"
-        error = diagnosis.explain(f"{name} {ending}")
+    error = _describe_exit(root, code, diagnosis)
+
     try:
-        must_save = code == 0 and manifest.changes_state
-        lacks_version = must_save and not apply_run.has_saved(root, apply_id)
-        if lacks_version and not is_state_current(root, plan, flags):
+        if code == 0 and manifest.changes_state and _is_upload_lost(root, apply_id, plan, flags):
             error = _NOT_SAVED
             print_notice(
                 f"{_NOT_SAVED}; a proxy may have answered the upload itself, or a provider may"
                 " have ignored the change; import any created objects before you apply again"
             )
+
         outputs = WithheldOutputs(root)
         if manifest.lane == NATIVE:
             outputs.read(run.name)
+        # A failed apply outdates the omitted outputs only if it has saved some changes.
         if not error or (manifest.outputs and apply_run.has_saved(root, apply_id)):
             outputs.add_left_out(manifest)
         if not error:
@@ -154,22 +170,42 @@ def _conclude(
             inventory.record(root, manifest.inventory)
             _compute_outputs(root, apply_id, outputs, manifest, flags)
         outputs.report()
+
         apply_run.finish(root, apply_id, "failed" if error else "committed", error)
         # If the state was locked, a saved plan is still good.
-        _clean_up(root, run, has_failed=code > 0, keep_slice=is_saved and code > 0)
+        _clean_up(root, run, has_failed=code > 0, keep_slice=is_saved_plan and code > 0)
     except KilolockError as exc:  # the state is saved, so the exit code is still Terraform's
-        root.runs.abandon(run)
-        with run.apply_id.open("a", encoding="ascii") as file:
-            file.write(" failed" if error else " committed")
-        recover = root.command("recover")
-        print_notice(f"cannot record the end of the run: {exc.message}; later, run: {recover}")
+        _leave_to_recover(root, run, "failed" if error else "committed", exc)
+
     if error:
         current_invocation().failure = Failure(FAILED, error, diagnosis.addresses)
     return EXIT_FAILED if error else 0
 
 
+def _describe_exit(root: RootModule, code: int, diagnosis: Diagnosis) -> str | None:
+    """Return the error to record for Terraform's exit code, or None if it has succeeded."""
+    if code == 0:
+        return None
+    ending = "was interrupted" if root.binary.interrupts else f"exited with status {code}"
+    return diagnosis.explain(f"{root.binary.name} {ending}")
+
+
+def _is_upload_lost(root: RootModule, apply_id: str, plan: Path, flags: Sequence[str]) -> bool:
+    """Return whether the server has no state from the apply, and the stored one may be outdated."""
+    return not apply_run.has_saved(root, apply_id) and not is_state_current(root, plan, flags)
+
+
+def _leave_to_recover(root: RootModule, run: Run, status: str, cause: KilolockError) -> None:
+    """Keep a run's files, with the status that `kl recover` must record for it."""
+    root.runs.abandon(run)
+    with run.apply_id.open("a", encoding="ascii") as file:
+        file.write(f" {status}")
+    recover = root.command("recover")
+    print_notice(f"cannot record the end of the run: {cause.message}; later, run: {recover}")
+
+
 def _clean_up(root: RootModule, run: Run, *, has_failed: bool, keep_slice: bool) -> None:
-    """Delete a run that has ended on the server."""
+    """Delete the files and, unless `keep_slice`, the slice of a run whose row is finished."""
     try:
         if has_failed:
             root.print_locks()  # another run may have taken the lock first
@@ -200,7 +236,7 @@ def _refuse_new_dependents(root: RootModule, slice_name: str) -> None:
         )
 
 
-def _run(
+def _run_terraform(
     root: RootModule,
     plan: Path,
     manifest: Manifest,
@@ -215,7 +251,8 @@ def _run(
     if not manifest.needs_variables:  # provisioners would inherit the answers to kl's prompts
         variables |= {name: None for name in root.binary.variables if name.startswith("TF_VAR_")}
     if terraform_flags.values(args, "-var", "-var-file") and root.binary.refuses_variables:
-        # The plan has their values. Only the key of an encrypted plan is needed before that.
+        # This binary refuses these flags with a plan file, which has their values. But the key of
+        # an encrypted plan is needed to open that file, so -var goes through the environment.
         given = (value.partition("=") for value in terraform_flags.values(args, "-var"))
         variables |= {f"TF_VAR_{name}": value for name, _, value in given}
         args = terraform_flags.without(args, "-var", "-var-file")
@@ -227,8 +264,8 @@ def _run(
     )
 
 
-def _is_unsaved(root: RootModule, run: Run) -> bool:
-    """Leave the run to `kl recover` if Terraform could not save."""
+def _abandon_if_unsaved(root: RootModule, run: Run) -> bool:
+    """Return whether Terraform could not save the state. If so, leave the run to `kl recover`."""
     if not (root.directory / ERRORED).exists():
         return False
     root.runs.abandon(run)
@@ -250,7 +287,7 @@ def _compute_outputs(
     def apply(last: Round) -> bool:
         root.state.call("continue_scoped_apply", apply_id=apply_id, slice=last.run.name)
         silence = dict.fromkeys(("stdout", "stderr"), subprocess.DEVNULL)
-        code = _run(root, last.run.plan, manifest, flags, **silence)
-        return not _is_unsaved(root, last.run) and code == 0
+        code = _run_terraform(root, last.run.plan, manifest, flags, **silence)
+        return not _abandon_if_unsaved(root, last.run) and code == 0
 
     outputs.compute(manifest, flags, apply)

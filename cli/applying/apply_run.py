@@ -1,4 +1,10 @@
-"""The row of an apply in kl.apply_runs."""
+"""Keep the server's record of one apply, a row in kl.apply_runs.
+
+`begin` adds the row before Terraform starts, and `finish` records the result. Terraform knows
+nothing of the row, so `begin` gives the server the name that Terraform will put into its lock.
+
+Another user can mark the row as aborted. `watching` polls for that while Terraform runs.
+"""
 
 import os
 import pwd
@@ -25,8 +31,9 @@ _POLL_SECONDS: Final = 1
 
 
 def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:
-    """Record an apply, and return its ID. locks: whether Terraform will lock the state."""
-    apply_id, invocation = str(uuid.uuid4()), current_invocation()
+    """Record an apply, and return its ID. `locks` says whether Terraform will lock the state."""
+    apply_id = str(uuid.uuid4())
+    invocation = current_invocation()
     branch = git.describe_branch(root.directory, manifest.commit) if manifest.blocks else None
     info = invocation.describe(root.review) | {
         "fallback_reason": manifest.reason or None,
@@ -39,7 +46,7 @@ def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:
         lane=manifest.lane,
         slice=manifest.slice,
         actor=actor_of(root.settings),
-        who=_who() if locks else None,
+        who=_lock_holder() if locks else None,
         blocks=manifest.blocks,
         resources_planned=manifest.changes,
         git_commit=manifest.commit,
@@ -60,12 +67,16 @@ def has_saved(root: RootModule, apply_id: str) -> bool:
 
 
 def finish(root: RootModule, apply_id: str, status: str, error: str | None = None) -> None:
-    """Record the outcome."""
-    left = root.state.call("finish_scoped_apply", apply_id=apply_id, status=status, error=error)
-    if left:  # only the holder's name ties this lock to the run, so the holder may be alive
+    """Record the status of an apply: "committed", "failed" or "aborted"."""
+    remaining_lock = root.state.call(
+        "finish_scoped_apply", apply_id=apply_id, status=status, error=error
+    )
+    # Only the holder's name ties such a lock to the run. It may belong to another Terraform that
+    # still runs, so the user must release it.
+    if remaining_lock:
         print_notice(
-            f"the state is still locked by {_who()}; if no other Terraform runs under that name,"
-            f" run: {root.command('unlock', left)}"
+            f"the state is still locked by {_lock_holder()}; if no other Terraform runs under that"
+            f" name, run: {root.command('unlock', remaining_lock)}"
         )
 
 
@@ -73,23 +84,32 @@ def finish(root: RootModule, apply_id: str, status: str, error: str | None = Non
 def watching(
     root: RootModule, apply_id: str
 ) -> Iterator[Callable[[subprocess.Popen[bytes]], None]]:
-    """Yield a `watch` function that interrupts Terraform once if the run is aborted."""
+    """Poll the server in a thread, to learn whether the run is aborted.
+
+    Yield the `watch` function that `TerraformBinary.run` calls repeatedly. It interrupts Terraform
+    after an abort.
+    """
     done = threading.Event()
+    # The thread adds the reason for an abort, and `interrupt` takes it out.
     reasons: list[str] = []
 
     def poll() -> None:
-        settings, arguments = replace(root.settings, retry_max=0), {"apply_id": apply_id}
-        with closing(client.Connections()) as own:  # the command's belong to the main thread
+        settings = replace(root.settings, retry_max=0)
+        arguments = {"apply_id": apply_id}
+        # The command's own connections belong to the main thread.
+        with closing(client.Connections()) as connections:
             while not done.wait(_POLL_SECONDS):
                 with suppress(KilolockError):  # Terraform outlives an outage, too
-                    text = own.run(own.client(settings).call("apply_run_status", arguments))
+                    text = connections.run(
+                        connections.client(settings).call("apply_run_status", arguments)
+                    )
                     run = client.decode(text)
                     if run["status"] == "aborted":
                         reasons.append(run["error_summary"] or "no reason given")
                         return
 
     def interrupt(process: subprocess.Popen[bytes]) -> None:
-        if reasons:  # a second interrupt would stop Terraform without saving
+        if reasons:  # only once: a second interrupt would stop Terraform without saving
             process.send_signal(signal.SIGINT)
             print_notice(f"the run was aborted ({reasons.pop()}); stopping Terraform gracefully")
 
@@ -102,10 +122,10 @@ def watching(
 
 def actor_of(settings: Settings) -> str:
     """Return the name under which an apply is recorded."""
-    return settings.actor if "actor" in settings.sources else _who()
+    return settings.actor if "actor" in settings.sources else _lock_holder()
 
 
-def _who() -> str:
+def _lock_holder() -> str:
     """Return the name that Terraform puts into its lock."""
     try:
         user = pwd.getpwuid(os.getuid()).pw_name

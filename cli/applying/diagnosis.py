@@ -1,7 +1,8 @@
-"""Find out from Terraform's output what has failed.
+"""Find in the output of a failed plan or apply which objects have failed.
 
 The result is stored and posted to a webhook, but a provider's message can quote a secret. So only
-addresses are taken from the output, and only those whose block kl knows from another source.
+addresses are taken from the output, and only those whose block kl knows from the configuration
+or the plan. Two errors are also recognized by their summaries: a stale plan, and a locked state.
 """
 
 import re
@@ -28,6 +29,7 @@ _STRING_KEY: Final = r'\["(?:[^"\\\n]|\\.)*"\]'
 _STEP: Final = rf"[\w-]+(?:\[\d+\]|{_STRING_KEY})?"
 _ADDRESS: Final = rf"{_STEP}(?:\.{_STEP})+"
 _HEADING: Final = re.compile(r"(?m)^(Error|Warning): ")
+# The subject of an error is in a line such as "  with aws_vpc.main,".
 _SUBJECT: Final = re.compile(rf"(?m)^  with ({_ADDRESS}),$")
 # A failed condition or expression has no subject, but its source has the header of its block.
 _ROOT_BLOCK: Final = re.compile(
@@ -46,9 +48,11 @@ _DESTRUCTION: Final = re.compile(
 class Diagnosis:
     """The facts about a failure that are safe to store."""
 
+    # The objects that have failed.
     addresses: list[str]
     # Terraform has refused the plan, and has changed nothing.
     is_stale: bool = False
+    # Terraform could not acquire the state lock.
     is_locked: bool = False
 
     @classmethod
@@ -59,7 +63,11 @@ class Diagnosis:
         progress: bytes = b"",
         planned_blocks: Iterable[str] = (),
     ) -> Self:
-        """Read the stream that has Terraform's errors, as text or as JSON, and its progress."""
+        """Diagnose a failure from Terraform's output.
+
+        `errors` is the stream with the errors, as text or as JSON. `progress` has lines such as
+        "Destroying...". `planned_blocks` adds the blocks that the configuration may no longer have.
+        """
         text = _plain(errors)
         found = list(_text_errors(text)) or list(_json_errors(text))
         candidates = {address for _, address in found} | _unfinished_destructions(_plain(progress))
@@ -67,9 +75,14 @@ class Diagnosis:
         addresses: set[str] = set()
         with suppress(KilolockError, OSError):  # a missing module may be the very failure
             addresses = _safe_addresses(candidates, configuration, planned_blocks)
+
         # A later error may quote the Terraform of a provisioner.
-        first = found[0][0] if found else ""
-        return cls(sorted(addresses)[:_MOST_ADDRESSES], first in _STALE, first == _LOCKED)
+        first_summary = found[0][0] if found else ""
+        return cls(
+            sorted(addresses)[:_MOST_ADDRESSES],
+            is_stale=first_summary in _STALE,
+            is_locked=first_summary == _LOCKED,
+        )
 
     def explain(self, failure: str) -> str:
         """Add the cause to a phrase such as "the plan failed"."""
@@ -94,6 +107,7 @@ def _safe_addresses(
             block = node_of(address)
             if block in planned or block in configuration:
                 addresses.add(address)
+
     # Terraform refuses a sensitive key, but terraform_remote_state drops that mark.
     if addresses and (configuration.unreadable or remote_states(configuration)):
         return set(map(without_keys, addresses))
@@ -101,6 +115,7 @@ def _safe_addresses(
 
 
 def _plain(output: bytes) -> str:
+    """Decode Terraform's output, without colors and the frames around errors."""
     return _FRAME.sub("", _COLOR.sub("", output.decode(errors="replace")))
 
 

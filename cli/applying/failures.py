@@ -1,4 +1,12 @@
-"""Record why an apply did not succeed, and announce that if nobody was watching."""
+"""Record why an apply did not succeed, and announce that if the apply was unattended.
+
+The code that meets a failure notes it in the command's `Invocation`. Two context managers act on
+those notes when they exit: `recording` stores one root module's failure in kl.apply_runs, and
+`announcing` posts all failures of the command to a webhook.
+
+An apply is *stopped* if kl has refused it or was itself interrupted, and has *failed* after any
+other error. Instance keys may be secret, so they are masked in the stored and posted reasons.
+"""
 
 import os
 from collections.abc import Iterator, Mapping
@@ -29,7 +37,7 @@ from pyengine.wording import count, listed
 # With these errors, kl refuses to start an apply.
 _REFUSALS: Final = ("invalid_request", "invalid_configuration", "changed_meanwhile")
 # The apply itself has already reported a token that it cannot use.
-_OF_THE_TOKEN: Final = ("forbidden", "unauthenticated")
+_TOKEN_ERRORS: Final = ("forbidden", "unauthenticated")
 _MOST_ANNOUNCED: Final = 10
 
 
@@ -58,7 +66,7 @@ def record_in(root: RootModule, failure: Failure) -> None:
     try:
         record(root.settings, failure, info, git.current_commit(root.directory))
     except KilolockError as exc:
-        if exc.code not in _OF_THE_TOKEN:
+        if exc.code not in _TOKEN_ERRORS:
             print_notice(f"cannot record why the apply ended: {exc.message}")
 
 
@@ -104,16 +112,19 @@ def announcing(*, is_unattended: bool) -> Iterator[None]:
 
 def message_for(failures: Mapping[str, Failure]) -> str:
     """Return the webhook's message. Without failures, the command has failed as a whole."""
-    causes = {name: each for name, each in failures.items() if each.result != NOT_RUN}
-    has_failed = not failures or any(each.result == FAILED for each in causes.values())
+    # A root module that was not run is usually a consequence, so the message only names it.
+    causes = {name: failure for name, failure in failures.items() if failure.result != NOT_RUN}
+    has_failed = not failures or any(failure.result == FAILED for failure in causes.values())
     lines = ["kl apply failed" if has_failed else "kl apply was stopped"]
     if not failures:
         lines[0] += "; the log of this job says why"
+
     for name, failure in list(causes.items())[:_MOST_ANNOUNCED]:
         reason = webhook.literal(without_keys(failure.reason))
         lines.append(f"- {webhook.literal(name)} {failure.result}: {reason}")
     if len(causes) > _MOST_ANNOUNCED:
         lines.append(f"... and {count(len(causes) - _MOST_ANNOUNCED, 'more root module')}")
+
     if not_run := [webhook.literal(name) for name in failures if name not in causes]:
         lines.append(f"Not run: {listed(not_run, 5)}")
     if job_url := find_job_url(os.environ):

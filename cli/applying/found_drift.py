@@ -1,8 +1,14 @@
 """Keep the drift that an apply stores visible in `kl drift`.
 
-An apply saves the values that its plan has refreshed, so no later refresh finds them. `kl` names
-those objects to the server before the apply, and the server lists the ones that are really stored
-(see sql/functions/refresh/announce_drift.sql).
+Drift is a change made outside Terraform. An apply saves the values that its plan has refreshed, so
+no later refresh would find that drift. apply.py therefore calls this module twice:
+
+1. Before the apply, `announce` compares the two states in the plan file, the stored one and the
+   refreshed one. It names the differing objects to the server, with digests instead of values. The
+   server lists those that the apply really stores (see sql/functions/refresh/announce_drift.sql).
+2. After the apply, `report` tells the user about the listed objects.
+
+Neither step fails the apply: `bookkeeping` suppresses a KilolockError.
 """
 
 import zipfile
@@ -73,40 +79,41 @@ def announce(
 ) -> list[FoundObject]:
     """Tell the server which objects the plan has found changed, and return them."""
     with bookkeeping("record the drift that the plan found"):
-        found = _find(root, plan, flags)
+        found = _find_drifted(root, plan, flags)
         if found:
             root.state.call(
                 "announce_drift",
                 apply_id=apply_id,
-                objects=[each.without_values() for each in found],
+                objects=[drifted.without_values() for drifted in found],
                 ignore_changes=_ignore_changes(root, found),
                 slice=root.state.slice_name,
             )
         return found
-    return []
+    return []  # after a suppressed error
 
 
 def report(root: RootModule, found: Sequence[FoundObject]) -> None:
     """After the apply, name the announced objects that `kl drift` now lists."""
     with bookkeeping("classify the drift that the apply stored"):
-        listed = _listed(root, found)
+        listed = _with_open_drift(root, found)
         # Without a provider's schema, the server takes a computed value for an argument.
-        if changed := [each for each in listed if not each.is_gone]:
+        if changed := [drifted for drifted in listed if not drifted.is_gone]:
             with bookkeeping("tell computed values from drift"):
                 _cache_schemas(root, changed)
-            listed = _listed(root, found)
+            listed = _with_open_drift(root, found)
         if listed:
-            names = shorten([each.address for each in listed])
+            names = shorten([drifted.address for drifted in listed])
             print_notice(
                 f"the apply stored changes made outside Terraform to {names};"
                 f" to see them, run: {root.command('drift')}"
             )
 
 
-def _find(root: RootModule, plan: Path, flags: Sequence[str]) -> list[FoundObject]:
+def _find_drifted(root: RootModule, plan: Path, flags: Sequence[str]) -> list[FoundObject]:
+    """Return the objects that the refresh of a plan has found changed or gone."""
     if root.binary.is_tofu and find_encryption(root.configuration):
         return []  # the server cannot read the state, and must learn nothing about it
-    if not zipfile.is_zipfile(plan):
+    if not zipfile.is_zipfile(plan):  # OpenTofu has encrypted the plan
         return list(_read_encrypted(root.binary.output(root.show_command(plan, flags))))
     try:
         with zipfile.ZipFile(plan) as parts:
@@ -114,11 +121,14 @@ def _find(root: RootModule, plan: Path, flags: Sequence[str]) -> list[FoundObjec
             moves = _read_moves(parts.read("tfplan")) if found else {}
     except (zipfile.BadZipFile, KeyError, DecodeError) as exc:
         raise KilolockError("invalid_request", "the plan file has an unknown format") from exc
-    return [replace(each, moved_from=moves.get(each.address)) for each in found]
+    return [replace(drifted, moved_from=moves.get(drifted.address)) for drifted in found]
 
 
 def _read_moves(encoded: bytes) -> dict[str, str]:
-    """Return the stored address by the planned one, which both states of a plan file have."""
+    """Map the new address of each moved object to its address on the server.
+
+    Both states in a plan file already have the new addresses.
+    """
     plan = tfplan_pb2.Plan.FromString(encoded)
     return {
         entry.address: entry.previous_address
@@ -142,7 +152,12 @@ def _compare(stored: bytes, refreshed: bytes) -> Iterator[FoundObject]:
         if attributes != _attributes(row.body):
             source = str(parse_config_address(row.provider or provider or "").source)
             yield FoundObject(
-                row.address, row.deposed, type_ or "", source, body is None, attributes
+                row.address,
+                row.deposed,
+                type_ or "",
+                source,
+                is_gone=body is None,
+                attributes=attributes,
             )
 
 
@@ -157,21 +172,21 @@ def _read_encrypted(output: bytes) -> Iterator[FoundObject]:
     """
     shown = msgspec.json.decode(shown_json(output))
     changed = {
-        (each["address"], each.get("deposed"))
-        for each in shown.get("resource_changes", ())
-        if each["change"]["actions"] != ["no-op"]
+        (resource["address"], resource.get("deposed"))
+        for resource in shown.get("resource_changes", ())
+        if resource["change"]["actions"] != ["no-op"]
     }
-    for each in shown.get("resource_drift", ()):
-        address, deposed = each["address"], each.get("deposed")
-        is_gone = each["change"]["actions"] == ["delete"]
-        if each["mode"] == "managed" and (is_gone or (address, deposed) not in changed):
+    for resource in shown.get("resource_drift", ()):
+        address, deposed = resource["address"], resource.get("deposed")
+        is_gone = resource["change"]["actions"] == ["delete"]
+        if resource["mode"] == "managed" and (is_gone or (address, deposed) not in changed):
             yield FoundObject(
                 address,
                 deposed,
-                each["type"],
-                each["provider_name"],
+                resource["type"],
+                resource["provider_name"],
                 is_gone,
-                moved_from=each.get("previous_address"),
+                moved_from=resource.get("previous_address"),
             )
 
 
@@ -180,20 +195,22 @@ def _ignore_changes(root: RootModule, found: Sequence[FoundObject]) -> dict[str,
     if root.configuration.unreadable:
         return {}
     ignored = find_ignore_changes(root.configuration)
-    blocks = {show(node_of(each.address)) for each in found}
+    blocks = {show(node_of(drifted.address)) for drifted in found}
     return {block: ignored.get(block, []) for block in blocks}
 
 
-def _listed(root: RootModule, found: Sequence[FoundObject]) -> list[FoundObject]:
+def _with_open_drift(root: RootModule, found: Sequence[FoundObject]) -> list[FoundObject]:
+    """Return those of the objects that `kl drift` lists."""
     if not found:
         return []
     rows = root.state.call("open_drift", slice=root.state.slice_name)
     # The drift of an object that is gone stays at its stored address.
     listed = {(row["address"], row["deposed"]) for row in rows}
     return [
-        each
-        for each in found
-        if (each.address, each.deposed) in listed or (each.moved_from, each.deposed) in listed
+        drifted
+        for drifted in found
+        if (drifted.address, drifted.deposed) in listed
+        or (drifted.moved_from, drifted.deposed) in listed
     ]
 
 
@@ -202,8 +219,8 @@ def _cache_schemas(root: RootModule, changed: Sequence[FoundObject]) -> None:
     from pyengine.refresh.providers import Providers, Session  # gRPC takes time to import
 
     types = defaultdict(set)
-    for each in changed:
-        types[each.source].add(each.type)
+    for drifted in changed:
+        types[drifted.source].add(drifted.type)
     environ = root.binary.environment()
     search = SearchPath.from_environment(environ=environ, directory=root.directory)
 

@@ -1,7 +1,16 @@
-"""`kl apply PLANFILE`: inspect a plan that kl or Terraform has saved, and apply it."""
+"""`kl apply PLANFILE`: check a plan that kl or Terraform has saved, and hand it to apply.py.
+
+The plan must belong to this root module's state. It must also pass the policies, and must not harm
+other states (cli/planning/links.py, where each such finding is a *link*). Both checks run now,
+because the policies and the other states may have changed since the plan was saved.
+
+A plan that kl has saved has a manifest (saved_plan.py). If its lane is NATIVE, it was planned
+against a temporary slice of the state, which must still exist.
+"""
 
 from collections.abc import Sequence
 from functools import cache
+from pathlib import Path
 
 import msgspec
 
@@ -15,6 +24,7 @@ from cli.planning.links import Link, Relation
 from cli.planning.planner import Planner
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import NATIVE
+from cli.planning.runs import Run
 from cli.terraform.plan_file import Plan, read_plan, shown_json
 from cli.terraform.state_changes import changes_state
 from pyengine.errors import EXIT_FAILED, KilolockError
@@ -29,54 +39,68 @@ def apply_file(
     *,
     is_forced: bool,
 ) -> int:
-    """Apply a saved plan, and return the exit code.
+    """Apply the saved plan in the file `name`, and return the exit code.
 
-    manifest: None if Terraform has saved the plan. is_forced: links to other states only warn.
+    `manifest` is None if Terraform has saved the plan. If the apply `is_forced`, as it is by
+    -ignore-other-states, links to other states only warn.
     """
     path = root.directory / name
     saved_plan.require_own_label(root, name)
     if manifest:
         _require_applicable(root, name, manifest)
     require_saved(root)
-
     policies.require_stored(root, ignored_policies)
 
-    # Other states, and the policies, may have changed since the plan was saved.
     show = cache(lambda: root.binary.output(root.show_command(path, flags)))
-    version_no, plan = root.state.read_version_no(), read_plan(path, show, tofu=root.binary.is_tofu)
-    checked = policies.check_plan(root, plan, lambda: shown_json(show()), ignored_policies)
+    version_no = root.state.read_version_no()
+    plan = read_plan(path, show, tofu=root.binary.is_tofu)
+    policy_report = policies.check_plan(root, plan, lambda: shown_json(show()), ignored_policies)
     moves = links.read_moves(root.state)
-    found = links.find_links(root, plan, moves)
-    for warning in checked.lines() + links.warnings(found):
+    plan_links = links.find_links(root, plan, moves)
+
+    for warning in policy_report.lines() + links.warnings(plan_links):
         print_notice(warning)
-    if guard.stops_for_policies(checked):
+    if guard.stops_for_policies(policy_report):
         return EXIT_FAILED
-    if not is_forced and guard.stops_unattended(found):
+    if not is_forced and guard.stops_unattended(plan_links):
         return EXIT_FAILED
 
-    manifest = manifest or saved_plan.describe_foreign(root, path)
+    manifest = _complete_manifest(root, path, plan, manifest)
+    root.runs.lock_directory()
+    run = _start_run(root, name, manifest)
+    code = apply_plan(root, run, path, manifest, flags)
+
+    if code == 0:
+        # A move by `kl state mv -to-state` is pending until its block has followed the object.
+        not_undone = set(moves) - set(plan_links)
+        followed = [move for move in not_undone if _has_block_arrived(move, plan)]
+        links.settle_moves(root.state, followed, version_no)
+    return code
+
+
+def _complete_manifest(
+    root: RootModule, path: Path, plan: Plan, saved: Manifest | None
+) -> Manifest:
+    """Return the saved manifest, or a new one, with the facts that the plan itself shows."""
     manifest = msgspec.structs.replace(
-        manifest,
+        saved or saved_plan.describe_foreign(root, path),
         changes_state=changes_state(plan),
         deletes_objects=saved_plan.deletes_objects(plan),
     )
     if manifest.is_plain:  # Terraform compares the given variables with those in the plan
         manifest = msgspec.structs.replace(manifest, needs_variables=True)
-    root.runs.lock_directory()
+    return manifest
+
+
+def _start_run(root: RootModule, name: str, manifest: Manifest) -> Run:
+    """Start the local run, on the plan's temporary slice if it has one."""
     if manifest.lane != NATIVE:
-        run = root.runs.new()
-    elif root.state.call("list_slices", slice=manifest.slice):
-        run = root.runs.start(manifest.slice)
-    else:
-        raise KilolockError(
-            "invalid_request", f"{name} was applied already, or is over 30 days old; plan again"
-        )
-    code = apply_plan(root, run, path, manifest, flags)
-    if code == 0:
-        followed = set(moves) - set(found)
-        proven = [move for move in followed if _has_block_arrived(move, plan)]
-        links.settle_moves(root.state, proven, version_no)
-    return code
+        return root.runs.new()
+    if root.state.call("list_slices", slice=manifest.slice):
+        return root.runs.start(manifest.slice)
+    raise KilolockError(
+        "invalid_request", f"{name} was applied already, or is over 30 days old; plan again"
+    )
 
 
 def _require_applicable(root: RootModule, name: str, manifest: Manifest) -> None:
@@ -94,7 +118,11 @@ def _require_applicable(root: RootModule, name: str, manifest: Manifest) -> None
 
 
 def _has_block_arrived(move: Link, plan: Plan) -> bool:
-    """A saved plan may be partial, so it proves only that a block is there, and not its keys."""
+    """Return whether a plan proves that an object which was moved here has its block.
+
+    A saved plan may be partial. It can prove that a block is there, but not that a block is gone,
+    nor which instance keys a block has.
+    """
     has_key = "[" in move.address
     is_planned = node_of(move.address) in plan.evaluated
     return move.relation is Relation.ARRIVED and not has_key and is_planned

@@ -1,4 +1,9 @@
-"""Stop an apply of one root module that harms another state, or violates a policy."""
+"""Stop an apply of one root module that harms another state, or violates a policy.
+
+These checks run between the plan and the apply. They judge findings that the caller already has:
+the links to other states from cli/planning/links.py, and the report of the policies. A check that
+returns True has printed its reason, and noted it for failures.py. The caller must then not apply.
+"""
 
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,10 @@
-"""One `kl apply` command, which may apply many root modules.
+"""The facts about one `kl apply` command, which may apply many root modules.
 
-Its rows in kl.apply_runs share an ID, so that they can be found together. It lives in the command's
-context, of which the process of each root module inherits a copy.
+The command's rows in kl.apply_runs share the invocation's ID, so that they can be found together.
+The invocation also carries a failure from the code that meets it to failures.py, which records it.
+
+It is kept in Click's context. With -recursive, the process of each root module inherits a copy, so
+the main process does not see changes to that copy.
 """
 
 import os
@@ -20,6 +23,7 @@ NOT_RUN: Final = "not run"
 _KEY: Final = "kilolock.invocation"
 # GitLab, Jenkins, Buildkite and CircleCI set these.
 _JOB_VARIABLES: Final = ("CI_JOB_URL", "BUILD_URL", "BUILDKITE_BUILD_URL", "CIRCLE_BUILD_URL")
+# The two groups are the parts before and after any credentials.
 _WEB_URL: Final = re.compile(r"(?i)(https?://)(?:[^/]*@)?([^\s<>]+)")
 
 
@@ -30,6 +34,7 @@ class Failure:
     # As in the table of -recursive, such as "failed" or "stopped".
     result: str
     reason: str
+    # The objects that Terraform's errors name.
     addresses: Sequence[str] = ()
 
 
@@ -69,10 +74,15 @@ def current_invocation() -> Invocation:
 def find_job_url(env: Mapping[str, str]) -> str | None:
     """Return the http or https URL of the CI job, without a user name or password."""
     urls = [env.get(name, "") for name in _JOB_VARIABLES]
-    if (run := env.get("GITHUB_RUN_ID")) and (repository := env.get("GITHUB_REPOSITORY")):
+
+    # GitHub Actions has no variable with the whole URL.
+    run = env.get("GITHUB_RUN_ID")
+    repository = env.get("GITHUB_REPOSITORY")
+    if run and repository:
         url = f"{env.get('GITHUB_SERVER_URL', '')}/{repository}/actions/runs/{run}"
         attempt = env.get("GITHUB_RUN_ATTEMPT") or "1"
         urls.append(url if attempt == "1" else f"{url}/attempts/{attempt}")
+
     for url in urls:
         if url.isprintable() and (parts := _WEB_URL.fullmatch(url)):
             return parts[1] + parts[2]

@@ -1,8 +1,11 @@
-"""Decide whether an apply that has saved no new version has lost its changes.
+"""Decide whether a successful apply that has saved no new version of the state lost its changes.
 
-A proxy may have answered the upload itself. But Terraform also saves nothing if a provider returns
-the stored values instead of the planned ones: it normalizes a JSON document, for example, or the
-configuration has a perpetual diff. Reading the objects again tells the two apart.
+A proxy may have answered the upload itself, and then the changes are lost. But Terraform also saves
+nothing if a provider returns the stored values instead of the planned ones: it normalizes a JSON
+document, for example, or the configuration has a perpetual diff.
+
+A refresh-only plan of the changed objects tells the two apart: if it finds no drift, the stored
+state is right. Without that proof, apply.py reports the apply as failed.
 """
 
 from collections.abc import Sequence
@@ -19,20 +22,23 @@ from pyengine.errors import KilolockError
 
 def is_state_current(root: RootModule, plan_file: Path, flags: Sequence[str]) -> bool:
     """Return whether the objects that a plan has changed provably equal the stored ones."""
-    binary, show = root.binary, root.show_command(plan_file, flags)
+    binary = root.binary
+    show = root.show_command(plan_file, flags)
     try:
         plan = read_plan(plan_file, lambda: binary.output(show), tofu=binary.is_tofu)
         changes = list(find_state_changes(plan))
         if not changes or not all(_can_read_again(plan, change) for change in changes):
             return False
+
         addresses = [change.address for change in changes]
-        args = ["-refresh-only", "-lock=false", *(f"-target={each}" for each in addresses)]
+        args = ["-refresh-only", "-lock=false", *(f"-target={address}" for address in addresses)]
         variables = [flag for flag in flags if flag.startswith("-var")]
-        state = plan_directory(root, [*variables, *args]).plan.state
+        refreshed = plan_directory(root, [*variables, *args]).plan.state
     except (PlanFailedError, KilolockError):
         return False
+
     for change in changes:
-        if not state.has_instance(change.address) or state.drifted(change.node):
+        if not refreshed.has_instance(change.address) or refreshed.drifted(change.node):
             return False
     print_notice(
         f"after the apply, {shorten(addresses)} had the stored values instead of the planned ones;"

@@ -1,6 +1,19 @@
-"""`kl recover`: save the state of an interrupted apply, and release its locks."""
+"""`kl recover`: save the state of an interrupted apply, and release its locks.
+
+An apply that is killed, or that loses the server, can leave two things in its directory:
+
+- errored.tfstate, the state that Terraform could not upload. It is saved unless that could
+  overwrite the changes of another run. In that case, the error says how to proceed by hand.
+- The files of an unfinished run, below .terraform/kl. They name its row in kl.apply_runs, which is
+  then finished.
+
+A scoped apply in the *native lane* works on a temporary slice of the state, so its errored.tfstate
+has only that slice. An apply in the *fallback lane* works on the backend's own address, which is a
+whole state or a permanent slice.
+"""
 
 import shlex
+from collections.abc import Iterable
 from typing import Any
 
 import msgspec
@@ -9,7 +22,7 @@ from cli.applying import apply_run
 from cli.applying.withheld_outputs import WithheldOutputs
 from cli.output import print_notice
 from cli.planning.root_module import RootModule
-from cli.planning.runs import ERRORED
+from cli.planning.runs import ERRORED, Run
 from pyengine.errors import KilolockError
 from pyengine.wording import count
 
@@ -19,20 +32,16 @@ def recover(root: RootModule) -> None:
     root.runs.lock_directory()
     errored = root.directory / ERRORED
     unfinished = root.runs.unfinished()
-    # The ID of each apply, with its outcome if kl recorded one.
-    outcomes = dict(
-        run.apply_id.read_text("ascii").partition(" ")[::2]
-        for run in unfinished
-        # The file is empty if kl was killed while creating it, before Terraform started.
-        if run.apply_id.exists() and run.apply_id.stat().st_size
-    )
+    statuses = _read_statuses(unfinished)
+
     if errored.exists():
-        _save(root, errored.read_bytes(), set(outcomes))
+        _save(root, errored.read_bytes(), set(statuses))
         errored.unlink()
         print_notice(f"saved {ERRORED} to the state")
     elif not unfinished:
         print_notice("nothing to recover")
-    for apply_id, status in outcomes.items():
+
+    for apply_id, status in statuses.items():
         error = None if status == "committed" else "the apply was cut off; ended by kl recover"
         apply_run.finish(root, apply_id, status or "failed", error)
     for run in unfinished:
@@ -43,37 +52,62 @@ def recover(root: RootModule) -> None:
         print_notice(f"ended {count(len(unfinished), 'unfinished run')}")
 
 
+def _read_statuses(runs: Iterable[Run]) -> dict[str, str]:
+    """Map the ID of each apply to its status, or to "" if kl did not note one."""
+    statuses = {}
+    for run in runs:
+        # The file is empty if kl was killed while creating it, before Terraform started.
+        if run.apply_id.exists() and run.apply_id.stat().st_size:
+            apply_id, _, status = run.apply_id.read_text("ascii").partition(" ")
+            statuses[apply_id] = status
+    return statuses
+
+
 def _save(root: RootModule, document: bytes, apply_ids: set[str]) -> None:
     """Write a document that Terraform could not save, with the lock that it may still have."""
     try:
         lineage = msgspec.json.decode(document)["lineage"]
     except (msgspec.DecodeError, LookupError, TypeError):
         raise KilolockError("invalid_request", f"{ERRORED} is not a state") from None
+
+    # An apply in the fallback lane may still hold the backend's ordinary lock.
     status = root.state.status()
     for lock in status.get("locks", ()):
-        # The fallback lane holds the directory's ordinary lock.
         if lock["apply_id"] in apply_ids and (lock["slice"] or "") == root.state.slice_name:
             root.state.write(document, root.state.slice_name, lock["lock_id"])
             return
-    found = [made for made in _list_slices(root) if made["lineage"] == lineage]
-    if not found or found[0]["permanent"]:
-        is_own_state = not status or bool(found) or _lineage_of(status) == lineage
-        if is_own_state and len(apply_ids) == 1:
-            _save_with_new_lock(root, document, *apply_ids)
-            return
+
+    # Otherwise, the lineage tells to which slice or state the document belongs.
+    slices = [row for row in _list_slices(root) if row["lineage"] == lineage]
+    if slices and not slices[0]["permanent"]:
+        _save_to_temporary_slice(root, document, slices[0])
+        return
+
+    is_new_state = not status
+    is_own_state = is_new_state or bool(slices) or _lineage_of(status) == lineage
+    if not is_own_state:
+        raise KilolockError(
+            "invalid_request",
+            f"{ERRORED} belongs to another state than {root.state.name}, or was saved already",
+        )
+    if len(apply_ids) != 1:  # only the row of its apply tells which version the document follows
         push = root.command("state", "push", ERRORED)
         raise KilolockError(
             "invalid_request",
             f"{ERRORED} is a copy of the whole state; if no other run has changed the state since,"
-            f" run: {push}; then delete it"
-            if is_own_state
-            else f"{ERRORED} belongs to another state than {root.state.name}, or was saved already",
+            f" run: {push}; then delete it",
         )
-    if found[0]["outdated"]:
+    _save_with_new_lock(root, document, *apply_ids)
+
+
+def _save_to_temporary_slice(root: RootModule, document: bytes, row: dict[str, Any]) -> None:
+    """Write a document to the slice in a row of kl.list_slices, and delete that slice."""
+    if row["outdated"]:
         raise _changed_since(root)
-    root.state.write(document, found[0]["slice"], next(iter(found[0]["lock_ids"]), ""))
-    _report_outputs(root, found[0]["slice"])
-    root.state.delete_slice(found[0]["slice"])
+    lock_id = next(iter(row["lock_ids"]), "")
+    root.state.write(document, row["slice"], lock_id)
+    _report_outputs(root, row["slice"])
+    root.state.delete_slice(row["slice"])
 
 
 def _list_slices(root: RootModule) -> list[dict[str, Any]]:
@@ -96,6 +130,8 @@ def _save_with_new_lock(root: RootModule, document: bytes, apply_id: str) -> Non
     """
     state = root.state
     info = {"ID": apply_id, "Operation": "OperationTypeApply", "Who": root.settings.actor}
+
+    # The call returns the conflicting lock, if there is one.
     if state.call("lock_state", lock_info=info, slice=state.slice_name):
         state.print_locks()
         raise KilolockError(
@@ -113,7 +149,10 @@ def _save_with_new_lock(root: RootModule, document: bytes, apply_id: str) -> Non
 
 
 def _changed_beside_slice(root: RootModule) -> KilolockError:
-    """All slices share the state's versions, so the other run may have left this slice alone."""
+    """Return the error for a permanent slice whose state has a newer version.
+
+    All slices share the state's versions, so the other run may have left this slice alone.
+    """
     return KilolockError(
         "state_serial_conflict",
         f"another run has written this state, so {ERRORED} was not saved; if"
@@ -133,6 +172,7 @@ def _changed_since(root: RootModule) -> KilolockError:
 
 
 def _report_outputs(root: RootModule, slice_name: str) -> None:
+    """Name the outputs that the server left out of the last write to a slice."""
     outputs = WithheldOutputs(root)
     outputs.read(slice_name)
     outputs.report()

@@ -1,4 +1,13 @@
-"""The manifest that `kl apply` needs. A saved plan stores it in an entry that Terraform ignores."""
+"""The manifest of a plan, and the files of `kl plan -out`.
+
+A *manifest* has the facts that `kl apply` needs besides Terraform's plan file. `describe` makes it
+from the planner's last round. An immediate apply keeps it in memory. `save` adds it to the plan
+file, a zip archive, as an entry that Terraform ignores, and `read_manifest` reads it back.
+
+A plan has one of two *lanes*. In the native lane, Terraform has planned a *cut*, a reduced copy of
+the configuration, against a temporary slice of the state. In the fallback lane, it has planned the
+real directory.
+"""
 
 import os
 import re
@@ -30,27 +39,34 @@ _ENTRY: Final = "kilolock.json"
 
 
 class Manifest(Struct, frozen=True):
-    """The lane and the contents of a plan.
+    """The lane and the contents of a plan. Its field names are part of the saved plan's format."""
 
-    slice: the slice in the plan's backend address. changes: the number of changed objects. blocks:
-    their blocks. outputs: the outputs to compute after the apply. output_inputs: for a saved plan,
-    `inputs_of_outputs`. needs_variables: the plan file lacks some variable values. destroys: the
-    slice lists objects that the plan replaces or destroys. reads: the reads from other states.
-    inventory: the modules and providers that the plan used.
-    """
-
+    # NATIVE or FALLBACK.
     lane: str
+    # The slice in the plan's backend address, or "" for the whole state.
     slice: str
     state: str | None = None
+    # Why the fallback lane was used.
     reason: str | None = None
+    # The git commit of the configuration.
     commit: str | None = None
+    # The number of changed objects.
     changes: int | None = None
+    # The blocks of the changed objects, and the changed root outputs.
     blocks: list[str] = []
+    # The outputs that the cut left out, and that kl computes after the apply.
     outputs: list[str] = []
+    # For a saved plan, the result of `inputs_of_outputs`. The apply computes an output only if its
+    # digest is still the same.
     output_inputs: dict[str, str] | None = None
+    # The apply must be given the variables again, because the plan file does not suffice.
     needs_variables: bool = True
+    # The temporary slice lists objects that the plan replaces or destroys. The plan is stale if
+    # they get new dependents.
     destroys: bool = False
+    # The reads from other states.
     reads: Reads | None = None
+    # The modules and providers that the plan used.
     inventory: Inventory | None = None
     # The plan has no scope, so its apply accepts every flag of Terraform.
     is_plain: bool = False
@@ -65,33 +81,43 @@ class Manifest(Struct, frozen=True):
 def describe(
     root: RootModule, last: Round, reason: str | None, *, is_plain: bool = False
 ) -> Manifest:
-    """Return the manifest of a final round. reason: why the fallback lane was used."""
-    configuration = root.configuration
+    """Return the manifest of a final round. `reason` says why the fallback lane was used."""
     return Manifest(
-        last.lane,
-        last.run.name if last.cut else root.state.slice_name,
-        root.state.name,
-        reason,
-        git.current_commit(root.directory),
-        len(last.plan.managed),
-        addresses({c.node for c in last.plan.changes if c.is_managed or is_root_output(c.node)}),
-        last.cut.skipped_outputs if last.cut else [],
-        None,
-        # OpenTofu evaluates the backend, encryption and module sources before it opens the plan.
-        root.binary.is_tofu
-        or any(
-            configuration.fact(node, name) == "true"
-            for node in configuration.root("var")
-            for name in ("ephemeral", "const")
-        ),
-        bool(last.cut and last.plan.destroyed),
-        last.reads if isinstance(last, FinalRound) else None,
-        last.inventory if isinstance(last, FinalRound) else None,
-        is_plain,
-        changes_state(last.plan),
+        lane=last.lane,
+        slice=last.run.name if last.cut else root.state.slice_name,
+        state=root.state.name,
+        reason=reason,
+        commit=git.current_commit(root.directory),
+        changes=len(last.plan.managed),
+        blocks=addresses(_changed_blocks(last.plan)),
+        outputs=last.cut.skipped_outputs if last.cut else [],
+        needs_variables=_needs_variables(root),
+        destroys=bool(last.cut and last.plan.destroyed),
+        reads=last.reads if isinstance(last, FinalRound) else None,
+        inventory=last.inventory if isinstance(last, FinalRound) else None,
+        is_plain=is_plain,
+        changes_state=changes_state(last.plan),
         is_empty=not last.needs_apply,
         deletes_objects=deletes_objects(last.plan),
     )
+
+
+def _changed_blocks(plan: Plan) -> set[Node]:
+    return {
+        change.node for change in plan.changes if change.is_managed or is_root_output(change.node)
+    }
+
+
+def _needs_variables(root: RootModule) -> bool:
+    """Return whether the apply needs variable values that it cannot take from the plan file."""
+    configuration = root.configuration
+    # OpenTofu evaluates the backend, encryption and module sources before it opens the plan.
+    if root.binary.is_tofu:
+        return True
+    for variable in configuration.root("var"):
+        if any(configuration.fact(variable, name) == "true" for name in ("ephemeral", "const")):
+            return True
+    return False
 
 
 def deletes_objects(plan: Plan) -> bool:
@@ -120,35 +146,45 @@ def inputs_of_outputs(
     """Hash the source code, files and variables from which Terraform computes some root outputs."""
     configuration = root.configuration
     variables = Variables(root.directory, flags)
-    prints = Fingerprints(configuration, root.statements, variables, Surroundings((), (), {}, ()))
-    found = {}
+    fingerprints = Fingerprints(
+        configuration, root.statements, variables, Surroundings((), (), {}, ())
+    )
+    digests = {}
     for name in names:
         output = Node.root_output(name)
-        data = sorted(node for node in configuration.closure([output]) if node.kind == "data")
-        found[name] = with_values(b"", (prints.of(node).digest for node in [output, *data])).hex()
-    return found
+        data_sources = sorted(
+            node for node in configuration.closure([output]) if node.kind == "data"
+        )
+        digests[name] = with_values(
+            b"", (fingerprints.of(node).digest for node in [output, *data_sources])
+        ).hex()
+    return digests
 
 
 def save(
     root: RootModule, last: Round, manifest: Manifest, flags: Sequence[str], destination: Path
 ) -> None:
     """Add the manifest to a plan file, and move the file to `destination`."""
-    plan, written = last.run.plan, last.cut.writes if last.cut else ()
+    plan = last.run.plan
+    written = last.cut.writes if last.cut else ()
     names = [node.name for node in filter(is_root_output, written)]
     names += manifest.outputs
     inputs = inputs_of_outputs(root, names, flags) if names else {}
     manifest = msgspec.structs.replace(manifest, output_inputs=inputs)
+
     if zipfile.is_zipfile(plan):
         with zipfile.ZipFile(plan, "a") as parts:
             parts.writestr(_ENTRY, msgspec.json.encode(manifest))
-            if environment.ADDED in os.environ:
+            if environment.ADDED in os.environ:  # kl has put the address into the environment
                 parts.comment = _label(root)
     else:  # OpenTofu has encrypted it, and the envelope is JSON
         envelope = msgspec.json.decode(plan.read_bytes(), type=dict[str, Raw])
+        # The manifest is not encrypted, so it omits the details of the configuration.
         public = msgspec.structs.replace(
             manifest, blocks=[], reason=None, output_inputs={}, reads=None, inventory=None
         )
         plan.write_bytes(msgspec.json.encode({**envelope, _ENTRY: public}))
+
     plan.chmod(0o600)  # it has secrets
     if destination.exists() and not destination.is_file():  # such as /dev/null
         destination.write_bytes(plan.read_bytes())
@@ -165,7 +201,11 @@ def require_own_label(root: RootModule, name: str) -> None:
 
 
 def _label(root: RootModule) -> bytes:
-    """Terraform saves no address that comes from the environment, so kl labels such a plan."""
+    """Return the zip comment that ties a saved plan to this state and server.
+
+    Terraform saves no backend address that comes from the environment. Without the label, such a
+    plan could be applied to another state.
+    """
     address = StateUrl.read(str(root.settings.state_url))
     return f"{address} on {address.server}".encode()
 

@@ -1,4 +1,11 @@
-"""Plan a request and apply that plan, as one row of kl.apply_runs."""
+"""`kl apply` without a plan file: plan a request, have it approved, and hand it to apply.py.
+
+The request may have a scope (-f, -target or -changed). A *plain* request has none, and behaves like
+`terraform apply`. With -recursive, each root module passes through here, too.
+
+An attempt gets a row in kl.apply_runs even if its plan fails, is empty or is refused. An
+*objection* is the planner's reason why a plan must not be applied as it is.
+"""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -33,14 +40,15 @@ def apply_request(
     *,
     is_attended: bool,
 ) -> tuple[int, Planned | None]:
-    """Return the exit code, and the plan unless it failed.
+    """Plan and apply. Return the exit code, and the plan unless planning failed.
 
-    approve: called before anything is applied. is_attended: `approve` prompts the user, who can
-    therefore overrule an objection of -changed.
+    `approve` is called before anything is applied. If the apply `is_attended`, `approve` prompts
+    the user, who can therefore overrule an objection of -changed.
     """
     planner = Planner(root, is_plain=request.is_plain)
     attempt = partial(_plan_and_apply, planner, request, prompt, approve, is_attended=is_attended)
     # `terraform apply` keeps its lock from the plan to the apply, so it never has a stale plan.
+    # kl runs the two separately, and makes up for that by planning again.
     if request.is_plain and not is_attended:
         for _ in range(_MOST_PLANS - 1):
             with suppress(StalePlanError):
@@ -58,48 +66,46 @@ def _plan_and_apply(
     is_attended: bool,
     may_plan_again: bool,
 ) -> tuple[int, Planned | None]:
-    root, manifest = planner.root, None
-    invocation = current_invocation()
+    """Make one attempt. If `may_plan_again`, a stale plan raises StalePlanError."""
+    root = planner.root
     require_saved(root)
-
-    def end_unapplied(status: str, failure: Failure | None) -> int:
-        invocation.failure = failure
-        error = without_keys(failure.reason) if failure else None
-        lane, commit = FALLBACK if planner.fallback else NATIVE, git.current_commit(root.directory)
-        described = manifest or saved_plan.Manifest(lane, "unplanned", commit=commit)
-        with suppress(KilolockError):  # nothing has changed, and the first error matters more
-            apply_run.finish(root, apply_run.begin(root, described), status, error)
-        return EXIT_FAILED if error else 0
 
     try:
         planned = plan_request(planner, request, prompt)
     except PlanFailedError as exc:
         diagnosis = Diagnosis.read(exc.output or exc.printed, root.configuration)
         failure = Failure(FAILED, diagnosis.explain("the plan failed"), diagnosis.addresses)
-        return end_unapplied("failed", failure), None
+        return _end_unapplied(planner, "failed", failure), None
     except KilolockError as exc:
         if exc.code == "invalid_request":
-            end_unapplied("failed", Failure(FAILED, exc.message))
+            _end_unapplied(planner, "failed", Failure(FAILED, exc.message))
         raise
+
     last = planned.last
     manifest = saved_plan.describe(root, last, planner.fallback, is_plain=request.is_plain)
-    if planned.objection and not (is_attended and request.changed):
-        end_unapplied("aborted", Failure(STOPPED, planned.objection))
+    can_overrule = is_attended and request.changed
+    if planned.objection and not can_overrule:
+        _end_unapplied(planner, "aborted", Failure(STOPPED, planned.objection), manifest)
         raise KilolockError("invalid_request", planned.objection)
+
+    # If the plan does not undo a move by `kl state mv -to-state`, the block has followed.
     followed = set(planned.moves) - set(planned.links)
-    if not (request.is_plain or last.needs_apply or _has_hidden_write(root, request, planned)):
+    must_apply = request.is_plain or last.needs_apply or _has_hidden_write(root, request, planned)
+    if not must_apply:
         settle_moves(root.state, followed, planned.version_no)
-        return end_unapplied("committed", None), planned
+        return _end_unapplied(planner, "committed", None, manifest), planned
+
     if root.binary.interrupts:  # Terraform has finished the plan regardless
-        end_unapplied("aborted", Failure(FAILED, "the plan was interrupted"))
+        _end_unapplied(planner, "aborted", Failure(FAILED, "the plan was interrupted"), manifest)
         raise KeyboardInterrupt
     if planned.objection:
         print_notice(f"warning: {planned.objection}, or answer yes")
     if not approve(planned):
         print_notice("nothing was applied")
         # A guard that has stopped the apply has given its own reason.
-        refusal = invocation.failure or Failure(NOT_RUN, "the plan was not approved")
-        return end_unapplied("aborted", refusal), planned
+        refusal = current_invocation().failure or Failure(NOT_RUN, "the plan was not approved")
+        return _end_unapplied(planner, "aborted", refusal, manifest), planned
+
     settle_moves(root.state, followed, planned.version_no)
     code = apply_plan(
         root, last.run, last.run.plan, manifest, request.flags, may_plan_again=may_plan_again
@@ -107,12 +113,37 @@ def _plan_and_apply(
     return code, planned
 
 
-def _has_hidden_write(root: RootModule, request: Request, planned: Planned) -> bool:
-    """Return whether an empty plan's apply stores refreshed values, or may use another key.
+def _end_unapplied(
+    planner: Planner,
+    status: str,
+    failure: Failure | None,
+    manifest: saved_plan.Manifest | None = None,
+) -> int:
+    """Record an attempt that ends without `terraform apply`, and return its exit code.
 
-    It must not create a state, which may still have to be migrated.
+    There is no `manifest` if planning has failed.
     """
-    plan, strategy = planned.last.plan, planned.strategy
+    root = planner.root
+    current_invocation().failure = failure
+    error = without_keys(failure.reason) if failure else None
+
+    lane = FALLBACK if planner.fallback else NATIVE
+    commit = git.current_commit(root.directory)
+    manifest = manifest or saved_plan.Manifest(lane, slice="unplanned", commit=commit)
+    with suppress(KilolockError):  # nothing has changed, and the first error matters more
+        apply_id = apply_run.begin(root, manifest)
+        apply_run.finish(root, apply_id, status, error)
+    return EXIT_FAILED if error else 0
+
+
+def _has_hidden_write(root: RootModule, request: Request, planned: Planned) -> bool:
+    """Return whether a plan without changes must be applied all the same.
+
+    Its apply may store refreshed values, or encrypt the state with a new key. But it must not
+    create a state, which may still have to be migrated.
+    """
+    plan = planned.last.plan
+    strategy = planned.strategy
     if isinstance(strategy, ChangedScope) and strategy.drift_to_store(planned.last):
         return True
     # Terraform lists no drift for a provider that has neither a block nor an object left.

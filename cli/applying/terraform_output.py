@@ -1,4 +1,7 @@
-"""Read along while Terraform applies a plan, to learn why it fails.
+"""Capture the output of `terraform apply` while passing it on, to learn why an apply fails.
+
+Terraform writes to files, which kl follows like `tail -f`. After a failure, apply.py gives their
+text to diagnosis.py.
 
 Only Terraform's error proves that it refused a plan as stale. The server cannot always tell a write
 of another run from one of an apply that failed halfway, and such an apply must not be repeated.
@@ -13,7 +16,8 @@ from typing import BinaryIO, Final, TextIO
 
 from cli.planning.runs import Run
 
-# With -json, the plans and the apply are one stream. It has one version, and no overcome error.
+# With -json, the plans and the apply are one stream. It must have only one "version" event, and
+# no error about a stale plan that kl then replaces by a new one.
 _REDUNDANT: Final = re.compile(
     rb'(?m)^\{(?:.*"type":"version"|"@level":"error","@message":"Error: Saved plan is stale").*\n'
 )
@@ -29,15 +33,18 @@ def run_reading(
 ) -> tuple[int, dict[str, bytes]]:
     """Return the exit code of an apply and, if it failed, what it printed to the named streams.
 
+    `names` has "stdout", "stderr" or both.
+
     `apply` takes the options of `TerraformBinary.run`, of which `watch` is one. `continues_json`
     says that the output follows that of a plan with -json, and that another plan may follow.
     """
     # Not pipes: if kl is killed, Terraform must still be able to save the state.
     paths = {name: run.output.with_suffix(f".{name}") for name in names}
     with ExitStack() as stack:
-        written, streams = {}, []
+        redirections = {}
+        streams = []
         for name, path in paths.items():
-            written[name] = stack.enter_context(path.open("wb"))
+            redirections[name] = stack.enter_context(path.open("wb"))
             unread = stack.enter_context(path.open("rb"))
             streams.append(_Stream(unread, getattr(sys, name), continues_json=continues_json))
 
@@ -46,7 +53,7 @@ def run_reading(
             for stream in streams:
                 stream.pass_on()
 
-        code = apply(watch=watch_and_print, **written)
+        code = apply(watch=watch_and_print, **redirections)
         printed = {}
         for name, stream in zip(names, streams, strict=True):
             stream.pass_on(is_last=True)
@@ -61,12 +68,14 @@ class _Stream:
     def __init__(
         self, unread: BinaryIO, destination: TextIO | None, *, continues_json: bool
     ) -> None:
-        self._unread, self._destination = unread, destination
+        self._unread = unread
+        self._destination = destination
         self._continues_json = continues_json
 
     def pass_on(self, *, is_last: bool = False) -> None:
         """Print the new text. Until the last call, a line of JSON is held until it is complete."""
-        start, text = self._unread.tell(), self._unread.read()
+        start = self._unread.tell()
+        text = self._unread.read()
         if self._continues_json:
             if not is_last:
                 text = text[: text.rfind(b"\n") + 1]

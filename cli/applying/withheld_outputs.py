@@ -1,6 +1,13 @@
 """Compute or report the root outputs that a scoped apply did not write.
 
-The server withholds some (kl_internal.withhold_outputs), and the cut leaves out others.
+A scoped apply plans a reduced copy of the configuration (a cut), which leaves out some outputs. It
+also runs beside other applies, and no lock protects its outputs. So the server withholds those that
+may be wrong from the write (kl_internal.withhold_outputs).
+
+After a successful apply, `compute` plans and applies only those outputs. The server may withhold
+them again, so this takes rounds. Nobody reviews these plans. Therefore kl gives up an output if
+writing it would change a resource, reveal a secret, or undo another user's edit. `report` names the
+outputs that were given up.
 """
 
 import re
@@ -31,10 +38,14 @@ class WithheldOutputs:
 
     def __init__(self, root: RootModule) -> None:
         self._root = root
+        # The outputs that must still be computed.
         self._pending: set[Node] = set()
+        # The outputs that another apply has changed or deleted since the plan. Some may be pending.
         self._superseded: set[Node] = set()
-        self._changed: set[Node] = set()  # the resources that made the superseded outputs pending
-        self._given_up: dict[str, set[Node]] = {}  # by reason
+        # The resources whose changes have made superseded outputs pending.
+        self._changed: set[Node] = set()
+        # The outputs that will not be written, by reason.
+        self._given_up: dict[str, set[Node]] = {}
 
     def read(self, slice_name: str) -> None:
         """Read which outputs the server left out of the last write to a slice."""
@@ -60,13 +71,17 @@ class WithheldOutputs:
     def compute(
         self, manifest: Manifest, flags: Sequence[str], apply: Callable[[Round], bool]
     ) -> None:
-        """Write the outputs, with their dependencies held. apply: returns whether it succeeded."""
+        """Plan and write the pending outputs, without changing the resources that they read.
+
+        `apply` applies such a plan, and returns whether it has succeeded.
+        """
         if self._pending and manifest.output_inputs is not None:
             # Other files or variables would give values that nobody reviewed.
             pending = [node.name for node in self._pending]
             inputs = inputs_of_outputs(self._root, pending, flags)
-            other = _nodes(name for name, _ in inputs.items() - manifest.output_inputs.items())
-            self._give_up(other, "its files or variables may differ from the saved plan's")
+            differing = _nodes(name for name, _ in inputs.items() - manifest.output_inputs.items())
+            self._give_up(differing, "its files or variables may differ from the saved plan's")
+
         flags = ["-no-color", *terraform_flags.without(flags, "-json", "-no-color")]
         for _ in range(_ROUNDS):
             self._give_up(self._edited(), _SUPERSEDED)
@@ -75,7 +90,7 @@ class WithheldOutputs:
             if last := self._plan(flags):
                 if last.has_changes and not apply(last):
                     return
-                self.read(last.run.name)
+                self.read(last.run.name)  # only the outputs that were withheld again stay pending
                 self._print_written(last)
 
     def report(self) -> None:
@@ -87,28 +102,41 @@ class WithheldOutputs:
             print_notice("to update an output, update the checkout and apply the output's file")
 
     def _plan(self, flags: Sequence[str]) -> Round | None:
-        """Plan the pending outputs, or else give up at least one of them."""
-        root, nodes = self._root, frozenset(self._pending)
-        last = named = None
+        """Return a plan of all pending outputs, or else give up at least one and return None."""
+        root = self._root
+        wanted = frozenset(self._pending)
+        strategy = None
+        last = None
         try:
-            gone = nodes.difference(root.configuration.root("output"))
-            named = NamedScope(
-                root, Orphans(root), Scope(nodes - gone, gone), Request("apply", flags)
+            removed = wanted.difference(root.configuration.root("output"))
+            strategy = NamedScope(
+                root, Orphans(root), Scope(wanted - removed, removed), Request("apply", flags)
             )
-            last = Planner(root, quiet=True).plan(named)
+            last = Planner(root, quiet=True).plan(strategy)
         except (KilolockError, PlanFailedError):
-            stuck = root.statements.connected(named.stuck) if named else set()
-            for node in sorted(nodes - gone) if stuck else ():
-                if reads := root.configuration.closure([node]) & stuck:
-                    self._give_up({node}, f"this checkout would also change {names(reads)}")
+            if strategy:
+                self._give_up_blocked(wanted - removed, strategy)
+
         if last and last.cut:
             self._give_up(self._exposed(last), "it is sensitive only in the state")
-        elif self._pending == nodes:
-            self._give_up(set(nodes), "it cannot be planned on its own")
-        return last if self._pending == nodes else None
+        elif self._pending == wanted:  # no single output is to blame
+            self._give_up(set(wanted), "it cannot be planned on its own")
+        return last if self._pending == wanted else None
+
+    def _give_up_blocked(self, outputs: Iterable[Node], strategy: NamedScope) -> None:
+        """Give up the outputs that read a block whose change the plan could not leave out."""
+        changing = self._root.statements.connected(strategy.stuck)
+        if not changing:
+            return
+        for output in sorted(outputs):
+            if reads := self._root.configuration.closure([output]) & changing:
+                self._give_up({output}, f"this checkout would also change {names(reads)}")
 
     def _edited(self) -> set[Node]:
-        """Return the outputs that another apply changed while their resources did not change."""
+        """Return the outputs that another apply changed while their resources did not change.
+
+        That apply probably had a newer configuration, which this checkout must not undo.
+        """
         configuration = self._root.configuration
         return {
             node
