@@ -1,1 +1,28 @@
-"""Preview readers on planned outputs, and report the outcome of a run."""
+"""Show what a run of many root modules will do, and keep its apply within that review.
+
+cli/roots/running calls these files. A *reader* is a root that reads the outputs of another root,
+its *upstream* root.
+
+Planning a reader before its upstream roots are applied:
+
+- preview.py plans it on their planned outputs, and masking.py keeps their secrets out of the log.
+- failures.py tells whether a failed plan only waits for an upstream apply.
+- lookups.py marks a root whose data sources may see an upstream change.
+
+Checks across roots:
+
+- shared_objects.py and imports.py find the destroyed objects that other roots still need.
+- destruction.py keeps -destroy from removing a root that is still read.
+- policies.py runs the policies on the plans of several roots.
+
+Bounding the apply:
+
+- review_file.py writes and reads the file of -out.
+- guards.py compares a root's files and its new plan with that file.
+- later_changes.py finds the changes of other runs that the apply would undo.
+
+Output:
+
+- conclusion.py ends a run with the table and the summary, which report.py formats.
+- plan_json.py writes the directory of -plan-json.
+"""

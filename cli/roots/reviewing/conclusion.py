@@ -1,4 +1,9 @@
-"""The end of a run of many root modules: the table, the notices and the Markdown summary."""
+"""The end of a run of many root modules: the table, the notices and the Markdown summary.
+
+cli/roots/run.py calls `Conclusion.report` once every root has an outcome. This file collects the
+notices and decides their order, and report.py formats the table and the summary. The warnings of
+single roots are repeated below the table, where a long log cannot hide them.
+"""
 
 from collections import defaultdict
 from collections.abc import Callable
@@ -30,36 +35,43 @@ class Conclusion:
     request: Request
     options: RunOptions
     order: Order
+    # For each root, why it had to be planned, or why it could be skipped.
     survey: Survey
     # Returns the command line of this run, with another selection of roots.
     command_with: Callable[[list[str]], str]
 
     def report(
-        self, outcomes: Outcomes, missing: list[str], late: list[str], policies: Report
+        self, outcomes: Outcomes, missing: list[str], unprinted: list[str], policies: Report
     ) -> None:
         """Print the table and the notices, and write the summary if one was requested.
 
-        `missing` describes the reviewed roots that this checkout lacks. `late` has the notices
+        `missing` describes the reviewed roots that this checkout lacks. `unprinted` has the notices
         that were found after their roots had ended, so that the log does not have them yet.
         """
         command = self.request.command
         notes = [*map(as_warning, missing), *self._notes(outcomes)]
         named = {root.name: outcome for root, outcome in outcomes.items()}
+
         for line in policies.lines():
             print_notice(line)
         if command == "plan" and policies.refusal:  # an apply has it in the table
             notes.append(policies.refusal)
         report.print_outcomes(command, named, explain=self.request.explain)
-        warnings = [f"{name}: {line}" for name in named for line in named[name].warnings]
+
+        warnings = []
+        for name, outcome in named.items():
+            warnings += [f"{name}: {line}" for line in outcome.warnings]
         warnings += filter(is_warning, notes)
-        for note in dict.fromkeys([*warnings, *late, *notes]):
+        for note in dict.fromkeys([*warnings, *unprinted, *notes]):
             print_notice(note)
+
         if self.options.summary:
             callouts = policies.callouts(_roots_by_state(outcomes))
             text = report.as_markdown(command, named, notes + policies.notices(), callouts)
             Path(self.options.summary).write_text(text, encoding="utf-8")
 
     def _notes(self, outcomes: Outcomes) -> list[str]:
+        """Return the notices about the run as a whole."""
         notes = report.notes(self.repository, self.order, self.survey, outcomes, self.command_with)
         notes += suggest_order(self.order, outcomes)
         if self.request.is_destroy:
@@ -69,10 +81,11 @@ class Conclusion:
         notes += map(report.IGNORES.format, self.request.ignored_policies)
         if self.request.omits_refresh:
             notes.append(NOT_REFRESHED)
+
         if review := self.options.review:
             notes += self._explain_unchanged(review, outcomes)
             applied = [
-                root.name for root, each in outcomes.items() if each.status is Status.APPLIED
+                root.name for root, outcome in outcomes.items() if outcome.status is Status.APPLIED
             ]
             notes += name_unchecked(review, applied)
         return notes

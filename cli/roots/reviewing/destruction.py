@@ -1,4 +1,12 @@
-"""The guard of `-recursive -destroy`: no root is destroyed under a reader that remains."""
+"""The guard of `-recursive -destroy`: no root is destroyed while another root still needs it.
+
+A root is needed by its readers, which read its outputs with `terraform_remote_state`; by the roots
+that name it in `after` in .kl.toml; and by roots whose data sources *look up* its objects.
+
+With -destroy the order is reversed, so `order.follows[root]` has the roots that are destroyed
+before `root`. Those are no reason to stop, and neither is a root whose state is already empty. The
+`name_` functions return the reason to stop, or None.
+"""
 
 from collections.abc import Iterable, Iterator
 
@@ -16,7 +24,10 @@ from cli.roots.root import DiscoveredRoot, name_roots
 
 
 def skip_if_empty(root: DiscoveredRoot, repository: Repository) -> RootOutcome | None:
-    """Return the outcome of a root with nothing to destroy, whose upstream outputs may be gone."""
+    """Return the outcome of a root that has nothing to destroy, or None if it must be planned.
+
+    A plan of an empty root could fail, because the outputs that it reads may be gone.
+    """
     if (root.directory / ERRORED).exists():  # it has objects that the state lacks
         return None
     if not repository.heads[root].version_no:
@@ -28,10 +39,12 @@ def name_remaining_readers(
     root: DiscoveredRoot, repository: Repository, order: Order
 ) -> str | None:
     """Return why a root must not be destroyed. A reader with an empty state does not count."""
-    readers, settings = find_readers(root, repository), repository.servers.settings(root)
-    not_first = readers.roots.difference(order.follows[root])
-    remaining = {other for other in not_first if not _is_destroyed(other, repository)}
+    readers = find_readers(root, repository)
+    settings = repository.servers.settings(root)
+    not_destroyed_first = readers.roots.difference(order.follows[root])
+    remaining = {other for other in not_destroyed_first if not _is_destroyed(other, repository)}
     states = sorted(str(state) for state in readers.states if not is_empty(settings, state))
+
     reasons = []
     if names := name_roots(remaining.difference(repository.roots)):
         reasons.append(f"it is read by {names}, which this run does not select")
@@ -65,32 +78,33 @@ def name_lookups(links: Iterable[Link], repository: Repository) -> str | None:
 
 def warn_of_lookups(order: Order, outcomes: Outcomes) -> Iterator[str]:
     """Yield advice for the roots whose data sources need objects of other destroyed roots."""
-    for reader, outcome in outcomes.items():
+    for root, outcome in outcomes.items():
         if outcome.failed_lookups:
             yield (
-                f"if the objects that {reader.name} looks up are already destroyed, add"
+                f"if the objects that {root.name} looks up are already destroyed, add"
                 " -refresh=false"
             )
         if outcome.status is not Status.CHANGED:  # after an apply, the order no longer matters
             continue
         looked_up = [other for other in outcomes if find_affected(outcome, outcomes[other])]
-        if names := name_roots(each for each in looked_up if not _waits_for(each, reader, order)):
+        unordered = [other for other in looked_up if not _waits_for(other, root, order)]
+        if names := name_roots(unordered):
             yield as_warning(
-                f"{reader.name} looks up objects of {names}, which may be destroyed before it;"
-                f' name that root in the "after" of {reader.name} in .kl.toml'
+                f"{root.name} looks up objects of {names}, which may be destroyed before it;"
+                f' name that root in the "after" of {root.name} in .kl.toml'
             )
 
 
-def _waits_for(root: DiscoveredRoot, reader: DiscoveredRoot, order: Order) -> bool:
-    """Return whether a root is that reader, or is destroyed only after it."""
+def _waits_for(root: DiscoveredRoot, first: DiscoveredRoot, order: Order) -> bool:
+    """Return whether `root` is destroyed only after `first`, or is that root itself."""
     earlier = [root]
-    for each in earlier:
-        earlier += [other for other in order.follows[each] if other not in earlier]
-    return reader in earlier
+    for current in earlier:  # the list grows until it has all roots that end before `root`
+        earlier += [other for other in order.follows[current] if other not in earlier]
+    return first in earlier
 
 
 def _unselected_followers(root: DiscoveredRoot, repository: Repository) -> set[DiscoveredRoot]:
-    """Return the remaining roots that name a root in `after`, as data sources make necessary."""
+    """Return the roots outside this run that name `root` in `after`, and are not destroyed."""
     found = set()
     for other in set(repository.discovered).difference(repository.roots):
         follows_root = any(root in repository.by_path[path] for path in other.after)
@@ -100,6 +114,7 @@ def _unselected_followers(root: DiscoveredRoot, repository: Repository) -> set[D
 
 
 def _is_destroyed(root: DiscoveredRoot, repository: Repository) -> bool:
+    """Return whether a root's state is empty, and no errored.tfstate may have further objects."""
     if (root.directory / ERRORED).exists():
         return False
     return bool(root.address and is_empty(repository.servers.settings(root), root.address))

@@ -1,4 +1,11 @@
-"""Tell from Terraform's errors why a plan or an apply failed."""
+"""Tell from Terraform's errors why the plan or the apply of one of many root modules failed.
+
+A reader, a root that reads another root's outputs, is planned before that upstream root is applied.
+Its plan may fail only because an output, a state or an object does not exist yet. `Pending.explain`
+recognizes that, so that the reader counts as incomplete instead of failed.
+
+The reasons are kl's own sentences, because a provider's error may quote a secret.
+"""
 
 import re
 from collections.abc import Collection
@@ -15,7 +22,7 @@ _OF_DATA_SOURCE: Final = re.compile(
 )
 # OpenTofu adds this to the error of each failed read.
 _REPEATED: Final = re.compile(r"\S+: Unable to read remote state")
-# Only these summaries are repeated, because a provider's may have values.
+# The advice for an error, by the start of its summary.
 _CAUSES: Final = {
     "Error acquiring the state lock": "the state is locked; try again, or add -lock-timeout",
 }
@@ -23,17 +30,18 @@ _CAUSES: Final = {
 
 @dataclass(frozen=True)
 class Pending:
-    """What a reader's plan lacks until the roots in `names` are applied.
+    """The values that a reader's plan lacks until its upstream roots are applied."""
 
-    has_unknown_values: a planned output is unknown. in_provider: a provider block reads it, and a
-    provider's wording is unknown. outputs: those that the plan sees in an older form, or not at
-    all; None for any. lacks_state: an upstream state does not exist yet.
-    """
-
+    # The names of those upstream roots, as a phrase for messages.
     names: str
+    # One of their planned outputs is unknown until the apply.
     has_unknown_values: bool = False
+    # A provider block depends on the planned outputs. A provider has its own wording for an unknown
+    # value, so any error may then be due to one.
     in_provider: bool = False
+    # The outputs that the plan sees in an older form, or not at all. None stands for any output.
     outputs: Collection[str] | None = ()
+    # An upstream state does not exist yet.
     lacks_state: bool = False
 
     def explain(self, output: bytes) -> str | None:
@@ -43,27 +51,37 @@ class Pending:
 
     def _explain_error(self, error: str) -> str | None:
         if _MISSING_VALUE.match(error):
-            words = set(re.findall(r"[\w-]+", error))
-            is_pending = self.outputs is None or not words.isdisjoint(self.outputs)
-            return (
-                f"it needs an output that {self.names} has not stored yet" if is_pending else None
-            )
+            if self._mentions_pending_output(error):
+                return f"it needs an output that {self.names} has not stored yet"
+            return None
         if error.startswith("Unable to find remote state") and self.lacks_state:
             return f"it needs a state that {self.names} has not stored yet"
-        # A postcondition sees null in place of an unknown output.
-        if self.has_unknown_values and (
-            self.in_provider or _UNKNOWN_VALUE.search(error) or _IN_REMOTE_STATE.search(error)
-        ):
+        if self._may_be_due_to_unknown_value(error):
             return f"it needs a value that is known only after the apply of {self.names}"
         if _OF_DATA_SOURCE.search(error):
             return f"a data source failed; its object may not exist before {self.names} is applied"
         return None
 
+    def _mentions_pending_output(self, error: str) -> bool:
+        identifiers = set(re.findall(r"[\w-]+", error))
+        return self.outputs is None or not identifiers.isdisjoint(self.outputs)
+
+    def _may_be_due_to_unknown_value(self, error: str) -> bool:
+        if not self.has_unknown_values:
+            return False
+        # The postcondition of a remote state block sees null in place of an unknown output.
+        return bool(
+            self.in_provider or _UNKNOWN_VALUE.search(error) or _IN_REMOTE_STATE.search(error)
+        )
+
 
 def find_cause(output: bytes) -> str | None:
     """Return a cause that needs another step than fixing the configuration."""
     errors = _errors(output)
-    return next((_CAUSES[key] for key in _CAUSES if any(e.startswith(key) for e in errors)), None)
+    for summary, cause in _CAUSES.items():
+        if any(error.startswith(summary) for error in errors):
+            return cause
+    return None
 
 
 def find_failed_lookups(output: bytes) -> set[Node]:

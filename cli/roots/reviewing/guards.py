@@ -1,4 +1,10 @@
-"""Why an unattended apply must stop before it changes a root."""
+"""Stop an unattended apply of a root that goes beyond its review file.
+
+`kl plan -recursive -out` writes that file (review_file.py), and the apply plans each root again.
+Before the new plan is applied, `find_difference` checks that the root has the reviewed state and
+files, and `name_unreviewed` that the plan has only reviewed changes. Each returns the reason to
+stop, or None.
+"""
 
 from msgspec import UNSET
 
@@ -17,10 +23,11 @@ def find_difference(root: DiscoveredRoot, checkout: Checkout | None, review: Rev
         return "it is not in the review; review again"
     if reviewed.state != url_of(root):
         return "its state address differs from the reviewed one; review again"
+
     current = digest_of(root, checkout)
     if reviewed.digest == current.whole:
         return None
-    if reviewed.files is UNSET:
+    if reviewed.files is UNSET:  # an older review file has no digests of single files
         return "its files differ from the reviewed ones; review again"
     names = _name_differing(reviewed.files, current.files)
     where = shorten(names, 5) or "its [[root]] table in .kl.toml, or the order of -var-file"
@@ -41,10 +48,12 @@ def _name_differing(reviewed: dict[str, str], current: dict[str, str]) -> list[s
 
 def name_unreviewed(changes: list[ChangeRecord], reviewed: ReviewedRoot) -> str | None:
     """Name the changes that go beyond a review."""
-    names = [
-        f"{change.action} {change.address}" + (f" ({more})" if (more := change.details()) else "")
-        for change in reviewed.find_unreviewed(changes)
-    ]
+    names = []
+    for change in reviewed.find_unreviewed(changes):
+        name = f"{change.action} {change.address}"
+        if details := change.details():
+            name += f" ({details})"
+        names.append(name)
     if not names:
         return None
     cause = "its review was incomplete, and " if reviewed.result == Status.INCOMPLETE.value else ""

@@ -1,6 +1,16 @@
 """Find the objects that one root destroys and another root imports.
 
-The rule for "the same object" is in sql/functions/references/same_objects.sql.
+That happens when a user moves a resource to another root with an `import` block, but forgets the
+`removed` block in the old root. Both plans look right, and the apply destroys the real object.
+shared_objects.py runs this search for each other root:
+
+1. Keep the destroyed objects whose types match the other root's `import` blocks.
+2. Find the objects of those blocks, in the other root's state and plan. If they are unknown, each
+   object of step 1 gets a MAY_IMPORT link.
+3. Have the server compare the two lists (sql/functions/references/same_objects.sql). Each match
+   gets an IMPORTS link.
+
+Both kinds of link stop an unattended apply, as UNKNOWN does. UNSEARCHED only causes a notice.
 """
 
 import hmac
@@ -28,6 +38,7 @@ class ImportSearch:
     """Compares the objects that `root` destroys with the imports of other roots."""
 
     root: DiscoveredRoot
+    # The effects of the plan of `root`.
     effects: Effects
     repository: Repository
 
@@ -37,7 +48,7 @@ class ImportSearch:
             return self._search(other, outcome)
         except KilolockError as exc:
             # An old server will never answer, so it stops an apply only for an obvious candidate.
-            types = {each.type for each in self.effects.destroyed}
+            types = {identity.type for identity in self.effects.destroyed}
             can_go_on = exc.code == "server_too_old" and types.isdisjoint(_imported_types(other))
             cause = f"the imports of {other.name} cannot be compared: {exc.message}"
             return [Link(Relation.UNSEARCHED if can_go_on else Relation.UNKNOWN, cause)]
@@ -45,24 +56,27 @@ class ImportSearch:
     def _search(self, other: DiscoveredRoot, outcome: RootOutcome | None) -> list[Link]:
         repository = self.repository
         state = repository.heads[other].name if other in repository.heads else other.name
+        # An object that the other state is known to manage has its warning already.
         already_linked = {
             link.address
             for link in self.effects.links
             if link.relation is Relation.MANAGES and link.state == state
         }
-        exposed = [own for own in self._of_types_in(other) if own.address not in already_linked]
-        if not exposed:
+        candidates = [own for own in self._of_types_in(other) if own.address not in already_linked]
+        if not candidates:
             return []
+
         if other not in repository.roots:
             return [Link(Relation.UNSEARCHED, f"the imports of {other.name} are not planned")]
         imported = _find_imported(other, outcome, repository)
         if imported is None:
-            return [Link(Relation.MAY_IMPORT, own.address, state) for own in exposed]
+            return [Link(Relation.MAY_IMPORT, own.address, state) for own in candidates]
+
         # The server must not learn the values of an encrypted state. Digests can still be equal.
         key = secrets.token_bytes() if _is_encrypted(self.root) or _is_encrypted(other) else None
-        pairs = self._pairs(_as_json(exposed, key), _as_json(imported, key))
+        pairs = self._pairs(_as_json(candidates, key), _as_json(imported, key))
         return [
-            Link(Relation.IMPORTS, exposed[own].address, state, imported[theirs].address)
+            Link(Relation.IMPORTS, candidates[own].address, state, imported[theirs].address)
             for own, theirs in pairs
         ]
 
@@ -71,12 +85,12 @@ class ImportSearch:
         destroyed = self.effects.destroyed
         if _imports_of(other) is None:
             return destroyed
-        types = sorted({each.type for each in destroyed})
+        types = sorted({identity.type for identity in destroyed})
         pairs = self._pairs(
             [{"type": name} for name in types], [{"type": name} for name in _imported_types(other)]
         )
         matching = {types[own] for own, _ in pairs}
-        return [each for each in destroyed if each.type in matching]
+        return [identity for identity in destroyed if identity.type in matching]
 
     def _pairs(self, objects: Sequence[object], others: Sequence[object]) -> list[tuple[int, int]]:
         """Return the indexes of the elements that the server takes for the same object."""
@@ -101,12 +115,15 @@ def _is_encrypted(root: DiscoveredRoot) -> bool:
 def _as_json(objects: Sequence[Identity], key: bytes | None) -> list[dict[str, Any]]:
     """Return an argument of kl.same_objects. With a key, it has digests in place of the values."""
 
-    def shown(value: str) -> str:
+    def conceal(value: str) -> str:
         return hmac.digest(key, value.lower().encode(), "sha256").hex() if key else value
 
     return [
-        {"type": each.type, "attributes": {name: shown(each.values[name]) for name in each.values}}
-        for each in objects
+        {
+            "type": identity.type,
+            "attributes": {name: conceal(identity.values[name]) for name in identity.values},
+        }
+        for identity in objects
     ]
 
 
@@ -128,7 +145,9 @@ def _find_imported(
     """Return the objects of a root's `import` blocks, stored or planned, or None if unknown."""
     if root not in repository.heads:
         return None
-    # After an earlier run has imported an object, only its ID may show that. SQL ignores short IDs.
+
+    # An earlier run may have made the import, so that no plan shows it. The server's search for
+    # states that manage the same object can miss it, too, because that search ignores short IDs.
     try:
         settings = repository.servers.settings(root)
         rows = call_server(settings, "resources_at", state=repository.heads[root].name)
@@ -136,17 +155,21 @@ def _find_imported(
         if exc.code not in ("state_not_found", "unsupported_capability"):
             return None
         rows = []
+
     imports = _imports_of(root)
     targets = set(imports.values()) if imports else set()
     rows = [row for row in rows if node_of(row["address"]) in targets]
     stored = [Identity.of(row["address"], row["attributes"]) for row in rows]
-    is_done = imports is not None and imports.keys() <= {each.address for each in stored}
-    if is_done or (outcome and outcome.status is Status.SKIPPED):
+    stored_addresses = {identity.address for identity in stored}
+    are_all_stored = imports is not None and imports.keys() <= stored_addresses
+    if are_all_stored or (outcome and outcome.status is Status.SKIPPED):
         return stored
+
     if outcome is None or outcome.effects is None or outcome.effects.imported is None:
         return None
     masked = outcome.masked_addresses
     planned = outcome.effects.imported
     return stored + [
-        replace(each, address=masked.get(each.address, each.address)) for each in planned
+        replace(identity, address=masked.get(identity.address, identity.address))
+        for identity in planned
     ]

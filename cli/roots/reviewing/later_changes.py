@@ -1,6 +1,13 @@
 """Stop an apply that would undo what another run has changed since the review.
 
-The rule is in sql/functions/plans/changes_since_review.sql.
+A review file names the attributes that change, but no values. Suppose that a colleague changes a
+reviewed attribute before the review is applied. The new plan would set it back and still be within
+the review, although no reviewer saw that.
+
+So the plan records the state's version (`read_version_id`), and the apply queries the server for
+later changes of the reviewed objects (`name_later_changes`). The rule is in
+sql/functions/plans/changes_since_review.sql. `was_applied` and `name_unchecked` only serve the
+notices at the end of the run.
 """
 
 from collections import defaultdict
@@ -17,7 +24,10 @@ from pyengine.errors import KilolockError
 
 
 def read_version_id(state: RemoteState) -> str | UnsetType | None:
-    """Return the `version_id` of a root's review. Call it before the plan, to miss no change."""
+    """Return the state's current version, for a review. Call it before the plan, to miss no change.
+
+    The result is None if there is no state yet, and UNSET if the server is too old to tell.
+    """
     try:
         version_id: str | None = state.call("current_version_id", slice=state.slice_name)
     except KilolockError as exc:
@@ -48,15 +58,18 @@ def name_later_changes(
         if exc.code != "state_not_found":
             raise
         return None
+
     by_run = defaultdict(list)
     for row in rows:
         by_run[_name_run(row), row["is_certain"]].append(row["address"])
-    phrases = [
-        f"{run} changed {shorten(addresses)}"
-        if is_certain
-        else f"{run} may have changed {shorten(addresses)} (the history is encrypted or pruned)"
-        for (run, is_certain), addresses in by_run.items()
-    ]
+
+    phrases = []
+    for (run, is_certain), addresses in by_run.items():
+        names = shorten(addresses)
+        if is_certain:
+            phrases.append(f"{run} changed {names}")
+        else:
+            phrases.append(f"{run} may have changed {names} (the history is encrypted or pruned)")
     if not phrases:
         return None
     return f"since the review, {shorten(phrases, 3)}; this apply could undo that"
@@ -83,7 +96,7 @@ def was_applied(state: RemoteState, reviewed: ReviewedRoot) -> bool:
             objects=objects,
             slice=state.slice_name,
         )
-    except KilolockError:  # the answer only chooses the words of a notice
+    except KilolockError:  # the result only decides the wording of a notice
         return False
     return bool(rows)
 
@@ -103,19 +116,22 @@ def name_unchecked(review: Review, applied: Iterable[str]) -> list[str]:
 
 def _still_changed(changes: Iterable[ChangeRecord], reviewed: ReviewedRoot) -> list[dict[str, Any]]:
     """Return the reviewed objects that a plan changes. A mere move or import undoes nothing."""
+    # For each reviewed address, the address from which the review moved it, or None.
     earlier_addresses = {change.address: change.moved_from for change in reviewed.changes}
-    return [
-        {
-            "address": change.address,
-            "deposed": change.deposed or None,
-            # Another run may have made the reviewed move already.
-            "moved_from": change.moved_from or earlier_addresses[change.address],
-        }
-        for change in changes
-        if change.kind in ("resource", "output")
-        and change.actions != ("no-op",)
-        and change.address in earlier_addresses
-    ]
+    objects = []
+    for change in changes:
+        writes_values = change.kind in ("resource", "output") and change.actions != ("no-op",)
+        is_reviewed = change.address in earlier_addresses
+        if writes_values and is_reviewed:
+            objects.append(
+                {
+                    "address": change.address,
+                    "deposed": change.deposed or None,
+                    # Another run may have made the reviewed move already.
+                    "moved_from": change.moved_from or earlier_addresses[change.address],
+                }
+            )
+    return objects
 
 
 def _name_run(row: dict[str, Any]) -> str:

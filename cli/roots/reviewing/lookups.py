@@ -1,7 +1,13 @@
-"""Data sources look up objects, so they can see an upstream change that no output shows.
+"""Find the roots whose data sources may see the changes of another root in the same run.
+
+A *lookup* is a data source that finds real objects, such as `aws_subnets`. During the plan, it sees
+them as they are before the upstream root is applied. During the apply it may find others, although
+no output has changed. Its root is then marked as *incomplete*: the apply may do more than the plan
+shows.
 
 Most roots have a data source, and few of those find an object that the run changes. So a root is
-marked only on evidence. If that misses a change, the review file still stops the apply.
+marked only on evidence (`Lookup.sees`). If that misses a change, the review file still stops the
+apply.
 """
 
 from collections.abc import Iterator, Sequence
@@ -27,12 +33,14 @@ def mark_lookups(
     affected = set[Node]().union(*by_root.values())
     if not affected:
         return
-    if outcome.status.is_unfinished:
+    if outcome.status.is_unfinished:  # it keeps its first reason, but no output is certain now
         outcome.certain_outputs = set()
         return
+
     blocks = shorten(sorted(map(show, affected)), 3)
     changing = name_roots(root for root in upstream if by_root[root])
     outcome.mark_incomplete(f"{blocks} may see the changes of {changing}")
+    # The root's readers can still rely on the outputs that depend on none of these data sources.
     outcome.certain_outputs = {
         output.name
         for output in configuration.root("output")
@@ -40,11 +48,11 @@ def mark_lookups(
     }
 
 
-def find_affected(reader: RootOutcome, writer: RootOutcome) -> set[Node]:
-    """Return the data sources of a reader that may have other values after the writer's apply."""
-    if writer.effects is None:
+def find_affected(outcome: RootOutcome, other: RootOutcome) -> set[Node]:
+    """Return the data sources of `outcome` that may have new values once `other` is applied."""
+    if other.effects is None:
         return set()
-    return {lookup.node for lookup in reader.lookups if lookup.sees(writer.effects)}
+    return {lookup.node for lookup in outcome.lookups if lookup.sees(other.effects)}
 
 
 def find_changing(root: DiscoveredRoot, order: Order, outcomes: Outcomes) -> list[DiscoveredRoot]:
@@ -81,11 +89,12 @@ def suggest_order(order: Order, outcomes: Outcomes) -> Iterator[str]:
 
 
 def _creates(outcome: RootOutcome, lookup: Node) -> bool:
+    """Return whether a root's plan creates an object of the type that a data source finds."""
     created = outcome.effects.created_types if outcome.effects else ()
     return any(finds_type(lookup.type, name) for name, _ in created)
 
 
 def _can_be_put_first(other: DiscoveredRoot, root: DiscoveredRoot, order: Order) -> bool:
-    """Return whether `after` would be news, and would form no cycle."""
+    """Return whether two roots have no order yet, so that `after` adds one without a cycle."""
     is_ordered = other in order.reaching(root) or root in order.reaching(other)
     return other is not root and not is_ordered

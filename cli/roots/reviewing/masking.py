@@ -1,4 +1,13 @@
-"""Keep secrets out of a preview's log: `terraform_remote_state` drops the `sensitive` mark."""
+"""Keep the sensitive outputs of upstream roots out of the log of a preview.
+
+A preview plans a root on the planned outputs of the roots that it reads. `terraform_remote_state`
+drops the `sensitive` mark, so Terraform prints those values like any other. kl knows them, and
+replaces them with *** in the text.
+
+Terraform may print a value in pieces, decoded from JSON, or with escapes. So each secret is split
+into the parts that may appear, and each part is matched in any spelling. A value that the
+configuration has transformed, as with `base64encode`, is not recognized.
+"""
 
 import json
 import re
@@ -18,6 +27,7 @@ def without_secrets(text: bytes, secrets: Iterable[object]) -> bytes:
     """Mask the strings and the long numbers of some values in Terraform's output."""
     shown = text.decode(errors="surrogateescape")
     parts = {part for secret in secrets for part in _parts(secret)}
+    # The longest go first, because masking a piece would break the match of the whole.
     for part in sorted(parts, key=len, reverse=True):
         pattern = "".join(map(_any_spelling, part))
         if len(part) < _SHORTEST:
@@ -34,11 +44,14 @@ def mask_keys(addresses: Iterable[str], secrets: Iterable[object]) -> dict[str, 
 
 
 def _parts(value: object) -> Iterator[str]:
-    if isinstance(value, dict | list):
-        for inner in value.values() if isinstance(value, dict) else value:
-            yield from _parts(inner)
-        if isinstance(value, dict):
-            yield from (key for key in value if key and not _ATTRIBUTE_NAME.fullmatch(key))
+    """Yield the strings by which a secret value can show in Terraform's output."""
+    if isinstance(value, dict):
+        for element in value.values():
+            yield from _parts(element)
+        yield from (key for key in value if key and not _ATTRIBUTE_NAME.fullmatch(key))
+    elif isinstance(value, list):
+        for element in value:
+            yield from _parts(element)
     elif isinstance(value, int | float | Decimal) and len(str(value)) >= _SHORTEST:
         yield str(value)
     elif isinstance(value, str) and value:
@@ -51,6 +64,9 @@ def _parts(value: object) -> Iterator[str]:
 
 
 def _any_spelling(character: str) -> str:
+    """Return a pattern that matches a character, however often it has been escaped."""
     if not _ESCAPED.match(character):
         return re.escape(character)
-    return rf"(?:\\++(?:[uUx][0-9a-f]{{2,8}}|[abfnrtv])|\\*{re.escape(character)})"
+    any_escape_sequence = r"\\++(?:[uUx][0-9a-f]{2,8}|[abfnrtv])"
+    after_backslashes = rf"\\*{re.escape(character)}"
+    return f"(?:{any_escape_sequence}|{after_backslashes})"

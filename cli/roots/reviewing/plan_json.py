@@ -1,4 +1,9 @@
-"""`-plan-json DIRECTORY`: each root's `show -json`, for policy and cost tools."""
+"""`kl plan -recursive -plan-json DIRECTORY`: write the plans as JSON, for policy and cost tools.
+
+The directory is created before the run. Each root that has a plan adds the output of `show -json`,
+and the run ends with index.json, which lists all roots. Plans have secrets, so only the owner can
+read the directory and its files.
+"""
 
 from pathlib import Path
 from urllib.parse import quote
@@ -11,7 +16,7 @@ from pyengine.errors import KilolockError
 
 
 def create_directory(path: Path) -> None:
-    """Plans have secrets. And a plan of an earlier run must not pass for one of this run."""
+    """Create the directory, or accept an empty one: an old plan must not pass for a new one."""
     if path.exists() and (not path.is_dir() or any(path.iterdir())):
         raise KilolockError("invalid_request", f"-plan-json needs a new or empty directory: {path}")
     path.mkdir(parents=True, exist_ok=True)
@@ -24,7 +29,11 @@ def write_plan(directory: Path, root: DiscoveredRoot, shown: bytes) -> None:
 
 
 def write_index(directory: Path, outcomes: Outcomes, *, changed: bool, refresh: bool) -> None:
-    """Say for each root what its plan covers."""
+    """Write index.json, with each root's result, kind of plan and file.
+
+    The kind is "full", "partial" or "preview", or null for a root without a plan. `changed` and
+    `refresh` record the options of the run.
+    """
     roots = [
         {
             "name": root.name,
@@ -46,5 +55,7 @@ def _write(path: Path, content: bytes) -> None:
 
 
 def _file_of(root: DiscoveredRoot) -> str:
+    """Return the name of a root's file, such as prod%2Fapp.plan.json for prod/app."""
     name = quote(root.name, safe="", errors="surrogateescape")
-    return f"{name.replace('.', '%2E')}.plan.json"  # a pattern such as * omits a hidden file
+    # A leading dot, as for the root ".", would hide the file from a pattern such as *.
+    return f"{name.replace('.', '%2E')}.plan.json"

@@ -3,6 +3,9 @@
 A plan checks all roots together, once the last one has been planned. An apply checks the real plan
 of each root just before it applies that plan. The earlier roots are stored by then. Of the later
 ones, it knows only the removals that the review file lists.
+
+cli/policies makes the check itself. One request covers one server, one Kilolock environment and one
+token, so this file groups the roots by those.
 """
 
 from collections import defaultdict
@@ -31,8 +34,9 @@ def find_policies(repository: Repository, *, only_mandatory: bool = False) -> se
 
 def check_run(repository: Repository, outcomes: Outcomes, ignored: Collection[str]) -> Report:
     """Return the violations that the plans of a run add together."""
-    plans = {root: each.policy_plan for root, each in outcomes.items() if each.policy_plan}
-    report, checked_environments = Report(), set()
+    plans = {root: outcome.policy_plan for root, outcome in outcomes.items() if outcome.policy_plan}
+    report = Report()
+    checked_environments = set()
     for roots in _checkable_together(repository, plans):
         settings = repository.servers.settings(roots[0])
         report += check_plans(settings, [plans[root] for root in roots], ignored)
@@ -53,6 +57,7 @@ def pending_removals(
     if review is None:
         return []
     waiting = [other for other in repository.roots if other is not root and other not in outcomes]
+    # The first group starts with `root`, and has the roots that its request can cover.
     _, *others = _checkable_together(repository, [root, *waiting])[0]
     plans = []
     for other in others:

@@ -1,8 +1,17 @@
-"""The table at the end of a run, its Markdown summary, and the output of `-list`."""
+"""Format the results of `-recursive`, and derive its exit status.
+
+- After a run, conclusion.py calls `print_outcomes` for the table, `notes` for the hints below it,
+  and `as_markdown` for the file of -summary.
+- `print_review` shows a saved review file in the same form.
+- `describe` and `print_list` serve -list, which predicts a run without starting Terraform.
+
+Roots that destroy objects are listed first, and unchanged roots are usually only counted. The
+`Survey` is made before the run, and says for each root why it must be planned or can be skipped.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import filterfalse
+from itertools import chain, filterfalse
 from typing import Any, Final
 
 import click
@@ -25,7 +34,7 @@ NamedOutcomes = Mapping[str, RootOutcome]  # in order
 
 DESTROYS: Final = "this plan destroys everything in the selected root modules, readers first"
 IGNORES: Final = "the policy {} is ignored"
-_QUIET: Final = (Status.UNCHANGED, Status.SKIPPED)
+_UNCHANGED: Final = (Status.UNCHANGED, Status.SKIPPED)
 
 
 def print_outcomes(command: str, outcomes: NamedOutcomes, *, explain: bool) -> None:
@@ -35,9 +44,11 @@ def print_outcomes(command: str, outcomes: NamedOutcomes, *, explain: bool) -> N
     if listed:
         click.echo(f"{_headline(command, outcomes)}\n")
     if explain:
-        listed += [(name, each) for name, each in outcomes.items() if each.status in _QUIET]
+        listed += [
+            (name, outcome) for name, outcome in outcomes.items() if outcome.status in _UNCHANGED
+        ]
     if listed:
-        rows = [(name, each.status.value, each.detail or None) for name, each in listed]
+        rows = [(name, outcome.status.value, outcome.detail or None) for name, outcome in listed]
         print_table(("root", "result", "details"), rows, optional=())
         click.echo()
     click.echo(count_roots(outcomes))
@@ -45,26 +56,27 @@ def print_outcomes(command: str, outcomes: NamedOutcomes, *, explain: bool) -> N
 
 def count_roots(outcomes: NamedOutcomes) -> str:
     """Return a sentence such as "10 roots: 1 with changes, 9 unchanged (8 skipped)"."""
-    found = Counter(outcome.status for outcome in outcomes.values())
-    skipped = found.pop(Status.SKIPPED, 0)
-    found[Status.UNCHANGED] += skipped
-    parts = [
-        f"{found[status]:,} {'with changes' if status is Status.CHANGED else status.value}"
-        for status in Status
-        if found[status]
-    ]
+    counts = Counter(outcome.status for outcome in outcomes.values())
+    skipped = counts.pop(Status.SKIPPED, 0)
+    counts[Status.UNCHANGED] += skipped
+
+    parts = []
+    for status in Status:
+        if counts[status]:
+            label = "with changes" if status is Status.CHANGED else status.value
+            parts.append(f"{counts[status]:,} {label}")
     note = f" ({skipped:,} skipped)" if skipped else ""
     return f"{count(len(outcomes), 'root')}: {', '.join(parts)}{note}"
 
 
 def exit_code(command: str, outcomes: NamedOutcomes) -> int:
     """Return the exit status of -detailed-exitcode."""
-    found = {outcome.status for outcome in outcomes.values()}
-    if any(status.is_failure for status in found) or Status.NOT_RUN in found:
+    statuses = {outcome.status for outcome in outcomes.values()}
+    if any(status.is_failure for status in statuses) or Status.NOT_RUN in statuses:
         return EXIT_FAILED
-    if Status.INCOMPLETE in found:
+    if Status.INCOMPLETE in statuses:
         return CHANGES if command == "plan" else EXIT_FAILED
-    return CHANGES if Status.CHANGED in found else 0
+    return CHANGES if Status.CHANGED in statuses else 0
 
 
 def notes(
@@ -78,46 +90,70 @@ def notes(
 
     `command` returns this run's command line with another selection.
     """
-    warned = defaultdict(list)  # a root without changes has no section for its notices
-    for root in (root for root in order.roots if not outcomes[root].changes):
-        for notice in filterfalse(summary.is_warning, outcomes[root].notices):
-            warned[notice].append(root.name)
-    found = [f"{shorten(names)}: {notice}" for notice, names in warned.items()]
-    if names := [root.name for root, each in outcomes.items() if each.status is Status.INCOMPLETE]:
-        found.append(f"not fully reviewed: {shorten(names)} may change in more ways than shown")
-    for root, readers in () if repository.is_destroy else _blocked_readers(order, outcomes):
-        only = [word for name in readers for word in ("-only", name)]
-        found.append(
-            f"if {shorten(readers)} must first stop using what {root.name} destroys, run:"
-            f" {command(only)}; then apply again"
+    hints = _notices_of_unchanged(order, outcomes)
+
+    incomplete = [root.name for root in outcomes if outcomes[root].status is Status.INCOMPLETE]
+    if incomplete:
+        hints.append(
+            f"not fully reviewed: {shorten(incomplete)} may change in more ways than shown"
         )
-    return [*found, *repository.warnings, *map(RoutineNotice, _advice(order, survey, outcomes))]
+
+    if not repository.is_destroy:
+        for root, readers in _blocked_readers(order, outcomes):
+            selection = []
+            for name in readers:
+                selection += ["-only", name]
+            hints.append(
+                f"if {shorten(readers)} must first stop using what {root.name} destroys, run:"
+                f" {command(selection)}; then apply again"
+            )
+    return [*hints, *repository.warnings, *map(RoutineNotice, _advice(order, survey, outcomes))]
+
+
+def _notices_of_unchanged(order: Order, outcomes: Outcomes) -> list[str]:
+    """Return the notices, except warnings, of roots without changes. Those have no own section."""
+    roots_by_notice = defaultdict(list)
+    for root in order.roots:
+        if not outcomes[root].changes:
+            for notice in filterfalse(summary.is_warning, outcomes[root].notices):
+                roots_by_notice[notice].append(root.name)
+    return [f"{shorten(names)}: {notice}" for notice, names in roots_by_notice.items()]
 
 
 def _advice(order: Order, survey: Survey, outcomes: Outcomes) -> list[str]:
     """Return the notices on the repository's setup, which no pull request causes."""
-    found = []
-    if unknown := [r.name for r in order.roots if order.is_unknown(r) and r not in survey.errors]:
-        found.append(
+    advice = []
+    unknown = [
+        root.name for root in order.roots if order.is_unknown(root) and root not in survey.errors
+    ]
+    if unknown:
+        advice.append(
             f"the order is unknown for {shorten(unknown)}: kl cannot determine which states their"
             " terraform_remote_state blocks read"
         )
+
     skipped = (root for root, outcome in outcomes.items() if outcome.status is Status.SKIPPED)
     for setting, number in Counter(filter(None, map(survey.setting_of, skipped))).items():
-        found.append(f"{count(number, 'root module')} skipped by relying on {setting}")
-    if gaining := sum(outcome.could_skip for outcome in outcomes.values()):
-        found.append(
-            f"{count(gaining, 'root module')} could be skipped with skip_unedited = true in"
+        advice.append(f"{count(number, 'root module')} skipped by relying on {setting}")
+
+    if skippable := sum(outcome.could_skip for outcome in outcomes.values()):
+        advice.append(
+            f"{count(skippable, 'root module')} could be skipped with skip_unedited = true in"
             " .kl.toml"
         )
-    return found
+    return advice
 
 
 def _blocked_readers(
     order: Order, outcomes: Outcomes
 ) -> Iterator[tuple[DiscoveredRoot, list[str]]]:
-    """A cloud refuses to delete an object in use, and its users come later in the order."""
-    for root in (root for root, outcome in outcomes.items() if outcome.failed_to_destroy):
+    """Yield each root whose apply failed with objects to destroy, and the roots that follow it.
+
+    A cloud refuses to delete an object in use, and its users come later in the order.
+    """
+    for root, outcome in outcomes.items():
+        if not outcome.failed_to_destroy:
+            continue
         if readers := [other.name for other, before in order.follows.items() if root in before]:
             yield root, readers
 
@@ -129,11 +165,13 @@ def as_markdown(
     callouts: Sequence[summary.Callout] = (),
 ) -> str:
     """Return the summary of a run. The callouts come first, even before the warnings."""
-    marked = {name for callout in callouts for name, _ in callout.findings}
-    marked.update(name for name, each in outcomes.items() if each.warnings)
+    # A root with a warning or a finding of a policy is listed even if it is unchanged.
+    marked = {name for name, outcome in outcomes.items() if outcome.warnings}
+    for callout in callouts:
+        marked.update(name for name, _ in callout.findings)
     listed = _listed(outcomes)
     for name, outcome in outcomes.items():
-        if name in marked and outcome.status in _QUIET:
+        if name in marked and outcome.status in _UNCHANGED:
             listed.append((name, outcome))
 
     def is_urgent(name: str, outcome: RootOutcome) -> bool:
@@ -143,8 +181,8 @@ def as_markdown(
     return summary.as_markdown(
         _headline(command, outcomes),
         count_roots(outcomes),
-        [_section(name, each) for name, each in listed],
-        [(name, each.status.value, each.detail) for name, each in listed],
+        [_section(name, outcome) for name, outcome in listed],
+        [(name, outcome.status.value, outcome.detail) for name, outcome in listed],
         [notice for notice in notices if not isinstance(notice, RoutineNotice)],
         callouts,
     )
@@ -159,7 +197,10 @@ def print_review(review: Review) -> None:
     for name, outcome in _listed(outcomes):
         if outcome.changes:
             click.echo(f"\n=== {escaped(name)}")
-            rows = [(each.action, each.address, each.details() or None) for each in outcome.changes]
+            rows = [
+                (change.action, change.address, change.details() or None)
+                for change in outcome.changes
+            ]
             print_table(("action", "address", "details"), rows, optional=())
     print_outcomes("plan", outcomes, explain=False)
     if review.is_destroy:
@@ -173,80 +214,98 @@ def print_review(review: Review) -> None:
 
 def describe(repository: Repository, order: Order, survey: Survey) -> list[dict[str, Any]]:
     """Return the rows of `-list`. A root can run after all roots of lower levels."""
-    found: dict[DiscoveredRoot, dict[str, Any]] = {}
-    known = 0  # the number of levels with roots whose order is known
+    rows: dict[DiscoveredRoot, dict[str, Any]] = {}
+    levels = _levels(order)
     for root in order.roots:
-        follows, reason = order.follows[root], survey.reasons[root]
-        action = "error" if root in survey.errors else "plan" if reason else "skip"
-        active = [other.name for other in follows if found[other]["action"] != "skip"]
-        active += [other.name for other in order.cycles[root] if survey.reasons[other]]
-        setting = survey.setting_of(root)
-        if action == "skip" and active:
-            action, reason = "maybe", f"it depends on {shorten(active)}, which may change"
-        first = known if root in order.late else 0
-        level = max([first, *(found[other]["level"] + 1 for other in follows)])
-        if root not in order.late:
-            known = max(known, level + 1)
+        follows = order.follows[root]
+        may_change = [other.name for other in follows if rows[other]["action"] != "skip"]
+        may_change += [other.name for other in order.cycles[root] if survey.reasons[other]]
+        action, reason = _predict(root, survey, may_change)
+
         address = root.address
-        found[root] = {
+        rows[root] = {
             "name": root.name,
             "directory": root.directory.relative_to(repository.top).as_posix(),
             "state": address and address.state,
             "slice": (address and address.slice) or None,
             "after": [other.name for other in follows if other in order.edges[root]],
-            "level": level,
+            "level": levels[root],
             "order_known": not root.has_unknown_reads,
             "cycle": [other.name for other in order.cycles[root] if other is not root],
             "action": action,
-            "reason": survey.errors.get(root)
-            or reason
-            or (f"unchanged, by {setting}" if setting else "unchanged"),
+            "reason": reason,
         }
-    return list(found.values())
+    return list(rows.values())
+
+
+def _levels(order: Order) -> dict[DiscoveredRoot, int]:
+    """Give each root the lowest level that is above those of all roots that it waits for."""
+    levels: dict[DiscoveredRoot, int] = {}
+    ordinary_levels = 0  # the number of levels with roots that need not run last
+    for root in order.roots:
+        level = max((levels[other] + 1 for other in order.follows[root]), default=0)
+        runs_last = root in order.late  # such as a root that may read any state
+        if runs_last:
+            level = max(level, ordinary_levels)
+        else:
+            ordinary_levels = max(ordinary_levels, level + 1)
+        levels[root] = level
+    return levels
+
+
+def _predict(root: DiscoveredRoot, survey: Survey, may_change: list[str]) -> tuple[str, str]:
+    """Return a root's action and its reason. `may_change` names its unskipped upstream roots."""
+    reason = survey.reasons[root]
+    setting = survey.setting_of(root)
+    unchanged = f"unchanged, by {setting}" if setting else "unchanged"
+    if root in survey.errors:
+        return "error", survey.errors[root] or reason or unchanged
+    if reason:
+        return "plan", reason
+    if may_change:
+        return "maybe", f"it depends on {shorten(may_change)}, which may change"
+    return "skip", unchanged
 
 
 def print_list(rows: Sequence[Mapping[str, Any]]) -> None:
     """Print the rows of `describe` as a table."""
-    print_table(
-        ("root", "state", "after", "action", "reason"),
-        [
-            (
-                row["name"],
-                name_with_slice(row["state"], row["slice"]) if row["state"] else None,
-                shorten(row["after"] if row["order_known"] else [*row["after"], "(unknown)"], 4)
-                or None,
-                row["action"],
-                row["reason"],
-            )
-            for row in rows
-        ],
-        optional=(),
-    )
+    table = []
+    for row in rows:
+        state = name_with_slice(row["state"], row["slice"]) if row["state"] else None
+        after = row["after"] if row["order_known"] else [*row["after"], "(unknown)"]
+        table.append((row["name"], state, shorten(after, 4) or None, row["action"], row["reason"]))
+    print_table(("root", "state", "after", "action", "reason"), table, optional=())
 
 
 def _headline(command: str, outcomes: NamedOutcomes) -> str:
     """Return Terraform's totals for all roots."""
-    changes = (change for outcome in outcomes.values() for change in outcome.changes)
+    changes = chain.from_iterable(outcome.changes for outcome in outcomes.values())
     text = f"{command.capitalize()}: {summary.totals(changes, is_applied=command == 'apply')}"
-    unknown = sum(each.status.is_unfinished for each in outcomes.values())
-    failed = sum(each.may_have_changed for each in outcomes.values())
-    if command == "plan" and unknown:
-        text += f"; more may change in {count(unknown, 'root')}"
+    unfinished = sum(outcome.status.is_unfinished for outcome in outcomes.values())
+    failed = sum(outcome.may_have_changed for outcome in outcomes.values())
+    if command == "plan" and unfinished:
+        text += f"; more may change in {count(unfinished, 'root')}"
     elif failed:
         text += f"; more may have changed in {count(failed, 'failed root')}"
     return text
 
 
 def _section(name: str, outcome: RootOutcome) -> summary.Section:
+    """Return a root's part of the summary, with secret instance keys masked."""
     masked = outcome.masked_addresses
-    changes = [replace(c, address=masked.get(c.address, c.address)) for c in outcome.changes]
+    changes = [
+        replace(change, address=masked.get(change.address, change.address))
+        for change in outcome.changes
+    ]
     return summary.Section(name, outcome.notices, changes)
 
 
 def _listed(outcomes: NamedOutcomes) -> list[tuple[str, RootOutcome]]:
     """Return the roots that are not unchanged, those that destroy objects first."""
     rank = {status: number for number, status in enumerate(Status)}
-    found = [(name, each) for name, each in outcomes.items() if each.status not in _QUIET]
+    found = [
+        (name, outcome) for name, outcome in outcomes.items() if outcome.status not in _UNCHANGED
+    ]
     return sorted(found, key=lambda pair: (not _destroys(pair[1]), rank[pair[1].status]))
 
 

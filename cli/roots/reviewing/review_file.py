@@ -1,7 +1,14 @@
 """The file of `kl plan -recursive -out`: a bound for the apply, and not a saved plan.
 
-A reader's real plan exists only after its upstream root is applied. So the apply plans each root
-again, and compares that plan with the addresses, actions and attribute names in this file.
+If a root reads the outputs of another, its real plan exists only after that root is applied. So the
+apply plans each root again, and compares that plan with the addresses, actions and attribute names
+in this file. The file has no attribute values, so it does not bound them.
+
+`review_of` makes a review, and `read_review` loads one. guards.py stops an apply that goes beyond
+it, by the rules in `_covers`.
+
+The structs are the file's format. A field that older files lack defaults to UNSET, which is not
+encoded, so that the checksums of those files still hold.
 """
 
 import hashlib
@@ -35,24 +42,29 @@ _REPLACEMENTS: Final = (("delete", "create"), _CREATE_FIRST)
 
 
 class RootDigest(Struct, frozen=True):
-    """The inputs of a root. `whole` decides whether they differ, and `files` only says where."""
+    """The digests of a root's inputs."""
 
+    # The digest of all inputs, which decides whether the root differs from the reviewed one.
     whole: str
+    # A short digest of each file, only to name the files that differ.
     files: dict[str, str]
 
 
 class ReviewedRoot(Struct, frozen=True):
-    """One root of a review. state: its URL. digest: see `digest_of`. result: as in the table."""
+    """One root of a review."""
 
     name: str
+    # The URL of its state.
     state: str
+    # The digest of all its inputs, from `digest_of`.
     digest: str
+    # The result and the details in the plan's table.
     result: str
     detail: str
     changes: list[ChangeRecord]
     notices: list[str] = []
     # The version of the state before the plan, or None if there was no state. It is unset for a
-    # root without a plan, and in the files of 0.5.2, whose checksum holds since it is not encoded.
+    # root without a plan, and in the files of release 0.5.2.
     version_id: str | UnsetType | None = UNSET
     # A short digest of each file, by its path from the root. Files before 0.7.0 have none.
     files: dict[str, str] | UnsetType = UNSET
@@ -71,24 +83,28 @@ class ReviewedRoot(Struct, frozen=True):
         reviewed = defaultdict(list)
         for change in self.changes:
             reviewed[change.address].append(change)
-        found = []
-        for change in (change for change in changes if change.kind != "data"):
+
+        unreviewed = []
+        for change in changes:
+            if change.kind == "data":  # reading a data source changes nothing
+                continue
             candidates = reviewed[change.address]
-            if not any(_covers(each, change) for each in candidates):
-                found.append(change)
-            elif change.kind == "action":  # each invocation needs its own
+            if not any(_covers(candidate, change) for candidate in candidates):
+                unreviewed.append(change)
+            elif change.kind == "action":  # a reviewed Terraform action covers one invocation
                 candidates.pop()
-        return found
+        return unreviewed
 
 
 class Review(Struct, frozen=True, kw_only=True, dict=True):
-    """changed, only, exclude: the options of the plan. checksum: reveals damage, not forgery."""
+    """The contents of a review file."""
 
     format: str = FORMAT
     version: int = _VERSION
     # Random, because two reviews that differ only in a value would otherwise be equal, and each
     # would count as an earlier attempt with the other. Files before release 0.7.0 have none.
     id: str | UnsetType = UNSET
+    # Whether it was planned with -changed.
     changed: bool
     # Whether the plans refreshed. A file of release 0.5.2 does not say, and its apply refreshes.
     refresh: bool | UnsetType = UNSET
@@ -98,9 +114,11 @@ class Review(Struct, frozen=True, kw_only=True, dict=True):
     ignored_policies: list[str] | UnsetType = UNSET
     # The policies that the plans of all roots have passed together.
     passed_policies: list[str] | UnsetType = UNSET
+    # The plan's -only and -exclude.
     only: list[str]
     exclude: list[str]
     roots: list[ReviewedRoot]
+    # It reveals corruption or a careless edit. It is no signature, so it does not prevent forgery.
     checksum: str = ""
 
     @property
@@ -115,8 +133,8 @@ class Review(Struct, frozen=True, kw_only=True, dict=True):
 
     def write(self, path: Path) -> None:
         """Write the file as indented JSON."""
-        signed = msgspec.structs.replace(self, checksum=self.expected_checksum())
-        path.write_bytes(msgspec.json.format(msgspec.json.encode(signed), indent=2) + b"\n")
+        with_checksum = msgspec.structs.replace(self, checksum=self.expected_checksum())
+        path.write_bytes(msgspec.json.format(msgspec.json.encode(with_checksum), indent=2) + b"\n")
 
     def expected_checksum(self) -> str:
         """Hash the content, whatever the layout of the file."""
@@ -136,15 +154,15 @@ def review_of(
     """Return the review of a plan. It omits the message of a failure, which may quote a value."""
     roots = [
         ReviewedRoot(
-            root.name,
-            url_of(root),
-            digests[root].whole,
-            outcome.status.value,
-            "" if outcome.status.is_failure else outcome.detail,
-            outcome.changes,
-            outcome.notices,
-            outcome.version_id,
-            digests[root].files,
+            name=root.name,
+            state=url_of(root),
+            digest=digests[root].whole,
+            result=outcome.status.value,
+            detail="" if outcome.status.is_failure else outcome.detail,
+            changes=outcome.changes,
+            notices=outcome.notices,
+            version_id=outcome.version_id,
+            files=digests[root].files,
         )
         for root, outcome in outcomes.items()
     ]
@@ -164,16 +182,20 @@ def review_of(
 def find_missing(review: Review, repository: Repository) -> list[str]:
     """Return a notice if reviewed changes have no root here. Raises for another repository."""
     present = {root.name: url_of(root) for root in repository.discovered}
-    if not any(each.state and present.get(each.name) == each.state for each in review.roots):
+    is_same_repository = any(
+        reviewed.state and present.get(reviewed.name) == reviewed.state for reviewed in review.roots
+    )
+    if not is_same_repository:
         raise KilolockError(
             "invalid_request",
             "the review file is for another repository or directory: none of its root modules is"
             f" here with the same state ({shorten(list(review.by_name), 3)})",
         )
+
     gone = [
-        each.name
-        for each in review.roots
-        if each.changes and each.name not in present and repository.selects(each.name)
+        reviewed.name
+        for reviewed in review.roots
+        if reviewed.changes and reviewed.name not in present and repository.selects(reviewed.name)
     ]
     if not gone:
         return []
@@ -181,17 +203,18 @@ def find_missing(review: Review, repository: Repository) -> list[str]:
 
 
 def read_review(path: Path) -> Review:
-    """Raises `invalid_request`."""
+    """Read a review file. Raises `invalid_request` unless it is intact and of a known version."""
     try:
-        found = msgspec.json.decode(path.read_bytes())
-        if not isinstance(found, dict) or found.get("format") != FORMAT:
+        document = msgspec.json.decode(path.read_bytes())
+        if not isinstance(document, dict) or document.get("format") != FORMAT:
             problem = "is not a review file"
-        elif found.get("version") != _VERSION:
+        elif document.get("version") != _VERSION:
             problem = "is from a newer release of kl"
-        elif (review := msgspec.convert(found, Review)).checksum != review.expected_checksum():
-            problem = "was edited or is corrupt"
         else:
-            return review
+            review = msgspec.convert(document, Review)
+            if review.checksum == review.expected_checksum():
+                return review
+            problem = "was edited or is corrupt"
     except OSError as exc:
         problem = f"cannot be read: {exc.strerror}"
     except (msgspec.DecodeError, UnicodeDecodeError):
@@ -221,22 +244,34 @@ def digest_of(root: DiscoveredRoot, checkout: Checkout | None) -> RootDigest:
 
 
 def _covers(reviewed: ChangeRecord, change: ChangeRecord) -> bool:
-    """Besides itself, a change covers whatever is left of it after a failed apply."""
+    """Return whether a reviewed change allows a planned change at the same address.
+
+    It allows itself, a smaller change, and the remainder after an apply that failed halfway. So a
+    failed apply can be repeated with the same review.
+    """
     if change.kind == "output":
         return True
-    if change.moved_from not in (None, reviewed.moved_from) or (
-        change.is_import and not reviewed.is_import
-    ):
+
+    is_unreviewed_move = change.moved_from not in (None, reviewed.moved_from)
+    is_unreviewed_import = change.is_import and not reviewed.is_import
+    if is_unreviewed_move or is_unreviewed_import:
         return False
+
     if change.deposed != reviewed.deposed:
-        is_left_over = change.deposed and not reviewed.deposed and change.actions == ("delete",)
-        return bool(is_left_over and reviewed.actions in _REPLACEMENTS)
+        # A replacement that has created the new object may leave the old one behind, as deposed.
+        deletes_old_object = (
+            change.deposed and not reviewed.deposed and change.actions == ("delete",)
+        )
+        return bool(deletes_old_object and reviewed.actions in _REPLACEMENTS)
+
     if change.actions == reviewed.actions == ("update",):
         return set(change.attributes) <= set(reviewed.attributes)
     if change.actions in (reviewed.actions, ("no-op",)):
         return True
     if set(reviewed.actions) == {"forget", "create"}:  # a replacement with `destroy = false`
         return change.actions in (("update",), ("create",))
-    if reviewed.actions in _REPLACEMENTS:  # but destroying first was not reviewed
+    if reviewed.actions in _REPLACEMENTS:
+        # Creating first is always allowed. Destroying first must have been reviewed as such.
         return change.actions in (("update",), ("create",), _CREATE_FIRST)
+    # A creation that has failed leaves a tainted object, which the next plan replaces.
     return reviewed.actions == ("create",) and change.actions in _REPLACEMENTS and change.is_tainted
