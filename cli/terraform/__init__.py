@@ -1,1 +1,8 @@
-"""The Terraform or OpenTofu binary: its flags, its backend record and its plan files."""
+"""Run the Terraform or OpenTofu binary, and read its files.
+
+- `binary` runs it, `signals` forwards interrupts to it, and `flags` sorts its flags by command.
+- `backend` reads the backend settings that `init` has recorded.
+- `plan_file` reads a plan into the types of `plan` and `prior_state`, either directly or through
+  `shown_plan`. `state_changes` tells whether its apply must write the state.
+- `relay` serves large providers to Terraform, to shorten a plan.
+"""

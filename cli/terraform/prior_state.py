@@ -1,4 +1,8 @@
-"""The state inside a plan file: objects and data sources as Terraform has just read them."""
+"""The state inside a plan file: objects and data sources as Terraform has just read them.
+
+A plan file has two states. Here, "stored" is the one from the backend, and "fresh" the one after
+the plan's refresh. Their differences are drift, and a stored object without a fresh one is "lost".
+"""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -98,16 +102,18 @@ class PriorState:
         modules = [shown.get("prior_state", {}).get("values", {}).get("root_module", {})]
         for module in modules:
             modules += module.get("child_modules", ())
-            for each in module.get("resources", ()):
+            for resource in module.get("resources", ()):
                 key = _key(
-                    module.get("address", ""), each.get("index"), each.get("deposed_key", "")
+                    module.get("address", ""),
+                    resource.get("index"),
+                    resource.get("deposed_key", ""),
                 )
-                fresh.setdefault(node_of(each["address"]), {})[key] = _Instance(
-                    attributes=Raw(msgspec.json.encode(each.get("values", {}))),
-                    sensitive_attributes=[each.get("sensitive_values")],
-                    address=each["address"],
+                fresh.setdefault(node_of(resource["address"]), {})[key] = _Instance(
+                    attributes=Raw(msgspec.json.encode(resource.get("values", {}))),
+                    sensitive_attributes=[resource.get("sensitive_values")],
+                    address=resource["address"],
                 )
-        drifted = {node_of(each["address"]) for each in shown.get("resource_drift", ())}
+        drifted = {node_of(resource["address"]) for resource in shown.get("resource_drift", ())}
         # The pulled attributes are encoded differently, so they would all look changed.
         stored = {node: fresh[node] for node in fresh.keys() - drifted if node.kind != "data"}
         before = _as_planned(pulled, shown) if pulled else {}
@@ -119,8 +125,8 @@ class PriorState:
 
         Terraform adds them to both states of a plan file, as if they had been stored before.
         """
-        places = (_node_and_key(address, "") for address in addresses)
-        imported = {id(self._stored.get(node, {}).get(key)) for node, key in places}
+        objects = (_node_and_key(address, "") for address in addresses)
+        imported = {id(self._stored.get(node, {}).get(key)) for node, key in objects}
         results = [result for result in self._results if id(result.instance) not in imported]
         return type(self)(self._fresh, self._stored, results, has_types=self._has_types)
 
@@ -236,8 +242,9 @@ class PriorState:
 
     def instances(self, node: Node) -> Iterator[tuple[str, dict[str, Any]]]:
         """Yield the address and the attributes of each instance of a data source."""
-        for each, values in zip(self._fresh.get(node, {}).values(), self.values(node), strict=True):
-            yield each.address, values
+        instances = self._fresh.get(node, {}).values()
+        for instance, values in zip(instances, self.values(node), strict=True):
+            yield instance.address, values
 
     def dynamic_attributes(self, node: Node) -> set[str]:
         """Return the attributes of a block that may be of any type."""
@@ -273,14 +280,19 @@ def _as_planned(pulled: Pulled, shown: dict[str, Any]) -> _Blocks:
     """Return the stored objects with their new addresses and providers, as a plan file has them."""
     stored = _blocks(pulled.document or _NO_STATE)
     moves = {}
-    for each in shown.get("resource_changes", []) + shown.get("resource_drift", []):
-        if previous := each.get("previous_address"):
-            deposed = each.get("deposed", "")
-            moves[_node_and_key(previous, deposed)] = _node_and_key(each["address"], deposed)
-    texts = {each.provider for block in stored.values() for each in block.values()}
+    for resource in shown.get("resource_changes", []) + shown.get("resource_drift", []):
+        if previous := resource.get("previous_address"):
+            deposed = resource.get("deposed", "")
+            moves[_node_and_key(previous, deposed)] = _node_and_key(resource["address"], deposed)
+
+    texts = {instance.provider for block in stored.values() for instance in block.values()}
     parsed = {text: ProviderAddress.parse(text) for text in texts}
     # An address such as aws.by["eu"] is left out: the plan does not show the new key.
-    spelled = {each: text for text, each in parsed.items() if each and text.endswith(each.alias)}
+    spelled = {
+        address: text
+        for text, address in parsed.items()
+        if address and text.endswith(address.alias)
+    }
     found: _Blocks = {}
     for old_node, instances in stored.items():
         for old_key, instance in instances.items():
@@ -303,15 +315,18 @@ def _key(module: str, index: int | str | None, deposed: str) -> str:
 def _blocks(document: bytes) -> _Blocks:
     """Group the objects of a state document by their block."""
     found: _Blocks = {}
-    for each in msgspec.json.decode(document, type=_StateDocument).resources:
-        prefix = "" if each.mode == "managed" else f"{each.mode}."
-        node = Node(each.module and node_of(each.module).module, f"{prefix}{each.type}.{each.name}")
-        for instance in each.instances:
-            key = _key(each.module, instance.index_key, instance.deposed)
-            instance.provider = instance.provider or each.provider
+    for resource in msgspec.json.decode(document, type=_StateDocument).resources:
+        prefix = "" if resource.mode == "managed" else f"{resource.mode}."
+        node = Node(
+            resource.module and node_of(resource.module).module,
+            f"{prefix}{resource.type}.{resource.name}",
+        )
+        for instance in resource.instances:
+            key = _key(resource.module, instance.index_key, instance.deposed)
+            instance.provider = instance.provider or resource.provider
             if prefix:
                 index = msgspec.json.encode([instance.index_key]).decode()
-                address = f"{each.module}.{node.key}{'' if index == '[null]' else index}"
+                address = f"{resource.module}.{node.key}{'' if index == '[null]' else index}"
                 instance.address = address.removeprefix(".")
             found.setdefault(node, {})[key] = instance
     return found
