@@ -4,9 +4,12 @@ With such credentials, a refresh reports every object as deleted, and the plan c
 again. A full plan shows that by itself. A scoped plan may have read only one object, which may
 really be gone, or none at all, because its blocks are new. So kl reads a few more before it
 decides. That takes a second plan, which is discarded.
+
+A provider configuration is "lost" here if a refresh looked for its objects, and found none.
 """
 
 from collections.abc import Iterable, Sequence
+from itertools import chain
 from typing import Final
 
 from cli.configuration.addresses import Node, node_of, show
@@ -20,7 +23,8 @@ from cli.planning.rounds import PlanFailedError, Round, plan_cut, plan_directory
 from cli.terraform import flags as terraform_flags
 from cli.terraform.plan_file import Plan
 
-# Their objects exist only in the state, disappear from a fresh checkout, or expire.
+# These providers say nothing about an account. Their objects exist only in the state, disappear
+# from a fresh checkout, or expire.
 _WITHOUT_ACCOUNT: Final = (
     *("terraform.io/builtin/terraform", "hashicorp/null", "hashicorp/random"),
     *("hashicorp/local", "hashicorp/archive", "hashicorp/time", "hashicorp/tls"),
@@ -35,7 +39,9 @@ def find_wrong_account(root: RootModule, last: Round, request: Request) -> str |
         return None
     lost = set(filter(_has_account, last.plan.state.lost_providers(_forgotten(last.plan))))
     samples = _choose_samples(root, last.plan, last.cut.keep, lost) if last.cut else {}
-    if sample := [address for addresses in samples.values() for address in addresses]:
+
+    sample = list(chain.from_iterable(samples.values()))
+    if sample:
         try:
             state = _refresh(root, sample, last.plan, request.flags).state
         except PlanFailedError as exc:
@@ -49,6 +55,7 @@ def find_wrong_account(root: RootModule, last: Round, request: Request) -> str |
                 lost.discard(provider)
             else:
                 lost.add(provider)
+
     if not lost:
         return None
     names = [str(ProviderAddress.parse(text) or text) for text in sorted(lost)]
@@ -65,6 +72,7 @@ def _forgotten(plan: Plan) -> set[Node]:
 
 
 def _has_account(text: str) -> bool:
+    """Like `is_cloud`, for an address from a state. A legacy address counts as a cloud."""
     provider = ProviderAddress.parse(text)
     return provider is None or is_cloud(provider)
 
@@ -87,7 +95,11 @@ def _find_used_providers(root: RootModule, plan: Plan) -> set[ProviderAddress]:
 def _choose_samples(
     root: RootModule, plan: Plan, planned: set[Node], lost: set[str]
 ) -> dict[str, list[str]]:
-    """Return a few unread objects of each provider that the plan uses without having found one."""
+    """Return the addresses of a few unplanned objects to read, by provider configuration.
+
+    Only configurations that are lost or that the changes use need a sample, and only if the plan
+    has found none of their objects.
+    """
     found = plan.state.found_providers(_forgotten(plan))
     used = _find_used_providers(root, plan)
     if not (used or lost) or not root.state.read_version_no():
@@ -105,21 +117,27 @@ def _choose_samples(
 
 
 def _choose_objects(root: RootModule, blocks: Iterable[Node]) -> list[str]:
-    """Prefer blocks with few dependencies, which Terraform reads too, and of different types."""
+    """Return the addresses of a few stored objects of these blocks.
+
+    Prefer blocks of different types, and with few dependencies, which Terraform reads too.
+    """
     candidates = sorted(blocks)[:_MOST_CANDIDATES]
     candidates.sort(key=lambda node: len(root.configuration.closure([node])))
+    # Move the first block of each type to the front. The sort is stable.
     first_of_type = {node.type: node for node in reversed(candidates)}
     candidates.sort(key=lambda node: node != first_of_type[node.type])
     chosen = candidates[:_SAMPLE_SIZE]
     if not chosen:
         return []
+
     # The address of a block finds no object below a module with keys, but its outermost call does.
-    places = {Node(node.module.partition(".")[0]) if node.module else node for node in chosen}
+    prefixes = {Node(node.module.partition(".")[0]) if node.module else node for node in chosen}
     rows = root.state.call(
-        "list_resources", addresses=list(map(show, places)), slice=root.state.slice_name
+        "list_resources", addresses=list(map(show, prefixes)), slice=root.state.slice_name
     )
     current = (row["address"] for row in rows if not row["deposed_key"])
     instances = [address for address in current if node_of(address) in chosen]
+    # Take one instance of each block before a second one of any.
     first_of_block = {node_of(address): address for address in reversed(instances)}
     instances.sort(key=lambda address: address != first_of_block[node_of(address)])
     return instances[:_SAMPLE_SIZE]

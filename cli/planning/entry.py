@@ -1,4 +1,10 @@
-"""The entry point of planning: choose the strategy for a request, plan, and print the result."""
+"""The entry point of planning, for `kl plan` and `kl apply` in one root module.
+
+1. Prompt for missing variables, and choose the strategy, which decides which blocks are planned.
+2. Let the planner run Terraform in rounds, until the strategy accepts the plan.
+3. Update the server's records, check the policies, and look for effects on other states.
+4. Print Terraform's plan and kl's notices. The caller then saves or applies the plan.
+"""
 
 import re
 from collections.abc import Callable
@@ -28,17 +34,19 @@ Prompt = Callable[[str, str, bool], str | None]
 
 @dataclass(frozen=True)
 class Planned:
-    """A plan that was shown. objection: why it must not be saved or applied as it is.
-
-    moves: the state's pending moves. version_no: a complete plan knows those up to this version.
-    """
+    """A plan that was shown to the user, with kl's findings about it."""
 
     strategy: Strategy
+    # The final run of `terraform plan`.
     last: Round
+    # The reason why the plan must not be saved or applied as it is, or None.
     objection: str | None
     notices: list[str]
+    # The plan's conflicts with other states, such as destroying an object that one of them uses.
     links: list[Link]
+    # The objects that `kl state mv -to-state` has moved, and whose blocks may not have followed.
     moves: list[Link]
+    # The apply settles the moves up to this version of the state. With 0, it settles none.
     version_no: int
     # Empty with -recursive, whose check includes other root modules.
     policies: Report
@@ -65,30 +73,39 @@ def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
         for notice in strategy.failure_notices():
             print_notice(notice)
         raise
+
     last = state_reads.conclude(root, request, last)
     moves = read_moves(root.state)
     matches_state = request.is_complete and not (request.is_destroy or last.has_changes)
     if request.command == "plan" and matches_state:
         moves = settle_followed(root, variables, last.plan, moves, version_no)
+
     links = find_links(root, last.plan, moves)
     objection, notices = strategy.objection(last), strategy.notices(last)
-    checked = _check_policies(root, request, last)
-    planned = Planned(strategy, last, objection, notices, links, moves, version_no, checked)
+    policy_report = _check_policies(root, request, last)
+    planned = Planned(strategy, last, objection, notices, links, moves, version_no, policy_report)
     planned.notices.extend(_name_other_states(root, request, planned))
     if last.outdated:
         planned.notices.append(
             "the state may have another destroy setting or another provider configuration for"
             f" {names(last.outdated)}; kl apply stores the new one"
         )
+
+    # The server makes the plan stale if one of these blocks gets a new dependent before the apply.
     if request.will_apply and last.cut and (blocks := last.plan.destroyed):
         root.state.call("record_destroyed", slice=last.run.name, blocks=addresses(blocks))
-    output = last.output
-    if request.command == "apply" and not planned.objection:  # with -json, the apply lists them
+    _print_plan(request, planned)
+    return planned
+
+
+def _print_plan(request: Request, planned: Planned) -> None:
+    output = planned.last.output
+    if request.command == "apply" and not planned.objection:
+        # With -json, the apply lists the planned changes again.
         output = re.sub(rb'(?m)^\{.*"type":"planned_change".*\n', b"", output)
     print_output(output)
-    for notice in checked.lines() + planned.notices:
+    for notice in planned.policies.lines() + planned.notices:
         print_notice(notice)
-    return planned
 
 
 def no_input(_name: str, _description: str, _is_secret: bool) -> None:

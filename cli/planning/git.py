@@ -1,4 +1,11 @@
-"""Query the git checkout. Without git or a repository, functions return None or False."""
+"""Query the git checkout, which is never changed.
+
+kl records the commit of each apply, and warns if a later plan comes from a checkout that lacks it.
+It also looks up deleted files and unmerged edits here.
+
+git is optional. If it is missing or fails, the functions return None or False. The exception is
+`may_be_unmerged`, whose safe result inside a repository is True.
+"""
 
 import hashlib
 import re
@@ -8,7 +15,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-_MOST_EDITS: Final = 200  # of a branch, in the record of an apply
+# A branch with more edited files is not described in the record of an apply.
+_MOST_EDITS: Final = 200
+# These flags make `git diff` and `git log` list each edited file with the IDs of its blobs.
 _RAW: Final = ("--raw", "-z", "--no-abbrev", "--no-renames", "--no-relative")
 # The new blob and the path of a file in that format.
 _EDIT: Final = re.compile(rb":\d+ \d+ \w+ (\w+) \w+\0([^\0]+)\0")
@@ -67,7 +76,7 @@ def may_be_unmerged(directory: Path, patterns: Sequence[str]) -> bool:
 
     Without a repository, or before its first commit, there is no branch to merge into.
     """
-    if not any((place / ".git").exists() for place in (directory, *directory.parents)):
+    if not any((ancestor / ".git").exists() for ancestor in (directory, *directory.parents)):
         return False
     if _git(directory, "rev-list", "-1", "--all") == b"":
         return False
@@ -92,8 +101,12 @@ def ignores(path: Path) -> bool:
 
 def last_content(path: Path) -> bytes | None:
     """Return the last content of a deleted file, whether or not its deletion is committed."""
-    last = (_git(path.parent, "rev-list", "-1", "HEAD", "--", path.name) or b"").decode().strip()
-    for commit in (last, f"{last}^") if last else ():
+    printed = _git(path.parent, "rev-list", "-1", "HEAD", "--", path.name) or b""
+    last = printed.decode().strip()
+    if not last:
+        return None
+    # If the last commit that touched the file deleted it, its parent has the content.
+    for commit in (last, f"{last}^"):
         if (content := _git(path.parent, "show", f"{commit}:./{path.name}")) is not None:
             return content
     return None
@@ -109,11 +122,13 @@ def _default_branch(directory: Path) -> str | None:
 
 
 def _hash_edits(raw: bytes | None) -> set[str]:
+    """Return a hash of the path and the new content of each file in git's raw format."""
     edits = _EDIT.findall(raw or b"")
     return {hashlib.sha256(blob + path).hexdigest()[:16] for blob, path in edits}
 
 
 def _git(directory: Path, *args: str) -> bytes | None:
+    """Return the output of a git command, or None if git is missing or fails."""
     binary = shutil.which("git")
     if binary is None:
         return None

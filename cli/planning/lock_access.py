@@ -1,4 +1,8 @@
-"""Explain a plan that failed because of its token. Terraform hides the server's reason."""
+"""Explain a plan that failed because its token cannot lock the state.
+
+Terraform's `http` backend hides the server's reason. So after a failed plan, kl checks two causes
+itself: it has withheld the token from Terraform, or the token lacks the permission to write.
+"""
 
 from collections.abc import Sequence
 
@@ -13,6 +17,8 @@ def explain_refused_lock(root: RootModule, flags: Sequence[str]) -> list[str]:
     address = root.backend.address("lock_address")
     if not (address and terraform_flags.is_on(flags, "-lock", default=True)):
         return []
+
+    # A token from the backend's own settings reaches Terraform without kl.
     has_users_token = root.settings.token and root.settings.sources.get("token") != "backend"
     if has_users_token and not same_server(address, root.settings.state_url):
         notice = (
@@ -20,6 +26,7 @@ def explain_refused_lock(root: RootModule, flags: Sequence[str]) -> list[str]:
             " names another server than the state's address"
         )
         return [notice]
+
     try:
         root.state.call("require_access", permission="state:write")
     except KilolockError as exc:

@@ -1,7 +1,12 @@
 """Let an empty plan settle the moves of `kl state mv -to-state`.
 
-Once a block has followed its object, the plan is empty, and a pipeline runs no apply. But the plan
-of an unmerged branch is empty, too, while the default branch would still destroy the object.
+That command moves an object to another state. The move is pending until the user has moved the
+resource block, too, and kl reports any plan that would undo it. To settle a move is to record that
+the block has followed, which an apply normally does.
+
+Once a block has followed its object, however, the plan is empty, and a pipeline runs no apply. So
+an empty plan settles moves as well, unless its files may differ from the default branch. That
+branch could still destroy the object.
 """
 
 import glob
@@ -36,6 +41,7 @@ def settle_followed(
 
 
 def _is_in_plan(move: Link, plan: Plan) -> bool:
+    """Return whether the plan's state has an object that moved in, or lacks one that moved out."""
     return plan.state.has_instance(move.address) == (move.relation is Relation.ARRIVED)
 
 
@@ -44,8 +50,10 @@ def _pathspecs(root: RootModule, variables: Variables) -> Iterator[str]:
     configuration = root.configuration
     yield ":(top,glob)**/.kl.toml"
     for directory in {configuration.module(name).path.resolve() for name in configuration.modules}:
-        if not directory.is_relative_to(root.binary.data.resolve()):  # a downloaded module
-            yield from (f":(glob){glob.escape(str(directory))}/*.{each}" for each in _SUFFIXES)
+        is_downloaded = directory.is_relative_to(root.binary.data.resolve())
+        if not is_downloaded:
+            for suffix in _SUFFIXES:
+                yield f":(glob){glob.escape(str(directory))}/*.{suffix}"
     top = repository_of(root.directory)
     for path in variables.files:
         if top and path.is_relative_to(top):

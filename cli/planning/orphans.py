@@ -1,4 +1,8 @@
-"""Orphans: resources that are in the state, but not in the configuration."""
+"""Find the orphans: resources that are in the state, but not in the configuration.
+
+A full plan would destroy, move or forget them. A scoped plan sees only a part of the state, so kl
+must request them from the server, together with their providers and dependents.
+"""
 
 from collections.abc import Iterable, Iterator
 from functools import cached_property

@@ -1,4 +1,8 @@
-"""The strategy of a plain `kl plan` or `kl apply`: the whole root module, with the user's flags."""
+"""The strategy of `kl plan` and `kl apply` without a scope.
+
+Terraform plans the real directory once, with the user's flags. Most methods therefore do nothing.
+They exist so that plain and scoped plans share one planner, with its checks and records.
+"""
 
 from typing import Final
 
@@ -15,7 +19,7 @@ _GENERATE: Final = "-generate-config-out"
 
 
 class PlainScope:
-    """See `planner.Strategy`. It has one round, whose plan is Terraform's own."""
+    """The `planner.Strategy` that accepts Terraform's own plan."""
 
     def __init__(self, root: RootModule, request: Request) -> None:
         """Keep the flags as they are, even those that narrow the plan."""
@@ -28,7 +32,7 @@ class PlainScope:
         raise FallbackError(FULL_BY_CHOICE)
 
     def targets(self, *, native: bool) -> list[str]:  # noqa: ARG002
-        """Return none."""
+        """Add no -target flags."""
         return []
 
     def revise(self, last: Round) -> bool:  # noqa: ARG002
@@ -36,7 +40,7 @@ class PlainScope:
         return False
 
     def notices(self, last: Round) -> list[str]:  # noqa: ARG002
-        """Name a generated file, which Terraform does only together with its other hints."""
+        """Name the file of -generate-config-out, since kl turns Terraform's own hints off."""
         names = terraform_flags.values(self.flags, _GENERATE)
         if names and (self._root.directory / names[-1]).exists():
             return [f"the generated configuration is in {names[-1]}; review it before you apply"]

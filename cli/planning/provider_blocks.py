@@ -75,13 +75,13 @@ def evaluate_blocks(
                 nodes[provider] = blocks[0]
             elif address:  # Terraform gives a default provider without a block no arguments
                 found[provider] = ProviderBlock(b"{}")
-    for each in _evaluate(root, sorted(set(nodes.values())), flags):
-        config = None if each.problem else msgspec.json.encode(each.values)
+    for evaluated in _evaluate(root, sorted(set(nodes.values())), flags):
+        config = None if evaluated.problem else msgspec.json.encode(evaluated.values)
         for provider, node in nodes.items():
             key = parse_config_address(provider).key
-            fails_all_instances = each.problem and not each.key
-            if node == each.node and (each.key == key or fails_all_instances):
-                found[provider] = ProviderBlock(config, each.problem, each.defaults)
+            fails_all_instances = evaluated.problem and not evaluated.key
+            if node == evaluated.node and (evaluated.key == key or fails_all_instances):
+                found[provider] = ProviderBlock(config, evaluated.problem, evaluated.defaults)
     return found
 
 
@@ -205,7 +205,7 @@ def _address(root: RootModule, block: _Evaluated, sources: Sequence[str]) -> str
     """
     source = root.configuration.providers.source_of(block.node)
     full = str(parse_source(source, REGISTRIES[root.binary.is_tofu]))
-    full = next((each for each in sources if without_default_host(each) == source), full)
+    full = next((known for known in sources if without_default_host(known) == source), full)
     alias = ".".join(block.node.key.split(".")[2:])
     return f"{ProviderAddress(block.node.module, full, alias)}{block.key}"
 

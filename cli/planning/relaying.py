@@ -1,4 +1,9 @@
-"""Run a plan through the provider relay, or without it if the relay cannot serve the plan."""
+"""Run a plan through the provider relay, or without it if the relay cannot serve the plan.
+
+The relay (`cli.terraform.relay`) saves time by giving Terraform a cached schema with only the
+resource types that it needs. Those are found by searching "texts": the configuration files and the
+state. If the relay may have caused a failure, the command runs again without it.
+"""
 
 import logging
 import re

@@ -1,4 +1,11 @@
-"""The state of a root module on its Kilolock server."""
+"""A synchronous client for a root module's own state on its Kilolock server.
+
+Despite the name, this is unrelated to the `terraform_remote_state` data source. Most requests call
+a SQL function of the server's schema `kl`.
+
+A slice is a subset of a state that Terraform uses as a separate state. The backend address may name
+a permanent slice, and a scoped plan creates a temporary one.
+"""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -15,17 +22,19 @@ from pyengine.wording import age
 
 
 class RemoteState:
-    """A client for one state. slice_name: of the backend address, or "" for the whole state."""
+    """A client for the state that `settings.state_url` names."""
 
     def __init__(self, settings: Settings) -> None:
         assert settings.state_url is not None
         self._settings = settings
         url = StateUrl.read(settings.state_url)
-        self.name, self.slice_name = url.state, url.slice
+        self.name = url.state
+        # The slice in the backend address, or "" for the whole state.
+        self.slice_name = url.slice
 
     @cached_property
     def has_slice_token(self) -> bool:
-        """Return whether the token is limited to this slice: no temporary slices, no receipts."""
+        """Return whether the token is limited to this slice, so that it cannot create others."""
         return bool(self.slice_name and self.call("slice_access", slice=self.slice_name)["limited"])
 
     def call(self, function: str, **arguments: Any) -> Any:  # noqa: ANN401 - any JSON
@@ -62,11 +71,13 @@ class RemoteState:
         )
 
     def create_slice(self, name: str, **addresses: Sequence[str]) -> None:
-        """Create a temporary slice. The name is unique, so only a repeated request can find it."""
+        """Create a temporary slice with a unique name."""
         try:
             self.call("create_slice", slice=name, permanent=False, **addresses)
         except KilolockError as exc:
-            if (exc.code, exc.details) != ("invalid_request", {"slice": name}):
+            # Only an earlier attempt of this request can have used the name.
+            already_exists = exc.code == "invalid_request" and exc.details == {"slice": name}
+            if not already_exists:
                 raise
 
     def delete_slice(self, name: str) -> None:
@@ -104,7 +115,10 @@ class RemoteState:
 
 @contextmanager
 def bookkeeping(task: str) -> Iterator[None]:
-    """A failure to keep records never fails a plan or an apply."""
+    """Keep a KilolockError in an optional task from failing the plan or the apply.
+
+    An unexpected error becomes the notice "cannot TASK".
+    """
     try:
         yield
     except KilolockError as exc:

@@ -1,4 +1,9 @@
-"""The options of one `kl plan` or `kl apply`."""
+"""The options of one `kl plan` or `kl apply`, as the commands pass them to `entry`.
+
+They select one of three strategies: `changed` plans the blocks whose inputs have changed, `files`
+and `targets` name the blocks, and `is_plain` leaves the choice to Terraform. A receipt is the
+cached result of an earlier plan, which lets `changed` skip a block.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -8,29 +13,36 @@ from cli.configuration.addresses import Node, Target
 from cli.terraform import flags as terraform_flags
 
 NOT_REFRESHED: Final = "this plan has not refreshed; to read the planned objects, add -refresh"
-FULL_BY_CHOICE: Final = "-changed is not given"  # the reason for `Request.full` and `is_plain`
+# The reason for planning all blocks with `Request.full` or `Request.is_plain`.
+FULL_BY_CHOICE: Final = "-changed is not given"
 
 
 @dataclass(frozen=True)
 class Request:
-    """The options of the command.
+    """The options for planning one root module."""
 
-    flags: for Terraform, as -name=value. files: relative to the root module. will_apply: the
-    final round is saved or applied. full: with `changed`, leave out nothing and use no receipts, as
-    -recursive does without -changed. is_recursive: the whole run reports links to other states.
-    """
-
+    # "plan" or "apply".
     command: str
+    # The flags for Terraform, in the form -name=value.
     flags: Sequence[str]
+    # The arguments of -f, relative to the root module.
     files: Sequence[str] = ()
     targets: Sequence[Target] = ()
     changed: bool = False
+    # With `changed`: print why each block was planned.
     explain: bool = False
+    # With `files` or `targets`: also plan the blocks that the changes affect.
     with_dependents: bool = False
+    # With `files` or `targets`: accept a plan that may break blocks outside the scope.
     allow_incomplete: bool = False
+    # With `changed`: accept the destruction of resources whose blocks are missing.
     allow_removed: bool = False
+    # The final plan will be saved or applied.
     will_apply: bool = False
+    # With `changed`: plan all blocks and use no receipts, as -recursive does without -changed.
     full: bool = False
+    # The plan is part of a run with -recursive, which checks policies and reports conflicts with
+    # other states for all root modules together.
     is_recursive: bool = False
     # No scope is given, so the plan is Terraform's own. Its flags may still narrow it.
     is_plain: bool = False
@@ -64,7 +76,7 @@ class Request:
 
     @property
     def is_complete(self) -> bool:
-        """Return whether the plan speaks for every block of the root module."""
+        """Return whether the plan covers every block of the root module."""
         if self.is_plain:
             return not terraform_flags.narrows_plan(self.flags)
         return self.changed

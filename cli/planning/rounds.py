@@ -1,6 +1,16 @@
-"""One run of `terraform plan`: for a cut configuration over a slice, or in the real directory."""
+"""Run one round of planning: `terraform plan`, and the reading of its plan file.
 
-import re
+`planner` calls one of three functions for each round:
+
+- `plan_cut` plans a cut, which is a copy of the configuration with only some blocks. The copy is in
+  a scratch directory, and its backend is a slice: the matching subset of the state.
+- `plan_directory` plans the real directory. It is the fallback if no cut is safe.
+- `plan_plain` plans the real directory in the user's terminal, for a command without a scope.
+
+The first two print only progress and keep the plan's text, since another round may replace it. All
+three run Terraform through a `Workplace`.
+"""
+
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -9,17 +19,18 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import Final
 
-from cli.configuration.addresses import Node, node_of
+from cli.configuration.addresses import Node
 from cli.configuration.cut import Cut
 from cli.configuration.graph import Configuration
 from cli.configuration.items import FallbackError
-from cli.configuration.provider_graph import ProviderAddress
 from cli.configuration.scratch import CUT_PROVIDER, Scratch
 from cli.output import print_notice
 from cli.planning import scratch_checks
 from cli.planning.foreground import buffering_errors, print_errors
+from cli.planning.outdated import find_outdated
+from cli.planning.plan_output import pass_progress, reports_error
 from cli.planning.relaying import Attempt, Texts, run_relayed, texts_of_file, texts_of_plan
 from cli.planning.root_module import RootModule
 from cli.planning.runs import Run
@@ -29,27 +40,14 @@ from cli.terraform.plan_file import Plan, read_plan, shown_json
 from cli.terraform.prior_state import Pulled, find_pulled_state
 from pyengine.errors import KilolockError
 
+# The lanes, which say how a plan ran: on a cut, or in the real directory.
 NATIVE: Final = "native-slice"
 FALLBACK: Final = "full-trunk-fallback"
-# The exit code of `terraform plan -detailed-exitcode`.
+# The exit code of `terraform plan -detailed-exitcode` for a plan with changes.
 CHANGES: Final = 2
 
+# Receives Terraform's progress lines while it runs.
 Progress = Callable[[bytes], None] | None
-
-_PROGRESS: Final = re.compile(
-    rb": (?:Refreshing state|Reading|Still reading|Preparing import|Opening|Closing)\.\.\."
-    rb"|: (?:Read|Opening|Closing) complete after|Acquiring state lock\."
-    rb'|"type":"(?:version|(?:refresh|apply|ephemeral_op)_\w+|state_lock_acquire)"'
-)
-_ERROR: Final = re.compile(
-    '(?m)^(?:╷\n│ )?Error: |^{"@level":"error".*"type":"diagnostic"'.encode()
-)
-# Terraform applies despite errors in its CLI configuration. A warning that follows the plan may
-# have a provider's or a user's text, which without colors can look like an error.
-_HARMLESS: Final = re.compile(
-    rb"(?ms)^There are some problems with the CLI configuration:.*?may not behave as intended"
-    rb"|^(?:Plan: |No changes\. |Changes to Outputs:).*?^Warning: .*"
-)
 
 
 class PlanFailedError(Exception):
@@ -64,17 +62,17 @@ class PlanFailedError(Exception):
 
 @dataclass(frozen=True)
 class Round:
-    """A finished plan.
+    """A finished run of `terraform plan`."""
 
-    output: Terraform's output after its progress lines. outdated: the resources whose stored
-    provider configuration or `destroy` setting an apply replaces. cut: in the native lane.
-    """
-
+    # The plan's files and, for a cut, its slice.
     run: Run
+    # The part of Terraform's output that has not been printed yet.
     output: bytes
     has_changes: bool
     plan: Plan
+    # The resources whose stored provider configuration or `destroy` setting an apply replaces.
     outdated: set[Node]
+    # None if Terraform planned the real directory.
     cut: Cut | None = None
 
     @property
@@ -95,7 +93,7 @@ def plan_directory(
     workplace = Workplace(root, root.runs.new(), flags, relayed=relayed)
     workplace.plan(progress)
     last = workplace.read()
-    return replace(last, outdated=_find_outdated(root, last.plan, root.state.slice_name))
+    return replace(last, outdated=find_outdated(root, last.plan, root.state.slice_name))
 
 
 def plan_plain(root: RootModule, flags: Sequence[str], progress: Progress) -> Round:
@@ -110,74 +108,58 @@ def plan_plain(root: RootModule, flags: Sequence[str], progress: Progress) -> Ro
 def plan_cut(
     root: RootModule, cut: Cut, held: AbstractSet[Node], flags: Sequence[str], progress: Progress
 ) -> Round:
-    """Plan a cut configuration over a slice. Raises FallbackError and PlanFailedError."""
+    """Plan a cut configuration over a slice. Raises FallbackError and PlanFailedError.
+
+    `held` has the dependencies whose pending changes the plan must leave out.
+    """
     with scratch_workplace(root, cut, held, flags) as (workplace, scratch):
         scratch_checks.before_plan(root.configuration, cut, scratch)
         scratch.mirror.seal()
-        # A program in the real directory and Terraform in the mirror must see each other's files.
-        for _ in range(2):
-            try:
-                workplace.plan(progress)
-            except PlanFailedError as exc:
-                if CUT_PROVIDER.encode() in exc.output:
-                    scratch.mirror.synchronize()
-                    raise FallbackError(
-                        "Terraform needs a provider block that kl left out"
-                    ) from exc
-                if not (scratch.mirror.synchronize() and scratch.redirected) or (
-                    b"Interrupt received" in exc.output
-                ):
-                    raise
-            else:
-                if not (scratch.mirror.synchronize() and scratch.redirected):
-                    last = workplace.read()
-                    scratch_checks.after_plan(root.configuration, cut, scratch, last.plan)
-                    outdated = _find_outdated(root, last.plan, workplace.run.name) & cut.writes
-                    return replace(last, outdated=outdated, cut=cut)
-        raise FallbackError("an external program creates new files in every plan")
+        _plan_until_files_agree(workplace, scratch, progress)
+        last = workplace.read()
+        scratch_checks.after_plan(root.configuration, cut, scratch, last.plan)
+        outdated = find_outdated(root, last.plan, workplace.run.name) & cut.writes
+        return replace(last, outdated=outdated, cut=cut)
 
 
-def _find_outdated(root: RootModule, plan: Plan, slice_name: str) -> set[Node]:
-    """Return the resources whose stored provider or `destroy` setting an apply would replace."""
-    found = plan.state.with_other_destroy_setting()
-    if found is None:  # an encrypted plan hides the new setting, so any may be outdated
-        protected = {n for n in root.configuration.objects if root.configuration.fact(n, "destroy")}
-        found = plan.evaluated & (protected | plan.state.never_destroyed())
-    return found | _with_other_provider(root, plan, slice_name)
+def _plan_until_files_agree(workplace: "Workplace", scratch: Scratch, progress: Progress) -> None:
+    """Plan in the scratch directory, and once more if the plan may have missed a new file.
 
-
-def _with_other_provider(root: RootModule, plan: Plan, slice_name: str) -> set[Node]:
-    """Query the server, since the states inside a plan file already name the new providers."""
-    try:
-        rows = root.state.call("stored_providers", slice=slice_name)
-    except KilolockError as exc:
-        if exc.code not in ("state_not_found", "unsupported_capability"):
-            raise
-        return set()
-    return {
-        node
-        for row in rows
-        for stored in [ProviderAddress.parse(row["provider"])]
-        for node in map(node_of, row["blocks"])
-        if plan.providers.get(node, stored) != stored
-    }
+    The program of an `external` data source runs in the real directory (`scratch.redirected`). It
+    and Terraform see each other's new files only after the two directories are synchronized.
+    """
+    for _ in range(2):
+        try:
+            workplace.plan(progress)
+        except PlanFailedError as exc:
+            has_new_files = scratch.mirror.synchronize()
+            if CUT_PROVIDER.encode() in exc.output:
+                raise FallbackError("Terraform needs a provider block that kl left out") from exc
+            was_interrupted = b"Interrupt received" in exc.output
+            if was_interrupted or not (has_new_files and scratch.redirected):
+                raise
+        else:
+            has_new_files = scratch.mirror.synchronize()
+            if not (has_new_files and scratch.redirected):
+                return
+    raise FallbackError("an external program creates new files in every plan")
 
 
 @contextmanager
 def scratch_workplace(
     root: RootModule, cut: Cut, held: AbstractSet[Node], flags: Sequence[str]
 ) -> Iterator[tuple["Workplace", Scratch]]:
-    """Write a cut configuration, and make its slice. The files last for the block."""
+    """Write a cut configuration and create its slice. The files last until the `with` ends."""
     # Outside the checkout: a tool that walks the checkout must not find the mirror's links.
-    with tempfile.TemporaryDirectory(prefix="kl-") as place:
-        scratch = Scratch(root.configuration, cut, held & cut.keep, Path(place).resolve())
+    with tempfile.TemporaryDirectory(prefix="kl-") as temporary:
+        scratch = Scratch(root.configuration, cut, held & cut.keep, Path(temporary).resolve())
         run = root.runs.new(cut)
         (scratch.data / RECORD).write_bytes(root.backend.for_slice(run.name))
         yield Workplace(root, run, flags, scratch), scratch
 
 
 class Workplace:
-    """Terraform in the real directory or in a scratch one."""
+    """Runs Terraform's commands for one plan file, in the real directory or in a scratch one."""
 
     def __init__(
         self,
@@ -190,7 +172,12 @@ class Workplace:
         texts: Texts | None = None,
         in_foreground: bool = False,
     ) -> None:
-        """in_foreground: Terraform prompts and prints by itself, so its rounds have no output."""
+        """Prepare the commands. Without `scratch`, they run in the real directory.
+
+        With `relayed`, kl serves large providers itself, with smaller schemas (see `relaying`).
+        `texts` then replaces the files in which kl looks for the resource types to keep. With
+        `in_foreground`, Terraform prompts and prints by itself, so the round has no output.
+        """
         self._in_foreground = in_foreground
         self._texts = texts or self._read_texts
         self.run, self._root, self._scratch, self._relayed = run, root, scratch, relayed
@@ -199,6 +186,7 @@ class Workplace:
         self._variables = {"TF_IN_AUTOMATION": "1"}  # without hints about the plan file
         if scratch:
             self._variables["TF_DATA_DIR"] = str(scratch.data)
+        # The plan's exit code. It is None before the plan, and after a failure.
         self._code: int | None = None
         self._output = b""
 
@@ -249,6 +237,7 @@ class Workplace:
                 )
                 output = unread.read()
             printed = self.run.output.read_bytes()
+
         if self._scratch:
             output = self._scratch.with_real_paths(output)
         has_planned = code in (0, CHANGES) and self.run.plan.exists()  # a crash exits with 2, too
@@ -303,40 +292,16 @@ class Workplace:
         return Pulled(document, {node: configuration.providers.of(node) for node in resources})
 
     def _run(self, attempt: Attempt, texts: Texts) -> None:
+        """Run a command. If it fails because of the provider relay, it runs again without it."""
         if self._relayed:
             run_relayed(self._root, attempt, texts, self._directory, self._variables)
         else:
             attempt({})
 
     def _read_texts(self) -> list[bytes] | None:
+        """Return the configuration files and the stored types, for the relay to cut schemas to."""
         root, scratch = self._root, self._scratch
         if scratch is None:
             return texts_of_plan(root, root.configuration, root.state.slice_name)
         copy = Configuration(scratch.mirror.root, scratch.data, tofu=root.binary.is_tofu)
         return texts_of_plan(root, copy, self.run.name)
-
-
-def reports_error(output: bytes) -> bool:
-    """Return whether `plan` has printed an error, whatever its exit code.
-
-    Early releases of Terraform 1.15 report an unreadable variable file, and then plan without it.
-    """
-    plain = re.sub(rb"\x1b\[[0-9;]*m|\r", b"", output)
-    return _ERROR.search(_HARMLESS.sub(b"", plain)) is not None
-
-
-def pass_progress(unread: BinaryIO, progress: Callable[[bytes], None]) -> None:
-    """Pass on the output up to the last progress line. The rest may be a provisional plan."""
-    start, text = unread.tell(), unread.read(1 << 22)
-    length = passed = 0
-    for line in text.splitlines(keepends=True):
-        length += len(line)
-        if re.search(rb"perform the following actions|Changes to Outputs|planned_change", line):
-            break
-        if line.startswith(b'{"@level":"error"'):  # the caller must see it
-            break
-        if line.endswith(b"\n") and _PROGRESS.search(line):
-            passed = length
-    unread.seek(start + passed)
-    with suppress(OSError):  # a closed terminal must not take the scratch directory from Terraform
-        progress(text[:passed])

@@ -1,4 +1,10 @@
-"""Prove that a plan behaves in the scratch directory as in the real one, or fall back."""
+"""Prove that a plan behaves in the scratch directory as in the real one, or fall back.
+
+A scoped plan runs in a temporary directory, which has a reduced copy of the configuration (the cut)
+and symbolic links to all other files. A block that uses paths or runs a program could notice that.
+`before_plan` checks the text of the blocks, and `after_plan` the values that Terraform has
+computed. Their FallbackError makes the planner use the real directory.
+"""
 
 import os
 from collections.abc import Iterable, Iterator
@@ -59,10 +65,10 @@ def _check_templates(
     the module directories and patterns that need no second look.
     """
     for function, pattern in (use for item in configuration.items(node) for use in item.files):
-        place = (configuration.module_path(node.module), pattern)
-        if function != "templatefile" or place in checked:
+        template = (configuration.module_path(node.module), pattern)
+        if function != "templatefile" or template in checked:
             continue
-        checked.add(place)
+        checked.add(template)
         found = templates(configuration, node.module, pattern)
         if found is None:
             raise FallbackError(f"the template of {show(node)} has a path that cannot be resolved")

@@ -1,8 +1,13 @@
-"""Keep the dependencies between states current.
+"""Record on the server which outputs of other states a root module reads.
 
-A scoped apply stores no data source that it only reads, and no state says which outputs are used.
-So `kl` records both: the addresses as Terraform has evaluated them, and the outputs from the
-configuration. Failing to do so never fails a plan or an apply.
+The server derives the dependencies between states from these records. The state alone is not
+enough: a scoped apply stores no data source that it only reads, and no state says which outputs are
+used. So for each `terraform_remote_state` block, kl takes the states from Terraform's plan, and the
+output names from the configuration.
+
+An empty plan records them at once, since no apply may follow. Any other plan leaves that to its
+apply. The inventory (module and provider versions) follows the same rule, so `conclude` handles
+both. Failing to record them never fails a plan or an apply.
 """
 
 from collections.abc import Iterable, Iterator
@@ -26,20 +31,21 @@ from cli.terraform.prior_state import PriorState
 
 
 class BlockRead(Struct, frozen=True):
-    """A `terraform_remote_state` block.
+    """The states and outputs that one `terraform_remote_state` block reads."""
 
-    outputs: None for all. instances: the state that each one reads, or None if that is not known.
-    """
-
+    # The block's address.
     block: str
+    # The names of the outputs that the configuration uses, or None if it may use any.
     outputs: list[str] | None
+    # The name of the state for each instance's address. None keeps the recorded ones.
     instances: dict[str, str] | None
 
 
 class Reads(Struct, frozen=True):
-    """The remote states that a root module reads. complete: it reads nothing else."""
+    """The remote state blocks of a root module, or of the planned part of it."""
 
     blocks: list[BlockRead]
+    # Whether the root module reads nothing else, so that other recorded reads can be dropped.
     complete: bool
 
 
@@ -65,6 +71,7 @@ def conclude(root: RootModule, request: Request, last: Round) -> FinalRound:
 
 
 def _inventory_of(root: RootModule, request: Request, last: Round) -> Inventory | None:
+    """Return the inventory for the modules that a plan covers, or None to keep the stored one."""
     if request.is_destroy:
         return None
     if request.is_complete:
@@ -75,24 +82,34 @@ def _inventory_of(root: RootModule, request: Request, last: Round) -> Inventory 
 
 
 def _reads_of(root: RootModule, request: Request, last: Round) -> Reads | None:
-    nodes, is_complete = remote_states(root.configuration), request.is_complete
-    if request.is_plain and not is_complete:  # any of them may have been read, or none
+    """Return the reads that a plan proves, or None if it has nothing to record."""
+    nodes = remote_states(root.configuration)
+    is_complete = request.is_complete
+    if request.is_plain and not is_complete:
+        # Terraform's own flags have narrowed the plan, so kl cannot tell which blocks it has read.
         return _describe(root, nodes, last.plan.state, set(), complete=False) if nodes else None
     if request.is_destroy:  # its apply leaves no instance of a data source
-        nothing = PriorState({}, {}, has_types=True)
-        return _describe(root, nodes, nothing, set(nodes), complete=True)
+        empty_state = PriorState({}, {}, has_types=True)
+        return _describe(root, nodes, empty_state, set(nodes), complete=True)
+
     if last.cut:
         evaluated = last.cut.keep
     elif is_complete or not nodes:
         evaluated = set(nodes)
     else:  # the plan also has stored data sources that -target has left alone
-        targets = [n for n in last.plan.evaluated if n in root.configuration and n.is_object]
+        targets = [
+            node for node in last.plan.evaluated if node in root.configuration and node.is_object
+        ]
         evaluated = root.configuration.closure(targets, guesses=False)
-    known = evaluated - {change.node for change in last.plan.changes}  # not read during apply
+    # A data source with a planned change is read only during the apply.
+    just_read = evaluated - {change.node for change in last.plan.changes}
+
     blocks = [node for node in nodes if is_complete or node in evaluated]
-    if not (blocks or is_complete or (nodes and last.cut)):
-        return None  # only a cut proves that the scope reads none of them
-    return _describe(root, blocks, last.plan.state, known, complete=is_complete)
+    # With -target, an empty list would not prove that the scope reads none of the blocks.
+    is_conclusive = is_complete or bool(nodes and last.cut)
+    if not blocks and not is_conclusive:
+        return None
+    return _describe(root, blocks, last.plan.state, just_read, complete=is_complete)
 
 
 @contextmanager
@@ -105,26 +122,36 @@ def _never_failing() -> Iterator[None]:
 
 def record(root: RootModule, reads: Reads | None, *, is_applied: bool = True) -> None:
     """Store reads, if the token may write. Until they are applied, the old ones count as well."""
-    # No blocks: before an apply, its scope uses no output. After a complete one, nothing is read.
-    if reads is None or (not reads.blocks and reads.complete != is_applied):
+    if reads is None:
+        return
+    # An empty list is worth sending in two cases. Before a scoped apply, it says that the scope
+    # uses no output. After a complete apply, it says that the root module reads nothing.
+    is_before_scoped_apply = not reads.complete and not is_applied
+    is_after_complete_apply = reads.complete and is_applied
+    if not (reads.blocks or is_before_scoped_apply or is_after_complete_apply):
         return
     with bookkeeping("record which outputs this root module reads"):
         root.state.call(
             "record_state_reads",
             reads=msgspec.to_builtins(reads.blocks),
-            complete=reads.complete and is_applied,
+            complete=is_after_complete_apply,
             slice=root.state.slice_name,
         )
 
 
 def _describe(
-    root: RootModule, nodes: Iterable[Node], state: PriorState, known: set[Node], *, complete: bool
+    root: RootModule,
+    nodes: Iterable[Node],
+    state: PriorState,
+    just_read: set[Node],
+    *,
+    complete: bool,
 ) -> Reads:
-    """Describe the given blocks. known: those whose instances in the state have just been read."""
+    """Describe remote state blocks. `state` has current instances only for those in `just_read`."""
     blocks = []
     for node in nodes:
         outputs = outputs_read(root.readers, node)
-        instances = dict(states_read(state, node)) if node in known else None
+        instances = dict(states_read(state, node)) if node in just_read else None
         blocks.append(
             BlockRead(show(node), None if outputs is None else sorted(outputs), instances)
         )

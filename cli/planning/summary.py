@@ -3,6 +3,9 @@
 A summary has, in this order: the title, the totals, the callouts, the table of root modules, other
 notices, and the changes of each root module. Names and messages come from users, so each passes
 through `code` or `_prose`, and can neither format the comment nor mention anyone.
+
+A comment has a size limit. Each part therefore gets a budget in bytes, and ends with "and N more"
+if its lines exceed that budget.
 """
 
 import re
@@ -20,6 +23,10 @@ from cli.terraform.plan_file import Plan, PlannedChange, name_action
 from pyengine.wording import count
 
 _MOST_BYTES: Final = 31_500  # a comment on Bitbucket takes 32,000 characters
+_NOTICES_BYTES: Final = 4000  # for the notices that belong to no root module
+_LEAST_SECTION_BYTES: Final = 1000
+_TABLE_OVERHEAD_BYTES: Final = 100  # for a table's headings and its "and N more"
+# The wording of each action's total, after a plan and after an apply.
 _TOTALS: Final = {
     "delete": ("to destroy", "destroyed"),
     "create": ("to add", "added"),
@@ -38,15 +45,16 @@ _MOST_BACKTICKS: Final = 20  # GitHub does not recognize a very long fence
 
 
 class ChangeRecord(Struct, frozen=True, omit_defaults=True):
-    """A planned change without its values. An action's invocation has the actions ("invoke",).
-
-    attributes: the names that an update changes. forced_by: those that force a replacement.
-    """
+    """A planned change without its values, which may be secret."""
 
     address: str
+    # Terraform's actions, such as ("delete", "create"). An action's invocation has ("invoke",).
     actions: tuple[str, ...]
+    # The names of the attributes that an update changes.
     attributes: tuple[str, ...] = ()
+    # The attributes that force a replacement, and "replace_triggered_by" if that does.
     forced_by: tuple[str, ...] = ()
+    # The key of a deposed object, or "" for the current one.
     deposed: str = ""
     moved_from: str | None = None
     is_import: bool = False
@@ -127,7 +135,9 @@ def _causes_of_replacement(change: PlannedChange) -> tuple[str, ...]:
 def totals(changes: Iterable[ChangeRecord], *, is_applied: bool = False) -> str:
     """Count as Terraform does, destruction first: "1 to destroy, 2 to add"."""
     found = Counter[str]()
-    for change in (change for change in changes if change.changes_object):
+    for change in changes:
+        if not change.changes_object:
+            continue
         found.update(change.actions)
         found.update({"import": int(change.is_import), "move": int(bool(change.moved_from))})
     parts = [
@@ -140,7 +150,10 @@ def totals(changes: Iterable[ChangeRecord], *, is_applied: bool = False) -> str:
 
 def describe(changes: Sequence[ChangeRecord]) -> str:
     """Count the objects by action, and the outputs: "1 to replace, 2 outputs"."""
-    objects = sorted((not c.destroys, c.action) for c in changes if c.changes_object)
+    # Destructive actions sort first.
+    objects = sorted(
+        (not change.destroys, change.action) for change in changes if change.changes_object
+    )
     parts = [f"{number:,} to {action}" for (_, action), number in Counter(objects).items()]
     if outputs := sum(change.kind == "output" for change in changes):
         parts.append(count(outputs, "output"))
@@ -169,8 +182,9 @@ class Callout:
 
 @dataclass(frozen=True)
 class Section:
-    """The notices and changes of one root module. name: "" if it is the only one."""
+    """The notices and changes of one root module."""
 
+    # The root module's name, or "" if it is the only one.
     name: str
     notices: Sequence[str]
     changes: Sequence[ChangeRecord]
@@ -190,27 +204,19 @@ def as_markdown(
     callout, which follows the given ones.
     """
     warnings = _warnings_of([*sections, Section("", notices, ())])
-    callouts = [each for each in (*callouts, warnings) if each.findings]
-    counts = [count(len(each.findings), each.noun) for each in callouts]
+    callouts = [callout for callout in (*callouts, warnings) if callout.findings]
+    counts = [count(len(callout.findings), callout.noun) for callout in callouts]
     lines = [f"### {'; '.join([title, *counts])}", "", f"**{headline}**"]
+
+    # The callouts may take a third of the comment, and the table half of the remainder.
     for callout in callouts:
         lines += _callout(callout, _MOST_BYTES // 3 // len(callouts))
     rows = [_result_row(*result, callouts) for result in results]
     lines += _table(("Root", "Result", "Details"), rows, (_MOST_BYTES - _size(lines)) // 2)
-    lines += _bullets(notices, 4000)
+    lines += _bullets(notices, _NOTICES_BYTES)
+
     sections = [section for section in sections if section.changes or not section.name]
-    # Each section has a share, and the earlier ones also get what the later ones do not need.
-    room = _MOST_BYTES - _size(lines)
-    share = max(room // max(len(sections), 1), 1000)
-    needs = [_size(_section(section, share)) for section in sections]
-    for number, section in enumerate(sections):
-        if room < min(needs[number], 1000):
-            rest = count(len(sections) - number, "more root module")
-            lines += ["", f"The changes of {rest} are in the log."]
-            break
-        added = _section(section, max(min(share, room), room - sum(needs[number + 1 :])))
-        lines += added
-        room -= _size(added)
+    lines += _sections(sections, _MOST_BYTES - _size(lines))
     return "\n".join([*lines, ""])
 
 
@@ -218,7 +224,9 @@ def code(text: str) -> str:
     """Return any string as inline code."""
     if text.count("`") > _MOST_BACKTICKS:
         text = text.replace("`", "\\x60")
-    fence, space = "`" * (text.count("`") + 1), " " * ("`" in text)
+    # The fence must be longer than any run of backticks inside, and must not touch one.
+    fence = "`" * (text.count("`") + 1)
+    space = " " if "`" in text else ""
     return f"{fence}{space}{escaped(text) or ' '}{space}{fence}"
 
 
@@ -230,13 +238,13 @@ def _warnings_of(sections: Iterable[Section]) -> Callout:
     return Callout("warning", findings)
 
 
-def _callout(callout: Callout, room: int) -> list[str]:
+def _callout(callout: Callout, budget: int) -> list[str]:
     bullets = []
     for name, message in callout.findings:
-        place = f"{code(name)}: " if name else ""
-        bullets.append(f"> - {place}{_prose(message[:1000])}")
+        prefix = f"{code(name)}: " if name else ""
+        bullets.append(f"> - {prefix}{_prose(message[:1000])}")
     heading = f"> \N{WARNING SIGN} **{count(len(bullets), callout.noun)}**"
-    return ["", heading, ">", *_fitting(bullets, room, "> - and {:,} more in the log")]
+    return ["", heading, ">", *_fitting(bullets, budget, "> - and {:,} more in the log")]
 
 
 def _result_row(name: str, result: str, detail: str, callouts: Iterable[Callout]) -> str:
@@ -246,21 +254,43 @@ def _result_row(name: str, result: str, detail: str, callouts: Iterable[Callout]
     return _row(code(name), result, _prose(detail[:300]))
 
 
-def _section(section: Section, room: int) -> list[str]:
+def _sections(sections: Sequence[Section], budget: int) -> list[str]:
+    """Render sections with equal shares. Earlier ones also get the bytes that later ones spare."""
+    share = max(budget // max(len(sections), 1), _LEAST_SECTION_BYTES)
+    sizes = [_size(_section(section, share)) for section in sections]
+    lines: list[str] = []
+    for number, section in enumerate(sections):
+        if budget < min(sizes[number], _LEAST_SECTION_BYTES):
+            rest = count(len(sections) - number, "more root module")
+            lines += ["", f"The changes of {rest} are in the log."]
+            break
+        guaranteed = min(share, budget)
+        spare = budget - sum(sizes[number + 1 :])
+        added = _section(section, max(guaranteed, spare))
+        lines += added
+        budget -= _size(added)
+    return lines
+
+
+def _section(section: Section, budget: int) -> list[str]:
     lines = ["", f"#### {code(section.name)}"] if section.name else []
-    lines += _bullets(section.notices, room // 2)
-    rows = [_row(c.action, code(c.address), c.details(code)) for c in section.changes]
-    return lines + _table(("Action", "Address", "Details"), rows, room - _size(lines))
+    lines += _bullets(section.notices, budget // 2)
+    rows = [
+        _row(change.action, code(change.address), change.details(code))
+        for change in section.changes
+    ]
+    return lines + _table(("Action", "Address", "Details"), rows, budget - _size(lines))
 
 
-def _table(headings: Sequence[str], rows: Sequence[str], room: int) -> list[str]:
-    shown = _fitting(rows, room - 100, "| | and {:,} more | |")
+def _table(headings: Sequence[str], rows: Sequence[str], budget: int) -> list[str]:
+    shown = _fitting(rows, budget - _TABLE_OVERHEAD_BYTES, "| | and {:,} more | |")
     return ["", _row(*headings), "|---|---|---|", *shown] if rows else []
 
 
-def _bullets(notices: Sequence[str], room: int) -> list[str]:
+def _bullets(notices: Sequence[str], budget: int) -> list[str]:
+    """List the notices except for warnings, which are in a callout."""
     bullets = [f"- {_prose(notice[:1000])}" for notice in notices if not is_warning(notice)]
-    return ["", *_fitting(bullets, room, "- and {:,} more")] if bullets else []
+    return ["", *_fitting(bullets, budget, "- and {:,} more")] if bullets else []
 
 
 def _row(*cells: str) -> str:
@@ -272,10 +302,11 @@ def _prose(text: str) -> str:
     return " ".join(code(word) if _MARKUP.search(word) else escaped(word) for word in text.split())
 
 
-def _fitting(lines: Sequence[str], room: int, more: str) -> list[str]:
+def _fitting(lines: Sequence[str], budget: int, more: str) -> list[str]:
+    """Return the lines within the budget, then the template `more` with the number of the rest."""
     for number, line in enumerate(lines):
-        room -= _size([line])
-        if room < 0:
+        budget -= _size([line])
+        if budget < 0:
             return [*lines[:number], more.format(len(lines) - number)]
     return list(lines)
 

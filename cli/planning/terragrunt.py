@@ -2,6 +2,9 @@
 
 `terragrunt exec` passes a unit's inputs, but not its `extra_arguments`, and runs none of the hooks
 of plan and apply. Variables would silently get their defaults, and an apply could destroy objects.
+
+A unit is a directory with a `terragrunt.hcl`. Before it plans in one, kl runs `terragrunt render`,
+and compares the unit's settings with the flags and the environment that it was given.
 """
 
 import os
@@ -66,22 +69,22 @@ def require_unit_arguments(directory: Path, command: str, given: Sequence[str]) 
         return
     if not configuration_files(directory):
         raise KilolockError("invalid_configuration", TERRAGRUNT_HINT)
+
     unit = _render(unit_directory, command)
     for name, value in (unit.inputs or {}).items():
         if value is not None and f"TF_VAR_{name}" not in os.environ:
             raise KilolockError("invalid_configuration", TERRAGRUNT_HINT)
     for name, hook in (unit.terraform.before_hook or {}).items():
         if command in hook.commands and hook.condition is not False:
-            raise _stop(f'kl does not run this unit\'s before_hook "{name}"', command)
+            raise _refusal(f'kl does not run this unit\'s before_hook "{name}"', command)
 
     passed = _normalized([*flags.from_environment(command), *given], directory)
     blocks = (unit.terraform.extra_arguments or {}).values()
-    _require_blocks(
-        [b for b in blocks if command in b.commands], passed, directory, unit_directory, command
-    )
+    applicable = [block for block in blocks if command in block.commands]
+    _require_extra_arguments(applicable, passed, directory, unit_directory, command)
 
 
-def _require_blocks(
+def _require_extra_arguments(
     blocks: list[_ExtraArguments], passed: list[str], directory: Path, unit: Path, command: str
 ) -> None:
     """Raise unless the passed flags and the environment have the effect of these blocks."""
@@ -97,11 +100,11 @@ def _require_blocks(
         # The last value of a variable wins, but `terragrunt render` loses the order of the blocks.
         names = _assigned_by(wanted, directory)
         if twice := names & assigned:
-            raise _stop(f"two extra_arguments blocks set the variable {min(twice)}", command)
+            raise _refusal(f"two extra_arguments blocks set the variable {min(twice)}", command)
         assigned |= names
     if lacking:
         problem = f"kl needs this unit's extra_arguments in order, and lacks {' '.join(lacking)}"
-        raise _stop(problem, command)
+        raise _refusal(problem, command)
 
 
 def _find_unit(directory: Path, command: str) -> Path | None:
@@ -109,8 +112,8 @@ def _find_unit(directory: Path, command: str) -> Path | None:
     for parent in directory.parents:
         if parent.name == _CACHE and _is_unit(parent.parent):
             return parent.parent
-    if any((each / _COPY_MARKER).exists() for each in (directory, *directory.parents)):
-        raise _stop("cannot find the unit of this copy, to check its extra_arguments", command)
+    if any((path / _COPY_MARKER).exists() for path in (directory, *directory.parents)):
+        raise _refusal("cannot find the unit of this copy, to check its extra_arguments", command)
     return directory if _is_unit(directory) else None
 
 
@@ -128,7 +131,7 @@ def _render(unit: Path, command: str) -> _Unit:
         return msgspec.json.decode(done.stdout.rstrip().rpartition(b"\n")[2], type=_Unit)
     except (OSError, subprocess.CalledProcessError, msgspec.DecodeError) as exc:
         problem = f"cannot check this unit's extra_arguments: `{shlex.join(arguments)}` failed"
-        raise _stop(problem, command) from exc
+        raise _refusal(problem, command) from exc
 
 
 def _flags_of(block: _ExtraArguments, directory: Path, unit: Path) -> list[str]:
@@ -141,12 +144,16 @@ def _flags_of(block: _ExtraArguments, directory: Path, unit: Path) -> list[str]:
 
 
 def _are_in_order(wanted: list[str], passed: list[str]) -> bool:
-    """Compare the order of each flag's last occurrence, which is the one that counts."""
+    """Return whether all wanted flags were passed, in the same order.
+
+    Only the last occurrence of a repeated flag counts.
+    """
     relevant = [flag for flag in passed if flag in wanted]
     return list(dict.fromkeys(reversed(relevant))) == list(dict.fromkeys(reversed(wanted)))
 
 
 def _assigned_by(wanted: list[str], directory: Path) -> set[str]:
+    """Return the names of the variables that -var and -var-file set among these flags."""
     variables = Variables(directory, wanted)
     files = map(Path, flags.values(wanted, "-var-file"))
     return variables.flagged.union(*(variables.files.get(file, ()) for file in files))
@@ -171,7 +178,7 @@ def _normalized(arguments: Sequence[str], directory: Path) -> list[str]:
     return found
 
 
-def _stop(problem: str, command: str) -> KilolockError:
+def _refusal(problem: str, command: str) -> KilolockError:
     return KilolockError(
         "invalid_configuration", f"{problem}; run terragrunt {command}, or see docs/terragrunt.md"
     )

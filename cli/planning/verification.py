@@ -69,7 +69,8 @@ def compare(root: RootModule, last: Round, flags: Sequence[str]) -> tuple[Round,
         values = None if change.node in varying else change.detail
         return change.actions, change.moved_from, change.is_import, values
 
-    wanted, got = ({(c.address, c.deposed): c for c in each.plan.changes} for each in (full, last))
+    wanted = {(change.address, change.deposed): change for change in full.plan.changes}
+    got = {(change.address, change.deposed): change for change in last.plan.changes}
     return full, [
         Difference(wanted.get(key), got.get(key))
         for key in sorted(wanted | got)
