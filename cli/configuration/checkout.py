@@ -93,16 +93,18 @@ class Checkout(Configuration):
             path = self._locate(module, source) if is_local else ""
             self.installed[called] = InstalledModule(called, str(source), path)
             self._modules[called] = _NotDownloaded(self.directory, None, tofu=False)
-            place = self.directory / path
+            directory = self.directory / path
             if source is UNKNOWN:
                 self.problem = f"the source of {show(Node(called))} cannot be evaluated"
             elif not is_local:
                 self.remote.add(called)
-            elif not place.is_dir() or place.resolve() in callers:  # a module may call itself
+            elif (
+                not directory.is_dir() or directory.resolve() in callers
+            ):  # a module may call itself
                 self.problem = f"the directory of {show(Node(called))} cannot be read"
             else:
-                self._modules[called] = self._read(place.resolve())
-                self._add_calls(called, [*callers, place.resolve()])
+                self._modules[called] = self._read(directory.resolve())
+                self._add_calls(called, [*callers, directory.resolve()])
 
     def _locate(self, caller: str, source: str) -> str:
         """Return the path of a local module. Terraform resolves links at each level."""

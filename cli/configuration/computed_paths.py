@@ -1,7 +1,12 @@
 """Evaluate the paths in calls such as `file("${path.module}/${var.env}.yml")`.
 
+`fingerprints` hashes the files that a block reads, so that kl can skip the block while they are
+unchanged. The parser gives each path only as a pattern, with the placeholder `ANY` for computed
+text. This module replaces such a pattern by the real paths.
+
 The hash of a wrong file would let kl skip a block whose real file was edited. So a path counts only
-if its value is exact in every instance of the block and of its module. Any other path is `ANY`.
+if its value is exact in every instance of the block and of its module. Any other path keeps `ANY`,
+and its block is always planned.
 """
 
 import re
@@ -24,7 +29,16 @@ if TYPE_CHECKING:
 # A file function and the pattern of its path, as in `Item.files`.
 FileRead = tuple[str, str]
 
-_KINDS: Final = ("resource", "data", "local", "output", "var", "provider", "module", "argument")
+_SUPPORTED_KINDS: Final = (
+    "resource",
+    "data",
+    "local",
+    "output",
+    "var",
+    "provider",
+    "module",
+    "argument",
+)
 # A `for` expression or a dynamic block gives another meaning to a name that the evaluator knows.
 _SHADOWING: Final = re.compile(
     rb"""\b(?: for \s+ (?: [^\s,]+ \s*,\s* )? | dynamic [\s"]+ | iterator \s*= [\s("]* )
@@ -47,12 +61,13 @@ class ComputedPaths:
         calls = self._parse_calls(node, item) if is_computed else None
         if not calls:
             return item.files
+
         reads = []
         for function, expression in calls:
             # A block that tests for a file usually passes the path on, to a provider or a
             # downloaded module, so the content counts too.
-            reader = "file" if function == "fileexists" else function
-            reads += [(reader, path) for path in self._paths(node, expression)]
+            effective_function = "file" if function == "fileexists" else function
+            reads += [(effective_function, path) for path in self._paths(node, expression)]
         # `fileset("", "*")` lists a directory, although its empty path names no file.
         return [*reads, *(read for read in item.files if read[0] == "fileset")]
 
@@ -62,13 +77,17 @@ class ComputedPaths:
         return [("file", path) for path in self._paths(node, given.get(name, "null"))]
 
     def _parse_calls(self, node: Node, item: Item) -> list[tuple[str, str]] | None:
-        """Return each file function with the expression of its path, or None if in doubt."""
-        if node.kind not in _KINDS:
+        """Return each file function in an item, with the expression of its path.
+
+        Returns None if that list could be wrong or incomplete, as for an overridden block.
+        """
+        if node.kind not in _SUPPORTED_KINDS:
             return None
         directory = self._configuration.module(node.module)
         file, *overrides = directory.files_of(node.key)
         if overrides or file.is_json:
             return None
+
         try:  # the parsed text has no comments
             text = NativeFile(directory.sources[file.name][item.start : item.end] + b"\n").text
         except UnreadableError:
@@ -89,11 +108,13 @@ class ComputedPaths:
         return sorted(paths)
 
     def _evaluate(self, node: Node, expression: str) -> Iterator[Value]:
+        """Yield the value of an expression in each instance of an item and of its module."""
         for module in self._module_instances(node.module):
             value = module.of(expression)
             if value is not UNKNOWN:  # it depends on neither `each` nor `count`
                 yield value
                 continue
+            # An argument of a module call gets `each` and `count` from that call.
             block = parent(node.called_module) if node.kind == "argument" else node
             given = arguments(self._configuration.module(node.module), block.key)
             # Terraform also validates a block without instances, and may then read the file.

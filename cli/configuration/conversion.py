@@ -150,7 +150,7 @@ def _unaffected(values: Sequence[Value], peers: Sequence[Value]) -> list[Value]:
     inner_peers = [each for peer in peers for each in _elements(peer) or [UNKNOWN]]
     # If a map and several objects fit no map type, all take the keys of the smallest object.
     keys = {frozenset(peer) if isinstance(peer, dict) else None for peer in peers}
-    keeps_keys = len(peers) < 3 or len(keys) == 1 or all(type(e) is str for e in inner_peers)
+    keeps_keys = len(peers) < 3 or len(keys) == 1 or all(type(peer) is str for peer in inner_peers)
     found: list[Value] = []
     for value in values:
         if isinstance(value, dict) and keeps_keys:
@@ -182,14 +182,14 @@ def _lookup(table: dict[str, Value], key: str, default: Value = UNKNOWN) -> Valu
 
 def _format(template: str, values: Sequence[Value]) -> Value:
     """Return the result of `format`. Any verb but a plain %s, %d or %v makes it UNKNOWN."""
-    pieces, left = [], list(values)
+    pieces, remaining = [], list(values)
     for piece in re.findall(r"(?s)%.?|[^%]+", template):
         if piece == "%%" or piece[0] != "%":
             pieces.append(piece.replace("%%", "%"))
-        elif piece not in ("%s", "%d", "%v") or not left:
+        elif piece not in ("%s", "%d", "%v") or not remaining:
             return UNKNOWN
-        elif piece == "%v" and isinstance(left[0], int) and abs(left[0]) >= 1_000_000:
+        elif piece == "%v" and isinstance(remaining[0], int) and abs(remaining[0]) >= 1_000_000:
             return UNKNOWN  # it gets an exponent
         else:
-            pieces.append(convert(left.pop(0), "number" if piece == "%d" else "string"))
-    return UNKNOWN if left else concatenate(pieces)
+            pieces.append(convert(remaining.pop(0), "number" if piece == "%d" else "string"))
+    return UNKNOWN if remaining else concatenate(pieces)

@@ -1,6 +1,11 @@
 """Choose the items to keep, so that a plan of the cut configuration is exact for a scope.
 
-The **scope** may change. Its **dependencies** are kept, but must not change.
+The scope is the set of blocks that the plan may change. Its dependencies are kept, but must not
+change. Everything else is cut, which makes the plan fast. Terraform gets a slice of the state with
+the same resources, so it does not take the cut blocks for deleted ones.
+
+`scratch` writes the result. If a cut could give another plan, FallbackError makes the planner use
+the real directory.
 """
 
 import os
@@ -90,8 +95,10 @@ def cut(
     # All root variables stay as they are declared, so that none has an invented value.
     start = [*scope.also, *configuration.root("terraform", "var")]
     # Terraform stores all that a resource waits for, and later destroys in that order.
-    keep = configuration.closure([n for n in scope.nodes if n.is_object], order=True)
-    configuration.add_needs(keep, [*start, *(n for n in scope.nodes if not is_root_output(n))])
+    keep = configuration.closure([node for node in scope.nodes if node.is_object], order=True)
+    configuration.add_needs(
+        keep, [*start, *(node for node in scope.nodes if not is_root_output(node))]
+    )
     addresses = _complete(configuration, statements, keep, scope)
     needed = set(keep)
     configuration.add_needs(keep, scope.nodes)
@@ -134,7 +141,9 @@ def _complete(
             kind = node.kind
             if kind == "module":
                 inner = node.called_module
-                more.update(Node(inner, k) for k in configuration.module(inner).keys("terraform"))
+                more.update(
+                    Node(inner, key) for key in configuration.module(inner).keys("terraform")
+                )
             elif kind == "argument":
                 more |= {node.call, Node(node.called_module, f"var.{node.parameter}")}
             elif kind == "passed":

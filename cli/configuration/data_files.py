@@ -1,4 +1,8 @@
-"""Find the items that may read a data file, such as a template, YAML or a function's code."""
+"""Find the items that may read a data file, such as a template, YAML or a function's code.
+
+`kl plan -f FILE` plans those items. Paths are not evaluated here, but matched as patterns, in which
+`ANY` stands for computed text and `MODULE` for `path.module`.
+"""
 
 import os
 import re
@@ -26,7 +30,7 @@ _NO_TEMPLATES: Final = (*CONFIGURATION, ".zip", ".jar", ".gz", ".tfstate")
 _STRING: Final = re.compile(rb'(?:([\w-]+)"?\s*[=:]\s*)?(%s)' % PATH)
 
 
-def file_readers(configuration: Configuration, variables: Variables, path: Path) -> set[Node]:
+def users_of_file(configuration: Configuration, variables: Variables, path: Path) -> set[Node]:
     """Return the items that may read a file, or that name it or a directory around it."""
     around = [path, *(p for p in path.parents if not configuration.directory.is_relative_to(p))]
     found = set()
@@ -98,8 +102,8 @@ def templates(configuration: Configuration, module: str, pattern: str) -> list[b
         root, head = configuration.directory, pattern.partition(ANY)[0].rpartition("/")[0]
         repository = repository_of(root)
         start = literal_path(configuration, module, head or MODULE)
-        places = {start} if head.strip(f"./{MODULE}") else {start, repository or root}
-        files = (path for place in places for path in walk(place))
+        directories = {start} if head.strip(f"./{MODULE}") else {start, repository or root}
+        files = (path for directory in directories for path in walk(directory))
         found = list(islice((p for p in files if not p.name.endswith(_NO_TEMPLATES)), _MOST_FILES))
         paths = [path for path in found if matches(configuration, module, pattern, path)]
         if len(found) == _MOST_FILES or not (paths or repository):

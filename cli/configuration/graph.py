@@ -1,4 +1,9 @@
-"""The dependency graph of a configuration."""
+"""The dependency graph of a configuration, built from its text without evaluating anything.
+
+A node is the address of an item: a block, a local value, or an argument of a module call (see
+`items`). A module is named as in modules.json, with "" for the root module. Edges lead from an item
+to its dependencies, and are computed on request. `cut` follows them to choose the items to keep.
+"""
 
 import hashlib
 import os
@@ -65,13 +70,13 @@ class Configuration:
     @cached_property
     def unreadable(self) -> list[str]:
         """Return file and line of each file that kl cannot parse."""
-        places = []
+        locations = []
         for module in self.modules:
             for file in self.module(module).files:
                 if file.bad_line:
                     path = Path(self.module_path(module), file.name)
-                    places.append(f"{path}:{file.bad_line}")
-        return list(dict.fromkeys(places))
+                    locations.append(f"{path}:{file.bad_line}")
+        return list(dict.fromkeys(locations))
 
     @cached_property
     def unknown(self) -> str | None:
@@ -79,8 +84,8 @@ class Configuration:
         for module in self.modules:
             for file in self.module(module).files:
                 for line, name in file.unknown:
-                    place = Path(self.module_path(module), file.name)
-                    return f"kl does not know {name!r} at {place}:{line}"
+                    path = Path(self.module_path(module), file.name)
+                    return f"kl does not know {name!r} at {path}:{line}"
         return None
 
     def nodes(self, *kinds: str, below: str = "") -> list[Node]:

@@ -37,7 +37,9 @@ class Mirror:
 
     def seal(self) -> None:
         """Mark the root's present files as the caller's, so that `synchronize` leaves them."""
-        self._own[self._real] |= {e.name for e in os.scandir(self.root) if not e.is_symlink()}
+        self._own[self._real] |= {
+            entry.name for entry in os.scandir(self.root) if not entry.is_symlink()
+        }
 
     def synchronize(self) -> bool:
         """Move the files that a plan wrote to the real directories, and link new real files.

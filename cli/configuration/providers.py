@@ -1,4 +1,9 @@
-"""Let Terraform evaluate provider blocks: add a resource with the same arguments for each."""
+"""Let Terraform evaluate provider blocks, whose arguments `kl refresh` needs to start providers.
+
+A plan does not show the values in a provider block. So for each block, this module adds a
+`terraform_data` resource with the same arguments to a temporary copy of the configuration.
+`planning.provider_blocks` plans that copy, and reads the values from the plan.
+"""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -70,7 +75,9 @@ def _elements(configuration: Configuration, node: Node) -> Iterator[NativeElemen
         source = _without_ephemeral_expressions(configuration, node.module, file)
         for item in file.items("provider"):
             if item.key == node.key and file.is_json:
-                yield from (e for e in JsonFile(source).elements() if e.start == item.start)
+                yield from (
+                    block for block in JsonFile(source).elements() if block.start == item.start
+                )
             elif item.key == node.key:
                 yield from NativeFile(source[item.start : item.end]).elements()
 
@@ -141,14 +148,16 @@ def _rewrite(file: File, source: bytes, removed: AbstractSet[tuple[int, int]]) -
     if may_have_ephemeral_variable or may_have_ephemeral_output:
         for block in (JsonFile(source) if file.is_json else NativeFile(source)).elements():
             members = block.members() if block.name in ("variable", "output") else []
-            flags = [each for each in members if each.name in ("ephemeral", "sensitive")]
-            if any(each.name == "ephemeral" and each.value == "true" for each in flags):
+            flags = [member for member in members if member.name in ("ephemeral", "sensitive")]
+            if any(flag.name == "ephemeral" and flag.value == "true" for flag in flags):
                 first, *others = flags
                 line = b'"sensitive": true' if file.is_json else b"sensitive = true"
                 edits.append((first.start, first.end, line))
-                edits += [(e.start, e.end, b'"//": ""' if file.is_json else b"") for e in others]
+                # In JSON, a comment keeps the commas valid.
+                nothing = b'"//": ""' if file.is_json else b""
+                edits += [(flag.start, flag.end, nothing) for flag in others]
     if file.is_json:
         edits += JsonFile(source).without({start for start, _ in removed}) if removed else []
     else:
-        edits += [blank(source, *each) for each in removed]
+        edits += [blank(source, start, end) for start, end in removed]
     return edited(source, edits)

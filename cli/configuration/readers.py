@@ -1,7 +1,7 @@
-"""The reversed dependency graph of a configuration.
+"""The reversed dependency graph: for each node, the items that depend on it (its dependents).
 
-Here, the readers of a node are the items of the same configuration that depend on it. For root
-modules that read another state, see `remote_states`.
+A scoped plan uses this to find the blocks that a change may affect. Reversing the whole graph would
+decode every item of a large configuration, so each file is reversed only when a query needs it.
 """
 
 from collections import defaultdict
@@ -23,30 +23,38 @@ class Readers:
         self._reversed: set[tuple[str, str]] = set()  # module and file
 
     def of(self, node: Node) -> list[Edge]:
-        """Return the nodes that need a node directly, each with the attribute that it reads."""
+        """Return the direct dependents of a node, each with the attribute that it reads."""
         if node not in self.configuration:  # only the state has it
             return []
         for module, file in self._candidates(node):
             if (module, file.name) not in self._reversed:
                 self._reversed.add((module, file.name))
-                for reader in (Node(module, key) for key in file.all_keys):
-                    for other, attribute in self.configuration.edges(reader, guesses=self._guesses):
-                        if other != reader:
-                            self._edges[other].append((reader, attribute))
+                self._reverse_file(module, file)
         return self._edges[node]
 
     def reach(self, start: Iterable[Node], *, through_resources: bool = False) -> Iterator[Node]:
-        """Yield every reader of these nodes' values, as far as the nearest resources."""
+        """Yield the direct and indirect dependents that use the values of these nodes.
+
+        The search yields the nearest resources, and continues past them only with
+        `through_resources`. It ignores edges that carry no value, such as `depends_on`.
+        """
         todo = list(start)
         found = set(todo)
         while todo:
-            for reader, attribute in self.of(todo.pop()):
-                if attribute != ORDER and reader not in found:
-                    found.add(reader)
-                    yield reader
-                    kind = reader.kind
+            for dependent, attribute in self.of(todo.pop()):
+                if attribute != ORDER and dependent not in found:
+                    found.add(dependent)
+                    yield dependent
+                    kind = dependent.kind
                     if kind not in STATEMENTS and (through_resources or kind != "resource"):
-                        todo.append(reader)
+                        todo.append(dependent)
+
+    def _reverse_file(self, module: str, file: File) -> None:
+        for key in file.all_keys:
+            dependent = Node(module, key)
+            for dependency, attribute in self.configuration.edges(dependent, guesses=self._guesses):
+                if dependency != dependent:
+                    self._edges[dependency].append((dependent, attribute))
 
     def _candidates(self, node: Node) -> Iterator[tuple[str, File]]:
         """Yield the module and the file wherever an item may depend on a node."""
@@ -60,7 +68,9 @@ class Readers:
             inside = [node.called_module]
         elif node.kind in ("provider", "required", "meta", "passed"):
             inside = [
-                m for m in configuration.modules if not module or covers(Node(module), Node(m))
+                inner
+                for inner in configuration.modules
+                if not module or covers(Node(module), Node(inner))
             ]
-        for place in inside:
-            yield from ((place, file) for file in configuration.module(place).files)
+        for inner in inside:
+            yield from ((inner, file) for file in configuration.module(inner).files)

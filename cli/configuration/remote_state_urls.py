@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from cli.configuration.addresses import Node
-from cli.configuration.evaluation import UNKNOWN, Value, Values, arguments
+from cli.configuration.evaluation import MISSING, UNKNOWN, Value, Values, arguments
 from cli.configuration.graph import Configuration
 from cli.configuration.readers import Readers
 from cli.configuration.remote_states import outputs_read, remote_states
@@ -35,15 +35,15 @@ def reading_blocks(configuration: Configuration) -> list[Node]:
 
 def find_reads(configuration: Configuration, variables: Variables) -> list[StateRead]:
     """Return the reads of the root module and of its modules."""
-    found, readers = [], None
+    found, dependents = [], None
     for node in reading_blocks(configuration):
-        readers = readers or Readers(configuration)
+        dependents = dependents or Readers(configuration)
         given = arguments(configuration.module(node.module), node.key)
-        outputs = outputs_read(readers, node)
+        outputs = outputs_read(dependents, node)
         for module in Values(configuration, variables).in_module(node.module):
             for values in module.instances(given):
-                backend = values.of(given.get("backend", "?"))
-                config = values.of(given.get("config", "?"))
+                backend = values.of(given.get("backend", MISSING))
+                config = values.of(given.get("config", MISSING))
                 found.append(StateRead(node, _url(backend, config), outputs))
     return found
 

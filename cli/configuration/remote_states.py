@@ -38,39 +38,41 @@ def remote_states(configuration: Configuration) -> list[Node]:
     return [node for node in (*configuration.nodes("data"), *scoped) if node.key.startswith(_TYPE)]
 
 
-def outputs_read(readers: Readers, node: Node) -> set[str] | None:
+def outputs_read(dependents: Readers, node: Node) -> set[str] | None:
     """Return the names of the outputs that are taken from a block, or None if any may be."""
-    uses = _find_uses(readers, node)
+    uses = _find_uses(dependents, node)
     return None if uses is None else {name for _, name in uses}
 
 
-def unaffected_outputs(readers: Readers, changed: Collection[str]) -> set[str]:
+def unaffected_outputs(dependents: Readers, changed: Collection[str]) -> set[str]:
     """Return the root outputs that depend on no remote state's output with one of these names."""
-    configuration, affected = readers.configuration, set()
+    configuration, affected = dependents.configuration, set()
     for node in remote_states(configuration):
-        uses = _find_uses(readers, node)
+        uses = _find_uses(dependents, node)
         if uses is None:
             affected.add(node)
         else:
             affected.update(user for user, name in uses if name in changed)
     outputs = [] if configuration.unreadable else configuration.root("output")
-    return {each.name for each in outputs if affected.isdisjoint(configuration.closure([each]))}
+    return {
+        output.name for output in outputs if affected.isdisjoint(configuration.closure([output]))
+    }
 
 
-def _find_uses(readers: Readers, node: Node) -> set[tuple[Node, str]] | None:
+def _find_uses(dependents: Readers, node: Node) -> set[tuple[Node, str]] | None:
     """Return each item that takes an output from a block, with that name. None if unknown."""
-    configuration = readers.configuration
+    configuration = dependents.configuration
     if configuration.unreadable:
         return None
     steps = (_TO_INSTANCE, _TO_OUTPUTS) if configuration.repetition(node) else (_TO_OUTPUTS,)
     try:
-        return set(_names(readers, node, steps, frozenset()))
+        return set(_names(dependents, node, steps, frozenset()))
     except _UnsureError:
         return None
 
 
 def _names(
-    readers: Readers, node: Node, steps: tuple[str, ...], seen: frozenset[Node]
+    dependents: Readers, node: Node, steps: tuple[str, ...], seen: frozenset[Node]
 ) -> Iterator[tuple[Node, str]]:
     """Yield each item that takes an output from the value of `node`, with the output's name.
 
@@ -78,28 +80,28 @@ def _names(
     value or a module argument only passes the value on, the search continues there with the
     remaining steps. `seen` has the nodes on that way. Any other use raises _UnsureError.
     """
-    if node in seen or node not in readers.configuration:
+    if node in seen or node not in dependents.configuration:
         raise _UnsureError
     dotted = r"\s*\.\s*".join(map(re.escape, node.key.split(".")))
     mention = re.compile(rf"{dotted}(?![\w-])")
-    users = {user for user, attribute in readers.of(node) if attribute != ORDER}
+    users = {user for user, attribute in dependents.of(node) if attribute != ORDER}
     for user in {*users, node}:  # a validation reads its own variable
-        texts = list(_texts(readers.configuration, user))
+        texts = list(_texts(dependents.configuration, user))
         found = [(text, match) for text in texts for match in mention.finditer(text)]
         if user == node and any(map(_NEEDS_ALL.search, texts)):
             raise _UnsureError
         if user != node and not found:
             raise _UnsureError
         for text, match in found:
-            end, left = match.end(), steps
-            while left and (step := re.compile(left[0]).match(text, end)):
-                end, left = step.end(), left[1:]
+            end, remaining = match.end(), steps
+            while remaining and (step := re.compile(remaining[0]).match(text, end)):
+                end, remaining = step.end(), remaining[1:]
             before = text[: match.start()]
             pattern = _LOOKED_UP if _LOOKUP.search(before[-200:]) else _OUTPUT
-            if not left and (name := _OUTPUT.match(text, end) or pattern.match(text, end)):
+            if not remaining and (name := _OUTPUT.match(text, end) or pattern.match(text, end)):
                 yield user, name[name.lastindex or 0]
             elif _is_passed_on(text, match.start(), end):
-                yield from _names(readers, _alias(user), left, seen | {node})
+                yield from _names(dependents, _alias(user), remaining, seen | {node})
             else:
                 raise _UnsureError
 

@@ -35,16 +35,16 @@ class Scratch:
     """A cut configuration on disk. `data` is its TF_DATA_DIR."""
 
     def __init__(
-        self, configuration: Configuration, cut: Cut, held: AbstractSet[Node], place: Path
+        self, configuration: Configuration, cut: Cut, held: AbstractSet[Node], directory: Path
     ) -> None:
-        """Write the cut below the directory `place`. Raises FallbackError.
+        """Write the cut below a temporary directory. Raises FallbackError.
 
         The resources in `held` get `ignore_changes = all`, so that the plan does not update them.
         """
         self._configuration, self._keep = configuration, cut.keep
-        self.data, self._modules = place / "data", place / "modules"
+        self.data, self._modules = directory / "data", directory / "modules"
         self.mirror = Mirror(
-            configuration.directory, place / "root", configuration.module("").sources
+            configuration.directory, directory / "root", configuration.module("").sources
         )
         # An `external` program could detect the symlinks, so it runs in the real directory.
         self.redirected = {
@@ -100,12 +100,17 @@ class Scratch:
         if not kinds:
             return b""
         if kinds == ["var"]:  # true of most files, whose other items then need no decoding
-            ends = [end for i in file.items("var") if i.key in kept for end in (i.start, i.end)]
-            gaps = list(zip([0, *ends[1::2]], [*ends[::2], len(source)], strict=True))
+            gaps = []
+            position = 0
+            for item in file.items("var"):
+                if item.key in kept:
+                    gaps.append((position, item.start))
+                    position = item.end
+            gaps.append((position, len(source)))
         else:
             gaps = [(item.start, item.end) for item in file.items() if item.key not in kept]
         # An insertion at the very end of a gap belongs to the cut item.
-        edits = [e for e in edits if not any(start < e[0] <= end for start, end in gaps)]
+        edits = [edit for edit in edits if not any(start < edit[0] <= end for start, end in gaps)]
         return edited(source, edits + [blank(source, *gap) for gap in gaps]).rstrip() + b"\n"
 
     def _path_edits(self, module: str, file: File) -> Iterator[Edit]:

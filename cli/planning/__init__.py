@@ -1,5 +1,17 @@
 """Plan a root module, or a scope of it, with the real Terraform or OpenTofu binary.
 
-`entry.plan_request` takes a `root_module` and a `request`. `planner` runs the `rounds` for one of
-the strategies `plain`, `named` and `changed`.
+Start with `entry.plan_request`, which takes a `root_module` and a `request`. It chooses one of the
+strategies `plain`, `named` and `changed`, and `planner` runs `rounds` of `terraform plan` until
+that strategy accepts the result.
+
+- A root module has a client for its state (`remote_state`), and temporary files (`runs`).
+- Before a plan, `credentials` and `terragrunt` refuse unsafe setups.
+- A round runs Terraform with `relaying` and `foreground`. It examines the result with
+  `plan_output`, `scratch_checks` and `outdated`.
+- The strategies use `dependents`, `orphans`, `accounts`, `verification`, `lock_access` and `hints`.
+- After a plan, `policies` checks it, and `links`, `moves` and `affected_states` relate it to other
+  states. `state_reads` (with `planned_reads`) and `inventory` update the server's records.
+  `summary` renders Markdown.
+- `provider_blocks` uses a plan to evaluate provider blocks for refreshes. `git` queries the
+  checkout.
 """

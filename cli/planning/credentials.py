@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from cli.configuration.addresses import Node, show
-from cli.configuration.evaluation import UNKNOWN, Value, Values, arguments
+from cli.configuration.evaluation import MISSING, UNKNOWN, Value, Values, arguments
 from cli.configuration.graph import Configuration
 from cli.configuration.remote_states import remote_states
 from cli.configuration.syntax import NativeFile
@@ -116,7 +116,7 @@ def _http_remote_states(
         given = _arguments(configuration, node)
         for module in root_values.in_module(node.module):
             for values in module.instances(given):
-                backend, config = (values.of(given.get(name, "?")) for name in _ARGUMENTS)
+                backend, config = (values.of(given.get(name, MISSING)) for name in _ARGUMENTS)
                 if backend not in ("http", UNKNOWN):
                     continue
                 if not isinstance(config, dict):

@@ -1,4 +1,8 @@
-"""Find the blocks that a plan affects: those that read an attribute that it changes."""
+"""Find the blocks that a plan affects: those that read an attribute that it changes.
+
+A scoped plan omits most blocks, so Terraform cannot tell whether they would change too. The
+strategies use these results to widen the scope, or to warn about the blocks outside it.
+"""
 
 from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Mapping
@@ -21,7 +25,7 @@ class Impact:
 
 
 def find_impacts(
-    readers: Readers,
+    dependents: Readers,
     changes: Iterable[PlannedChange],
     evaluated: Container[Node],
     refreshed: Mapping[Node, set[str]] | None = None,
@@ -45,36 +49,40 @@ def find_impacts(
         is_pending = source in changed and source.kind == "resource"
         if not wanted and not is_pending:
             continue
-        for reader, attribute in readers.of(source):
+        for dependent, attribute in dependents.of(source):
             reads_change = attribute != ORDER and (ALL in wanted or attribute in (ALL, *wanted))
             if reads_change:
                 name = show(source) + ("" if attribute == ALL else f".{attribute}")
-                _spread(readers, impacts, reader, Impact(f"reads {name}, which changes"), passes)
+                _spread(
+                    dependents, impacts, dependent, Impact(f"reads {name}, which changes"), passes
+                )
             elif is_pending:
                 # Terraform defers a data source while something that it names has any change.
                 impact = Impact(f"needs a data source that waits for {show(source)}")
-                for data in _deferred(readers, reader, attribute):
-                    _spread(readers, impacts, data, impact, passes)
+                for data in _deferred(dependents, dependent, attribute):
+                    _spread(dependents, impacts, data, impact, passes)
     return impacts
 
 
-def find_broken(readers: Readers, changes: Iterable[PlannedChange]) -> dict[Node, Impact]:
+def find_broken(dependents: Readers, changes: Iterable[PlannedChange]) -> dict[Node, Impact]:
     """Return the resources that need a destroyed object, or whose replacement is triggered."""
-    configuration = readers.configuration
+    configuration = dependents.configuration
     impacts: dict[Node, Impact] = {}
     # Instances of a block that change in the same way have the same effect, so one is enough.
     kinds = {
-        (c.node, c.actions, c.attributes): c for c in changes if c.is_managed and not c.deposed
+        (change.node, change.actions, change.attributes): change
+        for change in changes
+        if change.is_managed and not change.deposed
     }
     for change in kinds.values():
         source, name = change.node, show(change.node)
-        for reader, _ in readers.of(source):
+        for dependent, _ in dependents.of(source):
             if change.destroys:
                 fate = "replaced" if len(change.actions) > 1 else "destroyed"
                 impact = Impact(f"depends on {name}, which is {fate}", breaks=True)
-                _spread(readers, impacts, reader, impact, lambda _: True)
-            elif change.actions == ("update",) and _is_triggered(configuration, reader, change):
-                impacts[reader] = Impact(f"has replace_triggered_by on {name}", breaks=True)
+                _spread(dependents, impacts, dependent, impact, lambda _: True)
+            elif change.actions == ("update",) and _is_triggered(configuration, dependent, change):
+                impacts[dependent] = Impact(f"has replace_triggered_by on {name}", breaks=True)
     return {node: impact for node, impact in impacts.items() if node.kind == "resource"}
 
 
@@ -89,15 +97,15 @@ def _is_triggered(configuration: Configuration, node: Node, change: PlannedChang
     return False
 
 
-def _deferred(readers: Readers, reader: Node, attribute: str) -> list[Node]:
+def _deferred(dependents: Readers, dependent: Node, attribute: str) -> list[Node]:
     """Return the data sources that wait because of one edge."""
-    if reader.kind == "module" and attribute == ORDER:
-        return readers.configuration.nodes("data", below=reader.called_module)
-    return [reader] if reader.kind == "data" else []
+    if dependent.kind == "module" and attribute == ORDER:
+        return dependents.configuration.nodes("data", below=dependent.called_module)
+    return [dependent] if dependent.kind == "data" else []
 
 
 def _spread(
-    readers: Readers,
+    dependents: Readers,
     impacts: dict[Node, Impact],
     start: Node,
     impact: Impact,
@@ -114,4 +122,6 @@ def _spread(
         if node not in impacts:
             impacts[node] = impact
             if node.kind != "resource" and passes(node):
-                todo += [other for other, use in readers.of(node) if impact.breaks or use != ORDER]
+                todo += [
+                    other for other, use in dependents.of(node) if impact.breaks or use != ORDER
+                ]

@@ -103,7 +103,7 @@ class RootModule:
         return Readers(self.configuration)
 
     @cached_property
-    def certain_readers(self) -> Readers:
+    def certain_dependents(self) -> Readers:
         """Return the reversed graph with only the references that the parser has found.
 
         Text that only looks like a reference (`Item.guesses`) may widen a plan, but must not stop

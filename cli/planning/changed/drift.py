@@ -1,4 +1,4 @@
-"""What the refresh of a plan has found, and which blocks read it."""
+"""Find the drift that a plan's refresh has detected, and the blocks that read drifted values."""
 
 from collections.abc import Iterable, Mapping
 
@@ -31,10 +31,12 @@ def sources_among(reads: Iterable[Edge], drift: Drift) -> set[Node]:
     return found
 
 
-def find_read_drift(fingerprints: Fingerprints, readers: Iterable[Node], drift: Drift) -> set[Node]:
-    """Return the blocks whose drift reaches some readers, directly or through data sources."""
+def find_read_drift(
+    fingerprints: Fingerprints, dependents: Iterable[Node], drift: Drift
+) -> set[Node]:
+    """Return the blocks whose drift these dependents read, directly or through data sources."""
     found: set[Node] = set()
-    seen = set(readers)
+    seen = set(dependents)
     todo = list(seen)
     while todo:
         reads = fingerprints.of(todo.pop()).reads

@@ -1,6 +1,13 @@
-"""Receipts: Terraform planned a block with these inputs and this state, and found nothing to do.
+"""Look up and store receipts, which let `-changed` skip a block.
 
-The client hashes the inputs. The server keeps the receipts, and compares them with the state.
+A receipt records that Terraform planned a block with certain inputs and a certain state, and found
+nothing to do. Messages call it a cached result. The client hashes the inputs (`fingerprints`), and
+lists the parts of the state that the block reads. The server keeps the receipts, and compares those
+parts with the current state.
+
+The values of data sources are known only after a plan. So a block that reads one gets two receipts.
+The first has only its inputs, and is checked before the plan. The second also has those values, and
+is checked after the plan.
 """
 
 import os
@@ -23,13 +30,15 @@ from cli.terraform.binary import TerraformBinary
 from cli.terraform.prior_state import PriorState
 from pyengine.provider.lockfile import read_lock_file
 
-_RULES: Final = 4  # raise it when the meaning of a receipt changes
+# This is part of every digest. Raise it when the meaning of a receipt changes, to void old ones.
+_RULES_VERSION: Final = 4
 _BATCH: Final = 20_000  # digests or addresses in one request
 # Variables through which providers get defaults that show in plans.
 _ENVIRONMENT: Final = re.compile(
     r"AWS_(DEFAULT_)?(REGION|PROFILE)$|TF_AWS_|(GOOGLE|GCLOUD|CLOUDSDK)_\w*(PROJECT|REGION|ZONE)$"
     r"|ARM_(SUBSCRIPTION_ID|TENANT_ID|ENVIRONMENT)$|KUBE_(CTX|HOST)|GITHUB_OWNER$"
 )
+# The keys are the reasons that kl.unmatched_receipts returns.
 _CAUSES: Final = {
     "input": PlanCause(Reason.INPUT),
     "state": PlanCause(Reason.STATE),
@@ -39,10 +48,14 @@ _CAUSES: Final = {
 
 
 class Receipts:
-    """A root module's receipts. `volatile` has the blocks that never get one, with reasons."""
+    """The receipts of one root module's blocks."""
 
     def __init__(self, root: RootModule, variables: Variables, *, refreshes: bool = False) -> None:
-        """refreshes: the plan refreshes its blocks, so it accepts fewer receipts."""
+        """Hash the inputs of all blocks.
+
+        Set `refreshes` for a plan with a refresh. A receipt then counts only if the block's objects
+        have been refreshed since their last write.
+        """
         self._root, self._refreshes = root, refreshes
         surroundings = surroundings_of(
             root.binary, root.state.slice_name, root.settings.always_plan, _pins(root.directory)
@@ -50,16 +63,20 @@ class Receipts:
         self.fingerprints = Fingerprints(
             root.configuration, root.statements, variables, surroundings
         )
+        # The hash of the inputs of each block that can have a receipt.
         self.digests: dict[Node, bytes] = {}
+        # The blocks that never get a receipt, each with the reason.
         self.volatile: dict[Node, str] = {}
-        self._data_readers: dict[Node, Fingerprint] = {}
-        for node, found in self.fingerprints.blocks():
-            if found.volatile:
-                self.volatile[node] = found.volatile
+        # The blocks in `digests` that read a data source.
+        self._data_dependents: dict[Node, Fingerprint] = {}
+
+        for node, fingerprint in self.fingerprints.blocks():
+            if fingerprint.volatile:
+                self.volatile[node] = fingerprint.volatile
                 continue
-            self.digests[node] = found.digest
-            if any(other.kind == "data" for other, _ in found.reads):
-                self._data_readers[node] = found
+            self.digests[node] = fingerprint.digest
+            if any(dependency.kind == "data" for dependency, _ in fingerprint.reads):
+                self._data_dependents[node] = fingerprint
 
     def missing(self) -> dict[Node, PlanCause]:
         """Return the blocks without a receipt for the current state, each with the reason."""
@@ -87,32 +104,43 @@ class Receipts:
         )
 
     def _describe(self, blocks: Iterable[Node], state: PriorState) -> Iterator[dict[str, Any]]:
+        """Yield the receipts of some blocks, in the form that kl.record_receipts takes."""
         with_data = self._with_data(state)
         drift = find_drift(state) if self._refreshes else {}
-        for node in filter(self.digests.__contains__, blocks):
+        for node in blocks:
+            if node not in self.digests:
+                continue
             is_stored = node.kind == "resource" or is_root_output(node)
             own = addresses(self._root.statements.connected([node])) if is_stored else []
             edges = self.fingerprints.of(node).reads
-            reads = [f"{address} " for address in own] + [
-                f"{show(other)} {attribute}" for other, attribute in edges if other.kind != "data"
-            ]
+            # An entry is "ADDRESS ATTRIBUTE". An empty attribute means the block's own objects.
+            reads = [f"{address} " for address in own]
+            for dependency, attribute in edges:
+                if dependency.kind != "data":
+                    reads.append(f"{show(dependency)} {attribute}")
+
             receipt: dict[str, Any] = {"address": show(node), "reads": reads}
             if node in drift or sources_among(edges, drift):
-                receipt["has_drift"] = True
-            for digest in filter(None, (self.digests[node], with_data.get(node))):
-                yield receipt | {"digest": digest.hex()}
+                receipt["has_drift"] = True  # it then counts only for plans that refresh
+            yield receipt | {"digest": self.digests[node].hex()}
+            if node in with_data:
+                yield receipt | {"digest": with_data[node].hex()}
 
     def _with_data(self, state: PriorState) -> dict[Node, bytes]:
-        value = cache(state.digest)
-        return {
-            node: with_values(
-                found.digest,
-                (value(other, name) for other, name in found.reads if other.kind == "data"),
-            )
-            for node, found in self._data_readers.items()
-        }
+        """Return the digests of the second receipts, which include the values of data sources."""
+        hash_value = cache(state.digest)
+        digests = {}
+        for node, fingerprint in self._data_dependents.items():
+            values = [
+                hash_value(dependency, attribute)
+                for dependency, attribute in fingerprint.reads
+                if dependency.kind == "data"
+            ]
+            digests[node] = with_values(fingerprint.digest, values)
+        return digests
 
     def _unmatched(self, digests: Mapping[Node, bytes]) -> dict[Node, PlanCause]:
+        """Return the blocks for whose digests the server has no valid receipt."""
         nodes, found = list(digests), {}
         for start in range(0, len(nodes), _BATCH):
             batch = [digests[node].hex() for node in nodes[start : start + _BATCH]]
@@ -120,7 +148,8 @@ class Receipts:
                 "unmatched_receipts", digests=batch, refresh=self._refreshes
             )
             for row in rows:
-                found[nodes[start + row["no"] - 1]] = _CAUSES[row["reason"]]
+                node = nodes[start + row["no"] - 1]  # "no" is the position in the batch, from 1
+                found[node] = _CAUSES[row["reason"]]
         return found
 
 
@@ -146,19 +175,25 @@ def surroundings_of(
     always_plan: Sequence[str],
     providers: Mapping[str, object],
 ) -> Surroundings:
-    """Return the inputs outside the configuration. providers: from the lock file."""
+    """Return the inputs outside the configuration. `providers` has the lock file's entries."""
     environment = sorted(
         (name, os.environ[name]) for name in filter(_ENVIRONMENT.match, os.environ)
     )
     return Surroundings(
-        (_RULES, binary.release, slice_name, environment),
-        (str(binary.directory), str(binary.started_in), os.environ.get("PWD"), str(Path.home())),
-        providers,
-        always_plan,
+        common=(_RULES_VERSION, binary.release, slice_name, environment),
+        location=(
+            str(binary.directory),
+            str(binary.started_in),
+            os.environ.get("PWD"),
+            str(Path.home()),
+        ),
+        providers=providers,
+        always_plan=always_plan,
     )
 
 
 def _pins(directory: Path) -> dict[str, list[object]]:
+    """Return the locked versions and hashes, by provider source without the default registry."""
     providers: dict[str, list[object]] = {}
     for source, locked in sorted((read_lock_file(directory) or {}).items()):
         pin = (source, locked.version, sorted(locked.hashes))

@@ -1,4 +1,11 @@
-"""The notices, objections and `-verify` of `-changed`."""
+"""Report on a finished plan with `-changed`. `strategy.ChangedScope` delegates to this module.
+
+Notices are the lines that kl prints after Terraform's plan. An objection is a reason not to save or
+apply the plan. `-verify` compares the plan with a full one, to detect a block that was wrongly
+skipped because of its receipt (the cached result of an earlier plan).
+
+`last` is always the final run of `terraform plan`. If it has no `cut`, all blocks were planned.
+"""
 
 from collections.abc import Iterator
 from typing import Protocol
@@ -31,11 +38,15 @@ class ChangedResult(Protocol):
     # Why each block is in the scope.
     causes: dict[Node, PlanCause]
     # The unedited blocks that are not planned, because another run is changing them.
-    left_to_others: set[Node]
+    locked_by_others: set[Node]
 
-    def record(self, last: Round) -> None: ...
+    def record(self, last: Round) -> None:
+        """Store receipts for the blocks that a plan has found unchanged."""
+        ...
 
-    def has_state_changed(self) -> bool: ...
+    def has_state_changed(self) -> bool:
+        """Return whether the state was written since the last round."""
+        ...
 
 
 def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[str]:
@@ -48,7 +59,8 @@ def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[s
     share = f"{planned + len(deleted)} of {len(objects) + len(deleted)} blocks"
     kind = "scoped plan" if last.cut else "unscoped plan"
     yield RoutineNotice(f"{root.binary.name} planned {share} ({last.lane if explain else kind})")
-    if request.omits_refresh and not request.is_recursive:  # which says it once for all roots
+
+    if request.omits_refresh and not request.is_recursive:  # -recursive says it once for all roots
         yield RoutineNotice(NOT_REFRESHED)
     if last.cut and (checks := root.configuration.nodes("check")):
         yield f"check blocks were not evaluated: {names(checks)}"
@@ -71,41 +83,39 @@ def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[s
 
 def name_left_out(changed: ChangedResult, last: Round) -> str | None:
     """Name the blocks that were not planned, because another run has locked them."""
-    left = changed.left_to_others - last.cut.keep if last.cut else set()
-    if not left:
+    omitted = changed.locked_by_others - last.cut.keep if last.cut else set()
+    if not omitted:
         return None
     return (
-        f"another run is changing {names(left)}, which this plan leaves out; if that run was"
+        f"another run is changing {names(omitted)}, which this plan leaves out; if that run was"
         f" killed, release its lock and plan again (see {changed.root.command('status')})"
     )
 
 
 def _explain(changed: ChangedResult, kept: set[Node]) -> Iterator[str]:
-    """Yield the causes first, and then the other blocks with one line for each module."""
+    """Yield why each block was planned. Routine reasons come last, grouped by module."""
     causes = changed.causes | dict.fromkeys(changed.orphans.deleted, PlanCause(Reason.DELETED))
-    others: dict[tuple[str, str], list[str]] = {}
+    routine: dict[tuple[str, str], list[str]] = {}
     for node in sorted(kept | changed.orphans.deleted):
         if node.is_object or is_root_output(node):
             cause = causes.get(node, PlanCause(Reason.NEEDED))
             if cause.reason.is_routine:
-                others.setdefault((str(cause), node.module), []).append(node.key)
+                routine.setdefault((str(cause), node.module), []).append(node.key)
             else:
                 yield f"  {show(node)}: {cause}"
-    for (reason, module), keys in sorted(others.items()):
-        place = f"in {show(Node(module))}, " if module else ""
-        yield f"  {place}{', '.join(keys)}: {reason}"
+    for (reason, module), keys in sorted(routine.items()):
+        prefix = f"in {show(Node(module))}, " if module else ""
+        yield f"  {prefix}{', '.join(keys)}: {reason}"
 
 
 def find_objection(changed: ChangedResult, last: Round) -> str | None:
-    """Return why saving or applying a plan needs the user's explicit choice."""
+    """Object if a plan destroys resources that have neither a `resource` nor a `removed` block."""
     configuration = changed.root.configuration
-    removed: set[Node] = {
-        change.node
-        for change in last.plan.managed
-        if change.destroys
-        and change.node not in configuration
-        and not changed.orphans.is_announced(change.node)
-    }
+    removed: set[Node] = set()
+    for change in last.plan.managed:
+        destroys_orphan = change.destroys and change.node not in configuration
+        if destroys_orphan and not changed.orphans.is_announced(change.node):
+            removed.add(change.node)
     if not removed:
         return None
     return (
@@ -126,9 +136,11 @@ def verify(changed: ChangedResult, last: Round) -> bool:
     if not differences:
         print_notice("verify: the plan equals the unscoped plan")
         return True
+
     print_differences("MISMATCH", differences)
     if changed.outline.may_write:
-        root.state.call("drop_receipts", addresses=addresses({d.change.node for d in differences}))
+        contradicted = {difference.change.node for difference in differences}
+        root.state.call("drop_receipts", addresses=addresses(contradicted))
     outcome = "were dropped" if changed.outline.may_write else "stay, since this token cannot write"
     print_notice(
         f"verify: the plans disagree; the wrong cached results {outcome}. If a resource type reads"
@@ -142,6 +154,7 @@ def verify(changed: ChangedResult, last: Round) -> bool:
 
 
 def _warn_of_reverts(changed: ChangedResult, last: Round) -> Iterator[str]:
+    """Warn about changing blocks that were last applied from a commit which this checkout lacks."""
     directory = changed.root.directory
     blocks = addresses({change.node for change in last.plan.changes})
     if not blocks or not changed.outline.version_no or changed.root.state.has_slice_token:

@@ -1,7 +1,16 @@
 """Choose the scope of `-changed`, and widen it until nothing outside it can change.
 
+A receipt records that Terraform planned a block with the same inputs and state, and found nothing
+to do. A volatile block, such as a data source, never gets one.
+
+1. The first scope has the blocks without a receipt.
+2. In each round, Terraform plans a cut: a copy of the configuration with only the scope and its
+   dependencies. If no cut is possible or worthwhile, it plans the whole root module.
+3. If the plan affects blocks outside the cut, `revise` adds them for another round.
+4. After the last round, `record` stores receipts for the unchanged blocks.
+
 Without a refresh, the result has the same changes as `terraform plan -refresh=false`. With one, the
-planned blocks and their readers have the same changes as in `terraform plan`.
+planned blocks and their dependents have the same changes as in `terraform plan`.
 """
 
 from collections.abc import Collection, Iterable
@@ -9,14 +18,15 @@ from typing import Final
 
 import msgspec
 
-from cli.configuration.addresses import Node, addresses, is_root_output, node_of, parse_target, show
+from cli.configuration.addresses import Node, addresses, node_of, parse_target
 from cli.configuration.cut import Cut, Scope, cut
 from cli.configuration.items import FallbackError
 from cli.configuration.variables import Variables
 from cli.output import print_notice
 from cli.planning import accounts
-from cli.planning.changed import report
+from cli.planning.changed import downstream, report
 from cli.planning.changed.drift import Drift, find_drift, find_read_drift, find_refreshed
+from cli.planning.changed.narrowing import narrow_slice
 from cli.planning.changed.outline import Outline
 from cli.planning.changed.reasons import PlanCause, Reason
 from cli.planning.changed.receipts import Receipts, find_full_plan_reason
@@ -29,135 +39,107 @@ from cli.planning.rounds import Round
 from cli.planning.scratch_checks import find_other_provider
 from cli.terraform import flags as terraform_flags
 
-_CHEAP: Final = 300  # instances that cost less than one more round
-_CHEAP_TO_REFRESH: Final = 10  # the same, if each of them takes requests to a cloud
-_LARGE: Final = 1000  # blocks; beyond that, cutting away less than half is not worth a slice
-# Their values change with every edit of a function.
+# Planning this many instances costs less than one more round.
+_CHEAP: Final = 300
+# The same limit for a plan with a refresh, in which each instance takes requests to a cloud.
+_CHEAP_TO_REFRESH: Final = 10
+# For a scope with more blocks than this, a cut pays only if it removes at least half of all blocks.
+_LARGE_SCOPE: Final = 1000
+# These data sources often package source code, so their values change with every edit of it.
 _READ_CODE: Final = ("data.archive_file.", "data.external.")
 _DOWNSTREAM: Final = PlanCause(Reason.DOWNSTREAM)
+# After this many rounds, a plan with a refresh adds all dependents, whatever they cost.
 _FRUGAL_ROUNDS: Final = 3
 _MOST_ROUNDS: Final = 6
 
 
 class ChangedScope:
-    """See `planner.Strategy`. `causes` says why each block is in the scope."""
+    """The `planner.Strategy` of `-changed`."""
 
     def __init__(self, root: RootModule, variables: Variables, request: Request) -> None:
         """Choose the first scope."""
         self.root, self._variables, self._request = root, variables, request
         self.flags, self.refreshes = request.plan_flags, request.refreshes
-        self.held: set[Node] = set()
+        self.held: set[Node] = set()  # stays empty, since any block may change
+        # The scope, with the reason why each block is in it.
         self.causes: dict[Node, PlanCause] = {}
         # The unedited blocks that are not planned, because another run is changing them.
-        self.left_to_others: set[Node] = set()
+        self.locked_by_others: set[Node] = set()
         self.outline = self._read_outline()
         self.orphans = Orphans(root)
         self._rounds = 0
         if not self.outline.may_write:
             self.flags.insert(0, "-lock=false")  # a lock needs state:write
-        self._full = self.orphans.unknown or find_full_plan_reason(
+
+        self._full_plan_reason = self.orphans.unknown or find_full_plan_reason(
             root.configuration, variables, root.binary
         )
         if root.state.has_slice_token:
-            self._full = "the token is limited to a slice"
+            self._full_plan_reason = "the token is limited to a slice"
         if request.full:
-            self._full = FULL_BY_CHOICE
-        self._receipts = None if self._full else Receipts(root, variables, refreshes=self.refreshes)
+            self._full_plan_reason = FULL_BY_CHOICE
+        self._receipts = (
+            None if self._full_plan_reason else Receipts(root, variables, refreshes=self.refreshes)
+        )
         if self._receipts:
             self._choose(self._receipts)
 
     def _choose(self, receipts: Receipts) -> None:
-        """Fill `causes` for the first round, or set the reason for a full plan.
-
-        The scope has the blocks without a receipt, the volatile ones, those in -replace, and those
-        that a review lists.
-        """
+        """Fill `causes` for the first round, or set the reason for a full plan."""
         missing = self._without_applying(receipts.missing()) if self.outline.version_no else None
         if missing is None or (missing and not self.outline.has_receipts):
-            self._full = "this is the first plan, or all cached results have expired"
+            self._full_plan_reason = "this is the first plan, or all cached results have expired"
             return
-        self.causes = missing | {
-            n: PlanCause(Reason.VOLATILE, r) for n, r in receipts.volatile.items()
-        }
+
+        self.causes = dict(missing)
+        for node, reason in receipts.volatile.items():
+            self.causes[node] = PlanCause(Reason.VOLATILE, reason)
         for address in terraform_flags.values(self.flags, "-replace"):
             self._add([parse_target(address, "-replace").node], PlanCause(Reason.REPLACE))
-        # A reader of a data source has a receipt for its values, so it seldom needs a second round.
-        start = [
-            n
-            for n in self.causes
-            if n in missing or n.kind != "data" or n.key.startswith(_READ_CODE)
+
+        # Most data sources return the same values again, for which their dependents have receipts.
+        likely_to_change = [
+            node
+            for node in self.causes
+            if node in missing or node.kind != "data" or node.key.startswith(_READ_CODE)
         ]
-        if self.refreshes:
-            self._add_readers_to_refresh(start)
-        else:
-            self._add_readers(start)
+        self._add(self._cheap_dependents(likely_to_change), _DOWNSTREAM)
         self._add(self._request.reviewed, PlanCause(Reason.REVIEWED))
 
     def _without_applying(self, missing: dict[Node, PlanCause]) -> dict[Node, PlanCause]:
-        """Leave out the blocks that lack only a reading, while a colleague's apply changes them.
+        """Leave out the blocks that only need a refresh, while a colleague's apply changes them.
 
-        That apply has ended their readings. Planning them would wait for its lock, and then revert
-        its change. With -recursive, a plan speaks for the whole root, so it leaves nothing out.
+        That apply has marked them as not refreshed. Planning them would wait for its lock, and then
+        revert its change. With -recursive, a plan must cover the whole root, so it omits nothing.
         """
         if self._request.is_recursive:
             return missing
         unread = {node for node, cause in missing.items() if cause.reason is Reason.UNREAD}
-        left = unread.intersection(map(node_of, self.outline.applying))
-        self.left_to_others |= left
-        return {node: cause for node, cause in missing.items() if node not in left}
+        locked = unread.intersection(map(node_of, self.outline.applying))
+        self.locked_by_others |= locked
+        return {node: cause for node, cause in missing.items() if node not in locked}
 
-    def _add_readers(self, start: Collection[Node]) -> None:
-        """Add the readers, direct or not, if they have few instances. That saves a round.
-
-        Otherwise `revise` adds only those readers that the plan turns out to affect.
-        """
-        downstream, cost = [], 0
-        for node in self.root.readers.reach(start, through_resources=True):
-            downstream.append(node)
-            cost += self._count_instances([node])
-            if cost > _CHEAP:
-                nearest = self.root.readers.reach(start)
-                downstream = [node for node in nearest if not node.is_object]
-                break
-        self._add(downstream, _DOWNSTREAM)
-
-    def _add_readers_to_refresh(self, start: Collection[Node]) -> None:
-        """Like `_add_readers`, but also count the readers' dependencies, which are refreshed."""
+    def _cheap_dependents(self, start: Collection[Node]) -> list[Node]:
+        """Return the dependents that cost less to plan now than a further round would."""
+        if not self.refreshes:
+            return downstream.cheap_to_plan(self.root, self.outline, start, _CHEAP)
         if self._request.reviewed:
-            return  # a reader that the review did not read could bring drift that nobody reviewed
-        configuration, readers = self.root.configuration, self.root.readers
-        planned = configuration.closure(self.causes)
-        downstream, needed = [], set(planned)
-        for node in readers.reach(start, through_resources=True):
-            downstream.append(node)
-            configuration.add_needs(needed, [node])
-            if self._count_instances(needed - planned) > _CHEAP_TO_REFRESH:
-                # An output that needs no further object costs nothing.
-                outputs = filter(is_root_output, readers.reach(start))
-                downstream = [
-                    output
-                    for output in outputs
-                    if not self._count_instances(configuration.closure([output]) - planned)
-                ]
-                break
-        # These readers only save a round, which is not worth a conflict with a colleague's apply.
-        if locked := set(map(node_of, self.outline.applying)) - planned:
-            downstream = [n for n in downstream if locked.isdisjoint(configuration.closure([n]))]
-        self._add(downstream, _DOWNSTREAM)
-
-    def _count_instances(self, nodes: Iterable[Node]) -> int:
-        return sum(self.outline.instances.get(show(node), 1) for node in nodes if node.is_object)
+            return []  # refreshing further blocks could bring drift that nobody has reviewed
+        return downstream.cheap_to_refresh(
+            self.root, self.outline, start, self.causes, _CHEAP_TO_REFRESH
+        )
 
     def cut(self) -> Cut:
-        """Cut to the blocks that have a reason, and to the objects that only the state has."""
+        """Cut to the scope, and to the objects that only the state has. Raises FallbackError."""
         configuration, orphans = self.root.configuration, self.orphans
         size = sum(node.is_object for node in self.causes)
-        if self._full or not self._receipts:
-            raise FallbackError(self._full)
-        if size > max(_LARGE, len(configuration.objects) // 2):
+        if self._full_plan_reason or not self._receipts:
+            raise FallbackError(self._full_plan_reason)
+        if size > max(_LARGE_SCOPE, len(configuration.objects) // 2):
             raise FallbackError("most blocks must be planned")
         if self._rounds >= _MOST_ROUNDS:
             raise FallbackError("the scope keeps changing")
+
         outputs = {Node("", address) for address in self.outline.outputs}
         removed = orphans.all | outputs.difference(configuration.root("output"))
         # The former dependents of a deleted resource decide the order of its destruction.
@@ -176,45 +158,56 @@ class ChangedScope:
         return []
 
     def revise(self, last: Round) -> bool:
-        """Widen the scope by the blocks that read a value which this plan changes.
-
-        Drift, a data source with new values, or a colleague's write can widen it, too.
-        Returns whether Terraform must plan again. If not, the plan is final and its receipts are
-        stored.
-        """
+        """Return whether Terraform must plan again. If not, store the final plan's receipts."""
         self._rounds += 1
         receipts = self._receipts
         if receipts is None:
             return False
-        before, self.outline = self.outline, self._read_outline()
-        has_moved = before.version_no != self.outline.version_no
+        before = self.outline
+        self.outline = self._read_outline()
+        state_changed = before.version_no != self.outline.version_no
+
         if last.cut:
-            more = self._affected(receipts, last, self._refreshed(last))
-            if self.outline.version_no:
-                unproven = self._without_applying(receipts.missing_for_data(last.plan.state))
-                more |= dict.fromkeys(unproven, PlanCause(Reason.DATA))
-            known = self.orphans.all
-            if has_moved:
-                more |= self._without_applying(receipts.missing())
-                self.orphans = Orphans(self.root)
-            self.causes |= {n: more[n] for n in more if self.causes.get(n) == _DOWNSTREAM}
-            more = {node: cause for node, cause in more.items() if node not in last.cut.keep}
-            self.causes |= more
-            # If the changes keep spreading, taking all readers is cheaper than further rounds.
-            if self.refreshes and self._rounds < _FRUGAL_ROUNDS:
-                self._add_readers_to_refresh(more)
-            else:
-                self._add(self.root.readers.reach(more, through_resources=True), _DOWNSTREAM)
-            if more or self.orphans.all - known or self.outline.outputs != before.outputs:
+            is_wider = self._widen(receipts, last, last.cut, state_changed=state_changed)
+            if is_wider or self.outline.outputs != before.outputs:
                 return True
             if self._request.will_apply and not self._narrow(receipts, last, last.cut):
                 return True
-        if has_moved:
-            self._forget_pending_drift(receipts, last)
+
+        if state_changed:
+            self._require_refresh_of_drift(receipts, last)
             print_notice("no results were cached, because the state changed during the plan")
         else:
             self.record(last)
         return False
+
+    def _widen(self, receipts: Receipts, last: Round, chosen: Cut, *, state_changed: bool) -> bool:
+        """Add the blocks that read a value which this plan changes. Return whether the scope grew.
+
+        Drift, a data source with new values, or a colleague's write can widen the scope, too.
+        """
+        required = self._affected(receipts, last, self._refreshed(last))
+        if self.outline.version_no:
+            with_new_data = self._without_applying(receipts.missing_for_data(last.plan.state))
+            required |= dict.fromkeys(with_new_data, PlanCause(Reason.DATA))
+        known_orphans = self.orphans.all
+        if state_changed:
+            required |= self._without_applying(receipts.missing())
+            self.orphans = Orphans(self.root)
+
+        # A dependent that was planned as a precaution now has a precise reason.
+        for node, cause in required.items():
+            if self.causes.get(node) == _DOWNSTREAM:
+                self.causes[node] = cause
+        added = {node: cause for node, cause in required.items() if node not in chosen.keep}
+        self.causes |= added
+
+        # If the changes keep spreading, taking all dependents is cheaper than further rounds.
+        if self.refreshes and self._rounds < _FRUGAL_ROUNDS:
+            self._add(self._cheap_dependents(added), _DOWNSTREAM)
+        else:
+            self._add(self.root.readers.reach(added, through_resources=True), _DOWNSTREAM)
+        return bool(added or self.orphans.all - known_orphans)
 
     def notices(self, last: Round) -> list[str]:
         """Return the summary and the warnings, and with -explain why each block was planned."""
@@ -225,7 +218,7 @@ class ChangedScope:
         return []
 
     def objection(self, last: Round) -> str | None:
-        """Object to unannounced destruction, an unproven empty plan, and the wrong account."""
+        """Object to deleted blocks, an empty plan that omits locked ones, and the wrong account."""
         request = self._request
         if not request.allow_removed and (objection := report.find_objection(self, last)):
             return objection
@@ -247,10 +240,13 @@ class ChangedScope:
         drifted = set(find_drift(state))
         if last.cut is None:
             return drifted
-        # Colleagues share the dependencies, and the blocks that only happen to be planned.
+        # Storing drift takes a write lock. Avoid that for dependencies and for unedited blocks,
+        # which colleagues may need at the same time.
         edited = {node for node, cause in self.causes.items() if cause.reason is Reason.INPUT}
-        changing = [c.node for c in last.plan.changes if c.node in self.root.configuration]
-        return lost | (drifted & edited) - self.root.configuration.closure(changing)
+        changing = [
+            change.node for change in last.plan.changes if change.node in self.root.configuration
+        ]
+        return lost | ((drifted & edited) - self.root.configuration.closure(changing))
 
     def verify(self, last: Round) -> bool:
         """Return whether the plan equals the full plan, and drop contradicted receipts."""
@@ -261,23 +257,24 @@ class ChangedScope:
         receipts, configuration = self._receipts, self.root.configuration
         if not (receipts and self.outline.may_write and self.outline.version_no):
             return
-        pending_drift = self._forget_pending_drift(receipts, last)
+        pending_drift = self._require_refresh_of_drift(receipts, last)
         directories = {configuration.module(module) for module in configuration.modules}
         if self._variables.was_edited() or any(directory.was_edited() for directory in directories):
             print_notice("no results were cached, because a file changed during the plan")
             return
-        objects = [] if last.cut else configuration.objects  # a native round has checked its own
+        objects = [] if last.cut else configuration.objects  # `plan_cut` has checked a cut
         if reason := find_other_provider(configuration, last.plan, objects):
             print_notice(f"no results were cached, because {reason}")
             return
-        unsettled = self.root.statements.connected(change.node for change in last.plan.changes)
-        unsettled.update(self._affected(receipts, last), last.outdated, pending_drift)
+
+        may_change = self.root.statements.connected(change.node for change in last.plan.changes)
+        may_change.update(self._affected(receipts, last), last.outdated, pending_drift)
         planned = last.cut.keep if last.cut else receipts.digests.keys()
         with bookkeeping("cache the results of this plan"):
-            receipts.record(planned - unsettled, last.plan.state, self.outline.version_no)
+            receipts.record(planned - may_change, last.plan.state, self.outline.version_no)
 
-    def _forget_pending_drift(self, receipts: Receipts, last: Round) -> set[Node]:
-        """End the readings of the drifted blocks on which a change rests, and return the blocks.
+    def _require_refresh_of_drift(self, receipts: Receipts, last: Round) -> set[Node]:
+        """Make the next plan refresh the drifted blocks that a change depends on, and return them.
 
         Otherwise their earlier receipts would hide that change from the next plan.
         """
@@ -285,8 +282,7 @@ class ChangedScope:
         if not drift:
             return set()
         changing = {change.node for change in last.plan.changes}
-        readers = changing.intersection([*receipts.digests, *receipts.volatile])
-        pending = find_read_drift(receipts.fingerprints, readers, drift) | (changing & drift.keys())
+        pending = _drift_read_by(changing, receipts, drift) | (changing & drift.keys())
         if pending:
             with bookkeeping("record the drift that this plan has found"):
                 self.root.state.call("forget_readings", blocks=addresses(pending))
@@ -303,64 +299,48 @@ class ChangedScope:
     def _affected(
         self, receipts: Receipts, last: Round, refreshed: Drift | None = None
     ) -> dict[Node, PlanCause]:
-        """Return the blocks whose receipts say nothing about this plan."""
-        readers = self.root.readers
-        # Readers have receipts for the values of these data sources, but not of computing ones.
-        read = {node for node in receipts.volatile if node.kind == "data"}
-        impacts = find_impacts(readers, last.plan.changes, read, refreshed)
+        """Return the blocks that read a value or a file which this plan changes."""
+        dependents = self.root.readers
+        # The search stops at these data sources, since their dependents have receipts for their
+        # values. It continues through those that only compute (`fingerprints.PURE`).
+        always_read = {node for node in receipts.volatile if node.kind == "data"}
+        impacts = find_impacts(dependents, last.plan.changes, always_read, refreshed)
         found = {
             node: PlanCause(Reason.AFFECTED, impact.reason) for node, impact in impacts.items()
         }
         for node in [node for node in found if node.kind == "import"]:
-            found[self.root.statements.ends[node]["to"]] = found[node]
-        written = receipts.fingerprints.readers_of_written_files()
-        for node in (*written, *readers.reach(written)):
+            imported_block = self.root.statements.ends[node]["to"]
+            found[imported_block] = found[node]
+
+        file_users = receipts.fingerprints.users_of_written_files()
+        for node in (*file_users, *dependents.reach(file_users)):
             found[node] = PlanCause(Reason.WRITTEN_FILE)
         return {node: cause for node, cause in found.items() if node in receipts.digests}
 
     def _narrow(self, receipts: Receipts, last: Round, chosen: Cut) -> bool:
-        """Shrink the slice of the final plan, so that its apply blocks fewer colleagues.
-
-        The plan needed every block of the cut. The apply reserves for writing only the blocks that
-        change, and for reading only their dependencies. The server drops the refreshed values of
-        the others. So a dependency is written, too, if a change rests on one of those values.
-
-        Returns False if a colleague has written to the slice since the plan, which must then be
-        repeated.
-        """
-        configuration, statements = self.root.configuration, self.root.statements
-        stored = self.drift_to_store(last)
-        if not (last.needs_apply or stored):
+        """Let the apply lock only the blocks that it needs. Return False if the plan is stale."""
+        drifted = self.drift_to_store(last)
+        if not (last.needs_apply or drifted):
             return True
         changing = {change.node for change in last.plan.changes}
+        # The server drops the refreshed values of blocks that the apply only reads. So a dependency
+        # is written, too, if a change uses one of those values.
         if refreshed := self._refreshed(last):
-            readers = changing.intersection([*receipts.digests, *receipts.volatile])
-            stored |= find_read_drift(receipts.fingerprints, readers, refreshed)
-        writes = statements.connected(changing | last.outdated | stored)
-        blocks = [node for node in writes if node in configuration and not is_root_output(node)]
-        needed = configuration.closure([*blocks, *self.orphans.providers(writes)])
-        reads = {node for node in needed if node.is_object}
-        writes.update(filter(last.plan.state.is_new, reads))
-        # An output that this plan does not change may change together with a colleague's apply.
-        writes |= {
-            output
-            for output in filter(is_root_output, chosen.keep)
-            if not configuration.closure([output]).isdisjoint(writes)
-        }
-        everything = chosen.writes | chosen.reads | chosen.seen
-        return bool(
-            self.root.state.call(
-                "narrow_slice",
-                slice=last.run.name,
-                writes=addresses(writes & everything),
-                reads=addresses(reads & everything - writes),
-            )
-        )
+            drifted |= _drift_read_by(changing, receipts, refreshed)
+        to_store = changing | last.outdated | drifted
+        return narrow_slice(self.root, self.orphans, last, chosen, to_store)
 
     def _add(self, nodes: Iterable[Node], cause: PlanCause) -> None:
+        """Add the nodes that can have a receipt to the scope. An earlier cause stays."""
         blocks = self._receipts.digests if self._receipts else {}
         self.causes = {node: cause for node in nodes if node in blocks} | self.causes
 
     def _read_outline(self) -> Outline:
         found = self.root.state.call("state_outline", slice=self.root.state.slice_name)
         return msgspec.convert(found, Outline)
+
+
+def _drift_read_by(changing: set[Node], receipts: Receipts, drift: Drift) -> set[Node]:
+    """Return the blocks whose drifted attributes the changing blocks read."""
+    configured = changing.intersection([*receipts.digests, *receipts.volatile])
+    return find_read_drift(receipts.fingerprints, configured, drift)

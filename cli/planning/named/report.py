@@ -1,4 +1,12 @@
-"""The notices, objections and `-verify` of `-f` and `-target`."""
+"""Report on a finished plan with `-f` or `-target`, for `strategy.NamedScope`.
+
+The scope is the set of blocks that the user named. Notices are printed after Terraform's plan, and
+list the blocks that it omits. An objection is a reason not to save or apply the plan. `-verify`
+compares the plan with a full one.
+
+`last` is always the final run of `terraform plan`. If it has no `cut`, Terraform planned the real
+directory with -target.
+"""
 
 from collections.abc import Iterator
 from typing import Final, Protocol
@@ -52,7 +60,7 @@ def notices(named: NamedResult, last: Round, *, of_files: bool) -> Iterator[str]
         summary += f"; computed after the apply: output {shorten(last.cut.skipped_outputs)}"
     yield summary
     if not last.cut or scope.partial:
-        unseen = [n for n in scope.nodes - last.plan.evaluated if _is_skipped_by_target(n)]
+        unseen = [node for node in scope.nodes - last.plan.evaluated if _is_skipped_by_target(node)]
         if unseen:
             yield f"-target may leave out: {names(unseen)}"
     yield from _list_dependents(named, last)
@@ -95,9 +103,9 @@ def verify(named: NamedResult, last: Round) -> bool:
     root = named.root
     _, differences = compare(root, last, named.flags)
     outside = {
-        each.change.node
-        for each in differences
-        if each.change.is_managed and not named.scope.has(each.change.address)
+        difference.change.node
+        for difference in differences
+        if difference.change.is_managed and not named.scope.has(difference.change.address)
     }
     # A deleted block defers the data sources that wait for its module.
     modules = {node.module for node in outside & named.orphans.all if node.module}
@@ -115,13 +123,20 @@ def verify(named: NamedResult, last: Round) -> bool:
         own_calls = map(parent, enclosing(change.node.module))
         return outside.isdisjoint(needs - {change.node, *own_calls})
 
-    wrong = [is_wrong(each.change) for each in differences]
-    print_differences("left out", (d for d, bad in zip(differences, wrong, strict=True) if not bad))
-    print_differences("MISMATCH", (d for d, bad in zip(differences, wrong, strict=True) if bad))
-    verdict = "disagree" if any(wrong) else "agree"
-    left_out = count(wrong.count(False), "change")
+    mismatches = []
+    omitted = []
+    for difference in differences:
+        if is_wrong(difference.change):
+            mismatches.append(difference)
+        else:
+            omitted.append(difference)
+
+    print_differences("left out", omitted)
+    print_differences("MISMATCH", mismatches)
+    verdict = "disagree" if mismatches else "agree"
+    left_out = count(len(omitted), "change")
     print_notice(f"verify: the plans {verdict} inside the scope; it leaves out {left_out}")
-    return not any(wrong)
+    return not mismatches
 
 
 def _list_dependents(named: NamedResult, last: Round) -> Iterator[str]:
@@ -157,15 +172,15 @@ def _file_of(configuration: Configuration, node: Node) -> str:
 
 def _list_orphans(named: NamedResult, last: Round, *, of_files: bool) -> Iterator[str]:
     """Yield notices about the resources and outputs without a block that the plan leaves alone."""
-    left = named.orphans.deleted - named.scope.removed
-    announced = set(filter(named.orphans.is_announced, left))
+    unplanned = named.orphans.deleted - named.scope.removed
+    announced = set(filter(named.orphans.is_announced, unplanned))
     created = {
         change.node.type: change.node
         for change in last.plan.managed
         if change.actions == ("create",)
     }
     renamed = {
-        node for node in left - announced if node.kind == "resource" and node.type in created
+        node for node in unplanned - announced if node.kind == "resource" and node.type in created
     }
     for node in sorted(renamed)[:_MOST_GROUPS]:
         new = created[node.type]
@@ -176,10 +191,10 @@ def _list_orphans(named: NamedResult, last: Round, *, of_files: bool) -> Iterato
         )
     if of_files and announced:
         yield f"not planned: removed blocks in other files; add {as_targets(announced)}"
-    if of_files and (left := left - announced - renamed):
+    if of_files and (rest := unplanned - announced - renamed):
         yield (
-            f"left alone: {count(len(left), 'resource')} in the state without a block (deleted"
-            f" here, or added by a colleague): {names(left)}; to destroy one, name it with -target"
+            f"left alone: {count(len(rest), 'resource')} in the state without a block (deleted"
+            f" here, or added by a colleague): {names(rest)}; to destroy one, name it with -target"
         )
     if of_files and named.orphans.outputs:
         yield f"left alone until a full or -changed apply: {names(named.orphans.outputs)}"

@@ -17,7 +17,7 @@ from cli.configuration.addresses import (
     show,
 )
 from cli.configuration.cut import Scope
-from cli.configuration.data_files import file_readers
+from cli.configuration.data_files import users_of_file
 from cli.configuration.directory import File, read_file
 from cli.configuration.expressions import CONFIGURATION
 from cli.configuration.items import OBJECTS, STATEMENTS, kind_of
@@ -128,7 +128,7 @@ class Selection:
         return found
 
     def _add_declared(self, name: str, module: str, file: File) -> None:
-        """Add a file's blocks. If it has no objects or module calls, add their readers too."""
+        """Add a file's blocks. If it has no objects or module calls, add their dependents too."""
         if file.bad_line:
             raise _invalid(f"cannot read {name}:{file.bad_line}; check it with terraform validate")
         nodes = {Node(module, key) for key in file.all_keys}
@@ -137,7 +137,7 @@ class Selection:
         if file.keys.keys() & {*OBJECTS, "module"}:
             self.inputs |= inputs
         else:
-            self._add_readers(inputs)
+            self._add_dependents(inputs)
 
     def _add_nodes(self, nodes: Iterable[Node]) -> None:
         for node in nodes:
@@ -170,7 +170,9 @@ class Selection:
         if path in self._variables.unreadable:
             raise _invalid(f"cannot read {self._variables.unreadable[path]}")
         declared = self._configuration.root("var")
-        self._add_readers({node for node in declared if node.name in self._variables.files[path]})
+        self._add_dependents(
+            {node for node in declared if node.name in self._variables.files[path]}
+        )
         # A line that was deleted from the file leaves no trace.
         files = list(self._variables.files)
         still_assigned: set[str] = set()  # by this file, or by one that overrides it
@@ -190,7 +192,7 @@ class Selection:
             )
         if name.endswith(CONFIGURATION):
             raise _invalid(f"{name} is not a file of this configuration")
-        found = file_readers(self._configuration, self._variables, path)
+        found = users_of_file(self._configuration, self._variables, path)
         if not found and not path.exists() and git.last_content(path) is None:
             raise _invalid(f"{name} does not exist")
         if not found:
@@ -198,9 +200,9 @@ class Selection:
         elif not path.exists():
             print_notice(f"{name} does not exist; planning the blocks that would read it")
         self._add_nodes(found)
-        self._add_readers({node for node in found if node.kind != "resource"})
+        self._add_dependents({node for node in found if node.kind != "resource"})
 
-    def _add_readers(self, inputs: set[Node]) -> None:
+    def _add_dependents(self, inputs: set[Node]) -> None:
         self._add_nodes(self._root.readers.reach(inputs))
 
     def _require_named(self, name: str) -> None:
@@ -213,9 +215,9 @@ class Selection:
             # An override file leaves its blocks behind.
             self._add_nodes(node for node in had if node.is_object and node in self._configuration)
             self.inputs.update(node for node in had if node.key and node in self._configuration)
-            if left := gone - self._nodes:
+            if unnamed := gone - self._nodes:
                 raise _invalid(
-                    f"{name} was deleted; to destroy its resources, add {as_targets(left)}"
+                    f"{name} was deleted; to destroy its resources, add {as_targets(unnamed)}"
                 )
         elif gone.isdisjoint(self._nodes):
             raise _invalid(f"{name} does not exist" + (f"; {removal_hint(gone)}" if gone else ""))

@@ -1,4 +1,17 @@
-"""Keep a plan inside the scope that the user named: hold dependencies, and find dependents."""
+"""Keep a plan inside the scope that the user named with `-f` or `-target`.
+
+In each round, Terraform plans a cut: a copy of the configuration with only the scope and its
+dependencies. If no cut is safe, it plans the real directory with -target (the fallback). `revise`
+then looks in both directions:
+
+- A dependency may have a pending change that the user did not ask for. The next round holds it,
+  which means that it keeps its stored values. If that is impossible, the user must add it to the
+  scope.
+- A dependent outside the scope may read a value that changes. kl reports it, or adds it to the
+  scope with -with-dependents.
+
+An orphan is a resource that is in the state, but not in the configuration.
+"""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -24,12 +37,7 @@ from pyengine.errors import KilolockError
 
 
 class NamedScope:
-    """See `planner.Strategy`.
-
-    After the last round, `dependents` has the affected blocks outside the scope, and `outside` the
-    changes that a fallback plan has beyond it. After an error, `stuck` has the dependencies that
-    could not be held.
-    """
+    """The `planner.Strategy` of `-f` and `-target`."""
 
     def __init__(
         self,
@@ -39,20 +47,29 @@ class NamedScope:
         request: Request,
         inputs: Iterable[Node] = (),
     ) -> None:
-        """inputs: locals, variables and the like that may have been edited, too."""
+        """Start with a scope. Raises `invalid_request` if -replace names an object outside it.
+
+        `inputs` has the local values, variables and the like that may have been edited, too.
+        """
         self.root, self.orphans, self.scope = root, orphans, scope
         self._request, self.flags = request, list(request.flags)
+        # The dependencies whose pending changes the plan leaves out.
         self.held: set[Node] = set()
+        # The dependencies that could not be held. `_hold` sets this before it raises.
         self.stuck: set[Node] = set()
+        # The blocks outside the scope that the latest round affects.
         self.dependents: dict[Node, Impact] = {}
+        # The latest round's changes outside the scope. Only a fallback plan ends with any.
         self.outside: list[PlannedChange] = []
         self._written_files = WrittenFiles(root.configuration)
-        self._input_readers: dict[Node, Impact] = {}
+
+        self._input_dependents: dict[Node, Impact] = {}
         for source in sorted(inputs):
             impact = Impact(f"reads {show(source)}, which may have been edited")
-            self._input_readers |= dict.fromkeys(root.readers.reach([source]), impact)
+            self._input_dependents |= dict.fromkeys(root.readers.reach([source]), impact)
         if request.with_dependents:
-            self.scope = scope.plus(set(filter(_is_block, self._input_readers)))
+            self.scope = scope.plus(set(filter(_is_block, self._input_dependents)))
+
         for address in terraform_flags.values(self.flags, "-replace"):
             if not self.scope.has(parse_target(address, "-replace").text):
                 target = as_targets([parse_target(address).node])
@@ -95,7 +112,10 @@ class NamedScope:
         return [*(target.text for target in scope.targets), *sorted(found)]
 
     def _targetable(self, node: Node) -> str:
-        """Terraform finds a block in a repeated module only by a key, or with the whole module."""
+        """Return an address for -target that covers all instances of a block.
+
+        Terraform finds a block in a repeated module only by a key, or with the whole module.
+        """
         configuration = self.root.configuration
         for call in map(parent, enclosing(node.module)):
             if call not in configuration or configuration.repetition(call):
@@ -111,15 +131,15 @@ class NamedScope:
         self.outside = [change for change in last.plan.managed if not self._may_change(change)]
         self.dependents = self._find_dependents(last)
         pending = {change.node for change in self.outside}
-        more = set(self.dependents) if self._request.with_dependents else set()
+        joining = set(self.dependents) if self._request.with_dependents else set()
         if last.cut and pending:
-            more &= pending  # the others may be affected only by blocks about to be held
-            if not more:
+            joining &= pending  # the others may be affected only by blocks about to be held
+            if not joining:
                 self._hold(last.cut, pending)
                 return True
-        self.scope = self.scope.plus(more)
-        self.held -= more
-        return bool(more)
+        self.scope = self.scope.plus(joining)
+        self.held -= joining
+        return bool(joining)
 
     def notices(self, last: Round) -> list[str]:
         """Return the summary, and the blocks that the plan leaves out."""
@@ -140,10 +160,12 @@ class NamedScope:
         return report.verify(self, last)
 
     def _may_change(self, change: PlannedChange) -> bool:
-        moves_orphan = change.moved_from and change.node not in self.root.configuration
-        return self.scope.has(change.address) or bool(
-            moves_orphan and self.scope.has(change.moved_from or "")
-        )
+        """Return whether a change is in the scope. A moved orphan counts at either address."""
+        if self.scope.has(change.address):
+            return True
+        if change.moved_from and change.node not in self.root.configuration:
+            return self.scope.has(change.moved_from)
+        return False
 
     def _hold(self, last: Cut, pending: set[Node]) -> None:
         """Keep dependencies with a pending change at their stored values in the next round.
@@ -178,42 +200,64 @@ class NamedScope:
         return {node for node in found if node in self.root.configuration}
 
     def _find_dependents(self, last: Round) -> dict[Node, Impact]:
-        readers, plan, scope = self.root.readers, last.plan, self.scope
-        changes = [each for each in plan.changes if not each.is_managed or self._may_change(each)]
-        evaluated = last.cut.keep if last.cut and not scope.partial else plan.evaluated
-        refreshed = {node: plan.state.refreshed(node) for node in scope.nodes}
-        impacts = self._input_readers | find_impacts(readers, changes, evaluated, refreshed)
-        written = self._written_files.readers(
-            last.cut.keep if last.cut else set(scope.nodes), plan.state
-        )
-        impact = Impact("reads a file that was written during the plan")
-        impacts |= dict.fromkeys(
-            (*written, *readers.reach(n for n in written if n.kind != "resource")), impact
-        )
-        # Terraform has planned these, and found nothing to do.
-        settled = evaluated - self.held - scope.partial - {change.node for change in self.outside}
-        impacts = {node: impact for node, impact in impacts.items() if node not in settled}
-        impacts |= find_broken(self.root.certain_readers, changes)
-        for node in {change.node for change in changes if change.destroys}:
-            impact = Impact(f"still uses {show(node)}, which is destroyed", breaks=True)
-            before = self.root.statements.earlier([node]) & scope.removed
-            impacts |= dict.fromkeys(self.orphans.dependents(before), impact)
-        # Inside one instance of a module, a reference never leads to another instance.
-        is_one = len(scope.targets) == 1 and scope.nodes <= scope.partial
-        inside = (
-            scope.nodes if is_one and not scope.targets[0].node.key else scope.nodes - scope.partial
-        )
+        """Return the blocks outside the scope that a plan may change or break."""
+        changes = [
+            change
+            for change in last.plan.changes
+            if not change.is_managed or self._may_change(change)
+        ]
+        impacts = self._find_affected(last, changes) | self._find_broken(changes)
+        inside = self._covered_blocks()
         return {
             node: impact
             for node, impact in impacts.items()
-            if _is_block(node) and node not in inside and node in readers.configuration
+            if _is_block(node) and node not in inside and node in self.root.configuration
         }
+
+    def _find_affected(self, last: Round, changes: list[PlannedChange]) -> dict[Node, Impact]:
+        """Return the items that read a changed value or file, unless the plan accounts for them."""
+        dependents = self.root.readers
+        plan = last.plan
+        scope = self.scope
+        evaluated = last.cut.keep if last.cut and not scope.partial else plan.evaluated
+        refreshed = {node: plan.state.refreshed(node) for node in scope.nodes}
+        impacts = self._input_dependents | find_impacts(dependents, changes, evaluated, refreshed)
+
+        planned = last.cut.keep if last.cut else set(scope.nodes)
+        file_users = self._written_files.users(planned, plan.state)
+        indirect_users = dependents.reach(node for node in file_users if node.kind != "resource")
+        impact = Impact("reads a file that was written during the plan")
+        impacts |= dict.fromkeys((*file_users, *indirect_users), impact)
+
+        # Terraform has planned these in full, and found nothing to do outside the scope.
+        settled = evaluated - self.held - scope.partial - {change.node for change in self.outside}
+        return {node: impact for node, impact in impacts.items() if node not in settled}
+
+    def _find_broken(self, changes: list[PlannedChange]) -> dict[Node, Impact]:
+        """Return the blocks that need a destroyed object, or whose replacement is triggered."""
+        impacts = find_broken(self.root.certain_dependents, changes)
+        # Only the state knows the dependents of an orphan.
+        for node in {change.node for change in changes if change.destroys}:
+            impact = Impact(f"still uses {show(node)}, which is destroyed", breaks=True)
+            stored_at = self.root.statements.earlier([node]) & self.scope.removed
+            impacts |= dict.fromkeys(self.orphans.dependents(stored_at), impact)
+        return impacts
+
+    def _covered_blocks(self) -> frozenset[Node]:
+        """Return the blocks of the scope that cannot have an affected instance outside it."""
+        scope = self.scope
+        has_single_target = len(scope.targets) == 1 and scope.nodes <= scope.partial
+        is_module_instance = has_single_target and not scope.targets[0].node.key
+        # Inside one instance of a module, a reference never leads to another instance.
+        return scope.nodes if is_module_instance else scope.nodes - scope.partial
 
 
 def _is_block(node: Node) -> bool:
+    """Return whether a node has a result of its own in a plan, unlike a local value."""
     return node.is_object or is_root_output(node) or node.kind == "check"
 
 
 def _can_be_held(change: PlannedChange) -> bool:
-    edits = change.actions == ("update",) or len(change.actions) > 1
-    return edits and not (change.moved_from or change.is_import or change.is_tainted)
+    """Return whether `ignore_changes = all` may suppress a change."""
+    updates_or_replaces = change.actions == ("update",) or len(change.actions) > 1
+    return updates_or_replaces and not (change.moved_from or change.is_import or change.is_tainted)

@@ -28,7 +28,7 @@ class WrittenFiles:
                 self._literal.setdefault(path, []).append(node)
         self._before = {path: content_digest(path) for path in self._literal}
 
-    def readers(self, planned: set[Node], state: PriorState) -> set[Node]:
+    def users(self, planned: set[Node], state: PriorState) -> set[Node]:
         """Return the items that read a file with new content, or that may read a new archive."""
         found: set[Node] = set()
         for path, nodes in self._literal.items():
