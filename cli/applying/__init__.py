@@ -2,7 +2,7 @@
 
 There are two ways in, and both end in apply.py, which runs `terraform apply`:
 
-- scope.py plans a request, and applies that plan.
+- from_request.py plans a request, and applies that plan.
 - from_file.py applies a saved plan.
 
 Before Terraform starts:

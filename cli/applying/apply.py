@@ -1,6 +1,6 @@
 """Run `terraform apply` on a plan file, and record the result on the server.
 
-scope.py and from_file.py call `apply_plan` once the plan is approved. It takes these steps:
+from_request.py and from_file.py call `apply_plan` once the plan is approved. It takes these steps:
 
 1. Begin a row in kl.apply_runs, whose ID is `apply_id`. `run` is the local counterpart: a directory
    below .terraform/kl and, for a plan in the native lane (of a reduced copy of the configuration),

@@ -28,10 +28,10 @@ from cli.configuration.addresses import node_of, show
 from cli.configuration.cut import find_encryption
 from cli.configuration.ignore_changes import find_ignore_changes
 from cli.output import print_notice, shorten
-from cli.planning.remote_state import bookkeeping
 from cli.planning.root_module import RootModule
+from cli.planning.state_client import bookkeeping
 from cli.terraform import tfplan_pb2
-from cli.terraform.plan_file import shown_json
+from cli.terraform.shown_plan import shown_json
 from pyengine import statefile
 from pyengine.errors import KilolockError
 from pyengine.provider.address import parse_config_address

@@ -25,7 +25,9 @@ from cli.planning.planner import Planner
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import NATIVE
 from cli.planning.runs import Run
-from cli.terraform.plan_file import Plan, read_plan, shown_json
+from cli.terraform.plan import Plan
+from cli.terraform.plan_file import read_plan
+from cli.terraform.shown_plan import shown_json
 from cli.terraform.state_changes import changes_state
 from pyengine.errors import EXIT_FAILED, KilolockError
 

@@ -15,7 +15,8 @@ from cli.output import print_notice, shorten
 from cli.planning.accounts import is_cloud
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, plan_directory
-from cli.terraform.plan_file import Plan, PlannedChange, read_plan
+from cli.terraform.plan import Plan, PlannedChange
+from cli.terraform.plan_file import read_plan
 from cli.terraform.state_changes import changes_more_than_values, find_state_changes
 from pyengine.errors import KilolockError
 

@@ -30,7 +30,7 @@ from cli.planning.root_module import RootModule
 from cli.planning.rounds import FALLBACK, NATIVE, Round
 from cli.planning.state_reads import FinalRound, Reads
 from cli.roots import environment
-from cli.terraform.plan_file import Plan
+from cli.terraform.plan import Plan
 from cli.terraform.state_changes import changes_state
 from pyengine.errors import KilolockError
 from pyengine.state_url import StateUrl

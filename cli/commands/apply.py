@@ -19,8 +19,8 @@ import click
 
 from cli.applying import failures, guard, recovery, saved_plan
 from cli.applying.from_file import apply_file
+from cli.applying.from_request import apply_request
 from cli.applying.invocation import current_invocation
-from cli.applying.scope import apply_request
 from cli.client import call
 from cli.commands.env import root_option
 from cli.commands.plan import (

@@ -253,11 +253,13 @@ def _print_list(
     """Print the roots in their order for -list, and whether each would be planned or skipped."""
     from cli.roots.finding.order import Order
     from cli.roots.reviewing import report
-    from cli.roots.skipping.survey import Survey
+    from cli.roots.skipping.survey import ReceiptComparison
 
     order = Order(repository)
-    survey = Survey(repository, order, changed=not request.full, refreshes=request.refreshes)
-    rows = report.describe(repository, order, survey)
+    comparison = ReceiptComparison(
+        repository, order, changed=not request.full, refreshes=request.refreshes
+    )
+    rows = report.describe(repository, order, comparison)
     if terraform_flags.is_on(flags, "-json") or format_of(ctx) == "json":
         print_json(rows)
     else:

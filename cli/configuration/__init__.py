@@ -7,8 +7,8 @@ blocks to plan (the scope) and their dependencies.
 - Parsing: `syntax` and `json_syntax` read one file through the interface in `element`. `blocks`
   turns the result into `items`, with `expressions`. `language` detects unknown syntax, and
   `directory` caches the files of a module.
-- The graph: `graph` has each item's dependencies, and `readers` its dependents. `addresses` names
-  the nodes. `provider_graph` resolves providers, and `statements` follows `moved` blocks. The
+- The graph: `graph` has each item's dependencies, and `reverse_graph` its dependents. `addresses`
+  names the nodes. `provider_graph` resolves providers, and `statements` follows `moved` blocks. The
   modules come from `installed` after `init`, or from `checkout` without it.
 - Cutting: `cut` chooses the items to keep, and `scratch` writes them into a `mirror` of the file
   system.

@@ -6,8 +6,8 @@ from functools import cached_property
 from cli.configuration.addresses import Node
 from cli.configuration.evaluation import MISSING, UNKNOWN, Value, Values, arguments
 from cli.configuration.graph import Configuration
-from cli.configuration.readers import Readers
 from cli.configuration.remote_states import outputs_read, remote_states
+from cli.configuration.reverse_graph import Dependents
 from cli.configuration.variables import Variables
 from pyengine.state_url import StateUrl
 
@@ -37,7 +37,7 @@ def find_reads(configuration: Configuration, variables: Variables) -> list[State
     """Return the reads of the root module and of its modules."""
     found, dependents = [], None
     for node in reading_blocks(configuration):
-        dependents = dependents or Readers(configuration)
+        dependents = dependents or Dependents(configuration)
         given = arguments(configuration.module(node.module), node.key)
         outputs = outputs_read(dependents, node)
         for module in Values(configuration, variables).in_module(node.module):

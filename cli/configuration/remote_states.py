@@ -10,7 +10,7 @@ from typing import Final
 
 from cli.configuration.addresses import Node
 from cli.configuration.graph import ORDER, Configuration
-from cli.configuration.readers import Readers
+from cli.configuration.reverse_graph import Dependents
 from cli.configuration.syntax import NativeFile
 
 _TYPE: Final = "data.terraform_remote_state."
@@ -38,13 +38,13 @@ def remote_states(configuration: Configuration) -> list[Node]:
     return [node for node in (*configuration.nodes("data"), *scoped) if node.key.startswith(_TYPE)]
 
 
-def outputs_read(dependents: Readers, node: Node) -> set[str] | None:
+def outputs_read(dependents: Dependents, node: Node) -> set[str] | None:
     """Return the names of the outputs that are taken from a block, or None if any may be."""
     uses = _find_uses(dependents, node)
     return None if uses is None else {name for _, name in uses}
 
 
-def unaffected_outputs(dependents: Readers, changed: Collection[str]) -> set[str]:
+def unaffected_outputs(dependents: Dependents, changed: Collection[str]) -> set[str]:
     """Return the root outputs that depend on no remote state's output with one of these names."""
     configuration, affected = dependents.configuration, set()
     for node in remote_states(configuration):
@@ -59,7 +59,7 @@ def unaffected_outputs(dependents: Readers, changed: Collection[str]) -> set[str
     }
 
 
-def _find_uses(dependents: Readers, node: Node) -> set[tuple[Node, str]] | None:
+def _find_uses(dependents: Dependents, node: Node) -> set[tuple[Node, str]] | None:
     """Return each item that takes an output from a block, with that name. None if unknown."""
     configuration = dependents.configuration
     if configuration.unreadable:
@@ -72,7 +72,7 @@ def _find_uses(dependents: Readers, node: Node) -> set[tuple[Node, str]] | None:
 
 
 def _names(
-    dependents: Readers, node: Node, steps: tuple[str, ...], seen: frozenset[Node]
+    dependents: Dependents, node: Node, steps: tuple[str, ...], seen: frozenset[Node]
 ) -> Iterator[tuple[Node, str]]:
     """Yield each item that takes an output from the value of `node`, with the output's name.
 

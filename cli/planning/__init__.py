@@ -4,7 +4,7 @@ Start with `entry.plan_request`, which takes a `root_module` and a `request`. It
 strategies `plain`, `named` and `changed`, and `planner` runs `rounds` of `terraform plan` until
 that strategy accepts the result.
 
-- A root module has a client for its state (`remote_state`), and temporary files (`runs`).
+- A root module has a client for its state (`state_client`), and temporary files (`runs`).
 - Before a plan, `credentials` and `terragrunt` refuse unsafe setups.
 - A round runs Terraform with `relaying` and `foreground`. It examines the result with
   `plan_output`, `scratch_checks` and `outdated`.

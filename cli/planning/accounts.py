@@ -21,7 +21,7 @@ from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Round, plan_cut, plan_directory
 from cli.terraform import flags as terraform_flags
-from cli.terraform.plan_file import Plan
+from cli.terraform.plan import Plan
 
 # These providers say nothing about an account. Their objects exist only in the state, disappear
 # from a fresh checkout, or expire.

@@ -17,7 +17,7 @@ from cli.configuration.remote_states import remote_states
 from cli.configuration.syntax import NativeFile
 from cli.configuration.variables import Variables
 from cli.output import print_notice, shorten
-from cli.planning.remote_state import RemoteState
+from cli.planning.state_client import StateClient
 from cli.terraform import flags
 from cli.terraform.binary import TerraformBinary
 from pyengine.backend_block import backend_settings, initialized_backend
@@ -34,7 +34,7 @@ class CheckedRoot(Protocol):
     binary: TerraformBinary
     settings: Settings
     directory: Path
-    state: RemoteState
+    state: StateClient
 
     @property
     def configuration(self) -> Configuration: ...
@@ -56,7 +56,7 @@ def _require_resources(root: CheckedRoot) -> None:
         return
     state = root.state
     if backend.get("token") != settings.token:
-        state = RemoteState(replace(settings, token=backend.get("token")))
+        state = StateClient(replace(settings, token=backend.get("token")))
     try:
         state.call("slice_access", slice=state.slice_name)
     except KilolockError as exc:

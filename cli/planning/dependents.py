@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 from cli.configuration.addresses import Node, show
 from cli.configuration.graph import ALL, ORDER, Configuration
-from cli.configuration.readers import Readers
-from cli.terraform.plan_file import PlannedChange
+from cli.configuration.reverse_graph import Dependents
+from cli.terraform.plan import PlannedChange
 
 
 @dataclass(frozen=True)
@@ -25,7 +25,7 @@ class Impact:
 
 
 def find_impacts(
-    dependents: Readers,
+    dependents: Dependents,
     changes: Iterable[PlannedChange],
     evaluated: Container[Node],
     refreshed: Mapping[Node, set[str]] | None = None,
@@ -64,7 +64,7 @@ def find_impacts(
     return impacts
 
 
-def find_broken(dependents: Readers, changes: Iterable[PlannedChange]) -> dict[Node, Impact]:
+def find_broken(dependents: Dependents, changes: Iterable[PlannedChange]) -> dict[Node, Impact]:
     """Return the resources that need a destroyed object, or whose replacement is triggered."""
     configuration = dependents.configuration
     impacts: dict[Node, Impact] = {}
@@ -97,7 +97,7 @@ def _is_triggered(configuration: Configuration, node: Node, change: PlannedChang
     return False
 
 
-def _deferred(dependents: Readers, dependent: Node, attribute: str) -> list[Node]:
+def _deferred(dependents: Dependents, dependent: Node, attribute: str) -> list[Node]:
     """Return the data sources that wait because of one edge."""
     if dependent.kind == "module" and attribute == ORDER:
         return dependents.configuration.nodes("data", below=dependent.called_module)
@@ -105,7 +105,7 @@ def _deferred(dependents: Readers, dependent: Node, attribute: str) -> list[Node
 
 
 def _spread(
-    dependents: Readers,
+    dependents: Dependents,
     impacts: dict[Node, Impact],
     start: Node,
     impact: Impact,

@@ -18,8 +18,8 @@ from cli.configuration.data_files import repository_of
 from cli.configuration.installed import InstalledModule
 from cli.output import print_notice
 from cli.planning import git
-from cli.planning.remote_state import bookkeeping
 from cli.planning.root_module import RootModule
+from cli.planning.state_client import bookkeeping
 from pyengine.provider.lockfile import read_lock_file
 
 # After an optional `git::` and scheme: user information, or a password with an unescaped slash.

@@ -23,13 +23,13 @@ from typing import Any, Final
 
 from cli.configuration.addresses import node_of
 from cli.output import shorten
-from cli.planning.remote_state import RemoteState
 from cli.planning.root_module import RootModule
+from cli.planning.state_client import StateClient
 from cli.planning.summary import as_warning
-from cli.terraform.plan_file import Plan
+from cli.terraform.plan import Plan
 from pyengine.errors import KilolockError
 
-# Calls a function of the schema `kl` for one state, as `RemoteState.call` does.
+# Calls a function of the schema `kl` for one state, as `StateClient.call` does.
 StateCall = Callable[..., Any]
 
 OVERRIDE: Final = "-ignore-other-states"
@@ -73,7 +73,7 @@ class Link:
         return self.relation not in (Relation.USES, Relation.UNSEARCHED)
 
 
-def read_moves(state: RemoteState) -> list[Link]:
+def read_moves(state: StateClient) -> list[Link]:
     """Return the state's pending moves: ARRIVED for those into it, and LEFT for those out of it."""
     try:
         rows = state.call("pending_moves", slice=state.slice_name)
@@ -92,7 +92,7 @@ def read_moves(state: RemoteState) -> list[Link]:
     ]
 
 
-def settle_moves(state: RemoteState, moves: Iterable[Link], version_no: int) -> bool:
+def settle_moves(state: StateClient, moves: Iterable[Link], version_no: int) -> bool:
     """Record that blocks have followed their objects. Return whether the server accepted that."""
     if addresses := [move.address for move in moves]:
         try:

@@ -18,7 +18,7 @@ from cli.configuration.variables import Variables
 from cli.planning import git
 from cli.planning.links import Link, Relation, settle_moves
 from cli.planning.root_module import RootModule
-from cli.terraform.plan_file import Plan
+from cli.terraform.plan import Plan
 
 _SUFFIXES: Final = ("tf", "tf.json", "tofu", "tofu.json", "tfvars", "tfvars.json")
 

@@ -8,7 +8,7 @@ an apply, although Terraform calls it empty.
 from cli.configuration.addresses import Node, node_of
 from cli.configuration.provider_graph import ProviderAddress
 from cli.planning.root_module import RootModule
-from cli.terraform.plan_file import Plan
+from cli.terraform.plan import Plan
 from pyengine.errors import KilolockError
 
 

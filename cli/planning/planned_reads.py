@@ -6,7 +6,7 @@ from contextlib import suppress
 from cli.configuration.addresses import Node
 from cli.configuration.graph import Configuration
 from cli.configuration.remote_state_urls import reading_blocks
-from cli.terraform.plan_file import Plan
+from cli.terraform.plan import Plan
 from cli.terraform.prior_state import PriorState
 from pyengine.errors import KilolockError
 from pyengine.settings import split_state_url

@@ -16,10 +16,10 @@ from cli.configuration.addresses import Node
 from cli.configuration.cut import Cut, find_encryption
 from cli.configuration.items import FallbackError
 from cli.output import print_notice, print_output
-from cli.planning.remote_state import bookkeeping
 from cli.planning.request import FULL_BY_CHOICE
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Progress, Round, plan_cut, plan_directory, plan_plain
+from cli.planning.state_client import bookkeeping
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
 

@@ -12,7 +12,7 @@ from cli.planning.root_module import RootModule
 from cli.policies.checking import check_plans, require_known, stored_policies
 from cli.policies.plans import StatePlan, read_plan, removal_plan
 from cli.policies.report import Report
-from cli.terraform.plan_file import Plan
+from cli.terraform.plan import Plan
 
 
 def check_plan(

@@ -31,7 +31,7 @@ from cli.configuration.variables import Variables
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Workplace, scratch_workplace
 from cli.terraform import flags as terraform_flags
-from cli.terraform.plan_file import marked
+from cli.terraform.shown_plan import marked
 from pyengine.codec import ProviderConfig
 from pyengine.errors import KilolockError
 from pyengine.provider.address import REGISTRIES, parse_config_address, parse_source

@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import Self
 
 from cli.configuration.graph import Configuration
-from cli.configuration.readers import Readers
+from cli.configuration.reverse_graph import Dependents
 from cli.configuration.statements import Statements
 from cli.options import TERRAGRUNT_HINT
 from cli.output import kl_command_in, print_notice
 from cli.planning.credentials import check_credentials
-from cli.planning.remote_state import RemoteState
 from cli.planning.runs import Runs
+from cli.planning.state_client import StateClient
 from cli.terraform import flags
 from cli.terraform.backend import RECORD, BackendRecord
 from cli.terraform.binary import TerraformBinary, find_binary
@@ -40,7 +40,7 @@ class RootModule:
                 if (binary.data / RECORD).exists()
                 else f"not in an initialized root module; use -chdir, or run: {binary.name} init",
             )
-        self.state = RemoteState(settings)
+        self.state = StateClient(settings)
         # The checksum of the review file that is being applied. Each apply run records it.
         self.review: str | None = None
         self.backend = BackendRecord(binary.data)
@@ -98,18 +98,18 @@ class RootModule:
         return Statements(self.configuration)
 
     @cached_property
-    def readers(self) -> Readers:
+    def dependents(self) -> Dependents:
         """Return the reversed dependency graph."""
-        return Readers(self.configuration)
+        return Dependents(self.configuration)
 
     @cached_property
-    def certain_dependents(self) -> Readers:
+    def certain_dependents(self) -> Dependents:
         """Return the reversed graph with only the references that the parser has found.
 
         Text that only looks like a reference (`Item.guesses`) may widen a plan, but must not stop
         it.
         """
-        return Readers(self.configuration, guesses=False)
+        return Dependents(self.configuration, guesses=False)
 
     def command(self, *args: str) -> str:
         """Return a kl command for this root module that can be pasted into the user's shell."""

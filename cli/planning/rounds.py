@@ -36,8 +36,10 @@ from cli.planning.root_module import RootModule
 from cli.planning.runs import Run
 from cli.terraform import flags as terraform_flags
 from cli.terraform.backend import RECORD
-from cli.terraform.plan_file import Plan, read_plan, shown_json
+from cli.terraform.plan import Plan
+from cli.terraform.plan_file import read_plan
 from cli.terraform.prior_state import Pulled, find_pulled_state
+from cli.terraform.shown_plan import shown_json
 from pyengine.errors import KilolockError
 
 # The lanes, which say how a plan ran: on a cut, or in the real directory.

@@ -14,7 +14,7 @@ from pyengine.errors import KilolockError
 
 if TYPE_CHECKING:  # `kl status` needs neither
     from cli.configuration.cut import Cut
-    from cli.planning.remote_state import RemoteState
+    from cli.planning.state_client import StateClient
 
 _APPLY_LOCK: Final = "kl/apply.lock"  # in the directory `.terraform`
 # Terraform writes a state that it could not save to this file.
@@ -61,7 +61,7 @@ class Run:
 class Runs:
     """The runs that this process has started in one root module."""
 
-    def __init__(self, data: Path, state: "RemoteState") -> None:
+    def __init__(self, data: Path, state: "StateClient") -> None:
         """Keep the files of the runs below `data`, the `.terraform` directory."""
         self._data, self._state = data, state
         self._active: dict[Run, BinaryIO] = {}  # with their lock files

@@ -24,7 +24,7 @@ from cli.configuration.graph import ALL, Configuration
 from cli.configuration.items import FallbackError
 from cli.configuration.provider_graph import ProviderAddress
 from cli.configuration.scratch import Scratch
-from cli.terraform.plan_file import Plan
+from cli.terraform.plan import Plan
 
 # These types run a program during the plan. Only data.external can be sent to the real directory.
 _RUN_PROGRAMS: Final = (

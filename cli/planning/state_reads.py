@@ -23,10 +23,10 @@ from cli.output import print_notice
 from cli.planning import inventory
 from cli.planning.inventory import Inventory
 from cli.planning.planned_reads import states_read
-from cli.planning.remote_state import bookkeeping
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
+from cli.planning.state_client import bookkeeping
 from cli.terraform.prior_state import PriorState
 
 
@@ -150,7 +150,7 @@ def _describe(
     """Describe remote state blocks. `state` has current instances only for those in `just_read`."""
     blocks = []
     for node in nodes:
-        outputs = outputs_read(root.readers, node)
+        outputs = outputs_read(root.dependents, node)
         instances = dict(states_read(state, node)) if node in just_read else None
         blocks.append(
             BlockRead(show(node), None if outputs is None else sorted(outputs), instances)

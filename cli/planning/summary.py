@@ -19,7 +19,7 @@ from msgspec import Struct
 from cli.configuration.addresses import node_of
 from cli.configuration.graph import ALL
 from cli.output import escaped, shorten
-from cli.terraform.plan_file import Plan, PlannedChange, name_action
+from cli.terraform.plan import Plan, PlannedChange, name_action
 from pyengine.wording import count
 
 _MOST_BYTES: Final = 31_500  # a comment on Bitbucket takes 32,000 characters

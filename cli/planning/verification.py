@@ -11,7 +11,7 @@ from cli.output import print_notice
 from cli.planning.hints import names
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round, plan_directory
-from cli.terraform.plan_file import PlannedChange
+from cli.terraform.plan import PlannedChange
 
 # If these data sources return different values, that is a bug in kl, which -verify must show.
 _REPRODUCIBLE: Final = (
@@ -60,7 +60,7 @@ def compare(root: RootModule, last: Round, flags: Sequence[str]) -> tuple[Round,
             f"verify: {names(read)} returned other values in the unscoped plan; for the readers,"
             " only the actions were compared"
         )
-    varying = {*timed, *root.readers.reach([*timed, *read], through_resources=True)}
+    varying = {*timed, *root.dependents.reach([*timed, *read], through_resources=True)}
 
     def effect(change: PlannedChange | None) -> object:
         """Return the parts of a change that must be equal in both plans."""

@@ -11,7 +11,7 @@ from typing import Final, Self
 
 from cli.configuration.addresses import node_of
 from cli.planning.links import Link
-from cli.terraform.plan_file import Plan, PlannedChange
+from cli.terraform.plan import Plan, PlannedChange
 
 _IDENTIFYING: Final = ("id", "arn", "self_link", "name")
 # These types stand for any object of an API, and say in an attribute which kind they mean.

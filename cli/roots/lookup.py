@@ -17,7 +17,7 @@ from cli.configuration.checkout import Checkout
 from cli.configuration.graph import Configuration
 from cli.roots.effects import Effects, Identity, subtype_of
 from cli.roots.skipping.inputs import find_lookups
-from cli.terraform.plan_file import Plan
+from cli.terraform.plan import Plan
 
 # These describe the caller or the cloud, and no object that a root could manage.
 _OF_THE_CALLER: Final = (

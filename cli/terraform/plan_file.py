@@ -4,8 +4,6 @@ The file is a zip whose entry `tfplan` is protobuf (see tfplan.proto). Reading i
 millisecond, while `terraform show -json` starts every provider again. But the format is internal.
 So kl falls back to that command (see `shown_plan`) for the plan of an untested release, one with an
 unknown action, or an encrypted one.
-
-Other packages import the types and functions for plans from here.
 """
 
 import zipfile
@@ -23,21 +21,9 @@ from cli.configuration.addresses import node_of
 from cli.configuration.graph import ALL
 from cli.configuration.provider_graph import ProviderAddress
 from cli.terraform import tfplan_pb2 as proto
-from cli.terraform.plan import Json, Plan, PlannedChange, differing_attributes, name_action
+from cli.terraform.plan import Plan, PlannedChange, differing_attributes
 from cli.terraform.prior_state import PriorState, Pulled
-from cli.terraform.shown_plan import marked, read_shown, shown_json, with_unknown
-
-__all__ = [
-    "Json",
-    "Plan",
-    "PlannedChange",
-    "marked",
-    "name_action",
-    "read_plan",
-    "read_shown",
-    "shown_json",
-    "with_unknown",
-]
+from cli.terraform.shown_plan import read_shown
 
 # The first and the last minor release of 1.x whose format is known to match tfplan.proto.
 _TESTED: Final = {"terraform": (5, 16), "tofu": (9, 12)}

@@ -13,7 +13,8 @@ from typing import Final
 
 import msgpack
 
-from cli.terraform.plan_file import Json, Plan, PlannedChange, with_unknown
+from cli.terraform.plan import Json, Plan, PlannedChange
+from cli.terraform.shown_plan import with_unknown
 
 # A plan has some fractions in binary form, whose further digits may differ from the state's text.
 _COMPARED_DIGITS: Final = Context(prec=15)

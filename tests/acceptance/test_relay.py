@@ -153,7 +153,7 @@ def test_provider_blocks_are_evaluated_through_the_relay(terraform):
 
 def test_a_missing_type_ends_in_one_plain_run(pet):
     pet.write('resource "random_pet" "a" { length = 3 }\n')
-    blind = "from cli.planning.remote_state import RemoteState\nRemoteState.read = lambda *_: b''"
+    blind = "from cli.planning.state_client import StateClient\nStateClient.read = lambda *_: b''"
     for args in ([], ["-json"], ["-changed"]):
         done = relaying(pet, blind).attempt("plan", "-detailed-exitcode", *args)
         assert done.exit_code == 2, done

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from cli.configuration.graph import Configuration
-from cli.configuration.readers import Readers
 from cli.configuration.remote_states import outputs_read, remote_states
+from cli.configuration.reverse_graph import Dependents
 
 NET = "data.terraform_remote_state.net"
 
@@ -20,7 +20,7 @@ def read(directory, files, arguments=""):
         (directory / name).write_text(text.replace("NET", NET), encoding="utf-8")
     configuration = Configuration(directory, directory / ".terraform", tofu=False)
     (node,) = remote_states(configuration)
-    return outputs_read(Readers(configuration), node)
+    return outputs_read(Dependents(configuration), node)
 
 
 @pytest.mark.parametrize(

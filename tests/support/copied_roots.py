@@ -14,12 +14,12 @@ from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.finding.servers import Servers
 from cli.roots.skipping.receipts import SkipRule, digests_of
-from cli.roots.skipping.survey import Survey
+from cli.roots.skipping.survey import ReceiptComparison
 
 
 def record_empty_plans(repository, names):
     """Store the directory, reads and receipts of each named root, so that -changed skips it."""
-    comparison = Survey(repository, Order(repository), changed=True)
+    comparison = ReceiptComparison(repository, Order(repository), changed=True)
     for root in repository.roots:
         if root.name not in names:
             continue

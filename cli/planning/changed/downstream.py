@@ -21,11 +21,11 @@ def cheap_to_plan(
     """
     dependents = []
     instances = 0
-    for node in root.readers.reach(start, through_resources=True):
+    for node in root.dependents.reach(start, through_resources=True):
         dependents.append(node)
         instances += _count_instances(outline, [node])
         if instances > limit:
-            return [nearest for nearest in root.readers.reach(start) if not nearest.is_object]
+            return [nearest for nearest in root.dependents.reach(start) if not nearest.is_object]
     return dependents
 
 
@@ -40,12 +40,12 @@ def cheap_to_refresh(
     planned = configuration.closure(scope)
     needed = set(planned)
     dependents = []
-    for node in root.readers.reach(start, through_resources=True):
+    for node in root.dependents.reach(start, through_resources=True):
         dependents.append(node)
         configuration.add_needs(needed, [node])
         if _count_instances(outline, needed - planned) > limit:
             # Keep only the outputs that need no further object, since they cost nothing.
-            outputs = filter(is_root_output, root.readers.reach(start))
+            outputs = filter(is_root_output, root.dependents.reach(start))
             dependents = [
                 output
                 for output in outputs

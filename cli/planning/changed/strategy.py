@@ -32,11 +32,11 @@ from cli.planning.changed.reasons import PlanCause, Reason
 from cli.planning.changed.receipts import Receipts, find_full_plan_reason
 from cli.planning.dependents import find_impacts
 from cli.planning.orphans import Orphans
-from cli.planning.remote_state import bookkeeping
 from cli.planning.request import FULL_BY_CHOICE, Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.planning.scratch_checks import find_other_provider
+from cli.planning.state_client import bookkeeping
 from cli.terraform import flags as terraform_flags
 
 # Planning this many instances costs less than one more round.
@@ -206,7 +206,7 @@ class ChangedScope:
         if self.refreshes and self._rounds < _FRUGAL_ROUNDS:
             self._add(self._cheap_dependents(added), _DOWNSTREAM)
         else:
-            self._add(self.root.readers.reach(added, through_resources=True), _DOWNSTREAM)
+            self._add(self.root.dependents.reach(added, through_resources=True), _DOWNSTREAM)
         return bool(added or self.orphans.all - known_orphans)
 
     def notices(self, last: Round) -> list[str]:
@@ -300,7 +300,7 @@ class ChangedScope:
         self, receipts: Receipts, last: Round, refreshed: Drift | None = None
     ) -> dict[Node, PlanCause]:
         """Return the blocks that read a value or a file which this plan changes."""
-        dependents = self.root.readers
+        dependents = self.root.dependents
         # The search stops at these data sources, since their dependents have receipts for their
         # values. It continues through those that only compute (`fingerprints.PURE`).
         always_read = {node for node in receipts.volatile if node.kind == "data"}

@@ -21,7 +21,7 @@ from cli.planning.orphans import Orphans
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.planning.verification import compare, print_differences
-from cli.terraform.plan_file import PlannedChange
+from cli.terraform.plan import PlannedChange
 from pyengine.wording import count
 
 _MOST_GROUPS: Final = 40

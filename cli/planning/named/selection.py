@@ -203,7 +203,7 @@ class Selection:
         self._add_dependents({node for node in found if node.kind != "resource"})
 
     def _add_dependents(self, inputs: set[Node]) -> None:
-        self._add_nodes(self._root.readers.reach(inputs))
+        self._add_nodes(self._root.dependents.reach(inputs))
 
     def _require_named(self, name: str) -> None:
         """Raise with the flags that destroy a deleted file's resources, unless they were given."""

@@ -32,7 +32,7 @@ from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.terraform import flags as terraform_flags
-from cli.terraform.plan_file import PlannedChange
+from cli.terraform.plan import PlannedChange
 from pyengine.errors import KilolockError
 
 
@@ -66,7 +66,7 @@ class NamedScope:
         self._input_dependents: dict[Node, Impact] = {}
         for source in sorted(inputs):
             impact = Impact(f"reads {show(source)}, which may have been edited")
-            self._input_dependents |= dict.fromkeys(root.readers.reach([source]), impact)
+            self._input_dependents |= dict.fromkeys(root.dependents.reach([source]), impact)
         if request.with_dependents:
             self.scope = scope.plus(set(filter(_is_block, self._input_dependents)))
 
@@ -216,7 +216,7 @@ class NamedScope:
 
     def _find_affected(self, last: Round, changes: list[PlannedChange]) -> dict[Node, Impact]:
         """Return the items that read a changed value or file, unless the plan accounts for them."""
-        dependents = self.root.readers
+        dependents = self.root.dependents
         plan = last.plan
         scope = self.scope
         evaluated = last.cut.keep if last.cut and not scope.partial else plan.evaluated

@@ -39,7 +39,7 @@ class Order:
     # For each root, all roots of its cycle of reads, or only itself.
     cycles: dict[DiscoveredRoot, tuple[DiscoveredRoot, ...]]
     # The roots that run after all others: those that may read any state, and their followers.
-    late: set[DiscoveredRoot]
+    runs_last: set[DiscoveredRoot]
 
     def __init__(self, repository: Repository) -> None:
         self._repository = repository
@@ -98,15 +98,15 @@ class Order:
         self.cycles = _find_cycles(self.edges)
         self.follows = {root: self._predecessors(root) for root in self.roots}
 
-        self.late = set()
+        self.runs_last = set()
         depth: dict[DiscoveredRoot, int] = {}  # the length of the longest chain before each root
         for root in TopologicalSorter(self.follows).static_order():
             depth[root] = max((depth[other] + 1 for other in self.follows[root]), default=0)
-            if self.is_unknown(root) or not self.late.isdisjoint(self.follows[root]):
-                self.late.add(root)
+            if self.is_unknown(root) or not self.runs_last.isdisjoint(self.follows[root]):
+                self.runs_last.add(root)
 
         # In place, because the scheduler holds this list.
-        self.roots.sort(key=lambda root: (root in self.late, depth[root]))
+        self.roots.sort(key=lambda root: (root in self.runs_last, depth[root]))
 
     def _predecessors(self, root: DiscoveredRoot) -> list[DiscoveredRoot]:
         """Return the roots that must end before a root starts."""
@@ -121,8 +121,8 @@ class Order:
         self.edges, self.follows = _reversed(self.edges), _reversed(self.follows)
         self.roots.reverse()
         # The roots that may read any state are destroyed first, so now all others run last.
-        if self.late:
-            self.late = set(self.roots) - self.late
+        if self.runs_last:
+            self.runs_last = set(self.roots) - self.runs_last
 
 
 def _reversed(graph: _Graph) -> dict[DiscoveredRoot, list[DiscoveredRoot]]:

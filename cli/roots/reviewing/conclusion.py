@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cli.output import print_notice, shorten
-from cli.planning.remote_state import RemoteState
 from cli.planning.request import NOT_REFRESHED, Request
+from cli.planning.state_client import StateClient
 from cli.planning.summary import as_warning, is_warning
 from cli.policies.report import Report
 from cli.roots.finding.order import Order
@@ -24,7 +24,7 @@ from cli.roots.reviewing.later_changes import name_unchecked, was_applied
 from cli.roots.reviewing.lookups import suggest_order
 from cli.roots.reviewing.review_file import Review
 from cli.roots.running.work import RunOptions
-from cli.roots.skipping.survey import Survey
+from cli.roots.skipping.survey import ReceiptComparison
 
 
 @dataclass(frozen=True)
@@ -36,7 +36,7 @@ class Conclusion:
     options: RunOptions
     order: Order
     # For each root, why it had to be planned, or why it could be skipped.
-    survey: Survey
+    comparison: ReceiptComparison
     # Returns the command line of this run, with another selection of roots.
     command_with: Callable[[list[str]], str]
 
@@ -72,7 +72,9 @@ class Conclusion:
 
     def _notes(self, outcomes: Outcomes) -> list[str]:
         """Return the notices about the run as a whole."""
-        notes = report.notes(self.repository, self.order, self.survey, outcomes, self.command_with)
+        notes = report.notes(
+            self.repository, self.order, self.comparison, outcomes, self.command_with
+        )
         notes += suggest_order(self.order, outcomes)
         if self.request.is_destroy:
             notes += warn_of_lookups(self.order, outcomes)
@@ -96,7 +98,7 @@ class Conclusion:
         for root, outcome in outcomes.items():
             reviewed = review.by_name.get(root.name)
             if reviewed and reviewed.changes and outcome.status is Status.UNCHANGED:
-                state = RemoteState(self.repository.servers.settings(root))
+                state = StateClient(self.repository.servers.settings(root))
                 reason = "already applied" if was_applied(state, reviewed) else "not needed"
                 by_reason[reason].append(root.name)
         return [

@@ -1,8 +1,9 @@
 """Tell from Terraform's errors why the plan or the apply of one of many root modules failed.
 
 A reader, a root that reads another root's outputs, is planned before that upstream root is applied.
-Its plan may fail only because an output, a state or an object does not exist yet. `Pending.explain`
-recognizes that, so that the reader counts as incomplete instead of failed.
+Its plan may fail only because an output, a state or an object does not exist yet.
+`PendingUpstream.explain` recognizes that, so that the reader counts as incomplete instead of
+failed.
 
 The reasons are kl's own sentences, because a provider's error may quote a secret.
 """
@@ -29,7 +30,7 @@ _CAUSES: Final = {
 
 
 @dataclass(frozen=True)
-class Pending:
+class PendingUpstream:
     """The values that a reader's plan lacks until its upstream roots are applied."""
 
     # The names of those upstream roots, as a phrase for messages.

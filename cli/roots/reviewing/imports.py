@@ -25,7 +25,7 @@ from cli.configuration.addresses import Node, node_of
 from cli.configuration.cut import find_encryption
 from cli.configuration.statements import Statements
 from cli.planning.links import Link, Relation
-from cli.planning.remote_state import RemoteState
+from cli.planning.state_client import StateClient
 from cli.roots.effects import Effects, Identity
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import RootOutcome, Status
@@ -96,7 +96,7 @@ class ImportSearch:
         """Return the indexes of the elements that the server takes for the same object."""
         if not (objects and others):
             return []
-        state = RemoteState(self.repository.servers.settings(self.root))
+        state = StateClient(self.repository.servers.settings(self.root))
         try:
             rows = state.call(
                 "same_objects", objects=objects, others=others, slice=state.slice_name

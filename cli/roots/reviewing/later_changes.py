@@ -17,13 +17,13 @@ from typing import Any
 from msgspec import UNSET, UnsetType
 
 from cli.output import cell, shorten
-from cli.planning.remote_state import RemoteState
+from cli.planning.state_client import StateClient
 from cli.planning.summary import ChangeRecord
 from cli.roots.reviewing.review_file import Review, ReviewedRoot
 from pyengine.errors import KilolockError
 
 
-def read_version_id(state: RemoteState) -> str | UnsetType | None:
+def read_version_id(state: StateClient) -> str | UnsetType | None:
     """Return the state's current version, for a review. Call it before the plan, to miss no change.
 
     The result is None if there is no state yet, and UNSET if the server is too old to tell.
@@ -40,7 +40,7 @@ def read_version_id(state: RemoteState) -> str | UnsetType | None:
 
 
 def name_later_changes(
-    state: RemoteState, changes: Iterable[ChangeRecord], review: Review, reviewed: ReviewedRoot
+    state: StateClient, changes: Iterable[ChangeRecord], review: Review, reviewed: ReviewedRoot
 ) -> str | None:
     """Name the runs that have changed reviewed objects which a plan still changes."""
     objects = _still_changed(changes, reviewed)
@@ -75,7 +75,7 @@ def name_later_changes(
     return f"since the review, {shorten(phrases, 3)}; this apply could undo that"
 
 
-def was_applied(state: RemoteState, reviewed: ReviewedRoot) -> bool:
+def was_applied(state: StateClient, reviewed: ReviewedRoot) -> bool:
     """Return whether any run has written a reviewed object since the review.
 
     If the plan is empty now, that run has made the changes. Otherwise they were never needed, as

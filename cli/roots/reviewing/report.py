@@ -6,7 +6,8 @@
 - `describe` and `print_list` serve -list, which predicts a run without starting Terraform.
 
 Roots that destroy objects are listed first, and unchanged roots are usually only counted. The
-`Survey` is made before the run, and says for each root why it must be planned or can be skipped.
+`ReceiptComparison` is made before the run, and says for each root why it must be planned or can be
+skipped.
 """
 
 from collections import Counter, defaultdict
@@ -25,7 +26,7 @@ from cli.roots.finding.repository import Repository
 from cli.roots.outcome import Outcomes, RootOutcome, Status
 from cli.roots.reviewing.review_file import Review
 from cli.roots.root import DiscoveredRoot
-from cli.roots.skipping.survey import Survey
+from cli.roots.skipping.survey import ReceiptComparison
 from pyengine.errors import EXIT_FAILED
 from pyengine.state_url import name_with_slice
 from pyengine.wording import count
@@ -82,7 +83,7 @@ def exit_code(command: str, outcomes: NamedOutcomes) -> int:
 def notes(
     repository: Repository,
     order: Order,
-    survey: Survey,
+    comparison: ReceiptComparison,
     outcomes: Outcomes,
     command: Callable[[list[str]], str],
 ) -> list[str]:
@@ -107,7 +108,7 @@ def notes(
                 f"if {shorten(readers)} must first stop using what {root.name} destroys, run:"
                 f" {command(selection)}; then apply again"
             )
-    return [*hints, *repository.warnings, *map(RoutineNotice, _advice(order, survey, outcomes))]
+    return [*hints, *repository.warnings, *map(RoutineNotice, _advice(order, comparison, outcomes))]
 
 
 def _notices_of_unchanged(order: Order, outcomes: Outcomes) -> list[str]:
@@ -120,11 +121,13 @@ def _notices_of_unchanged(order: Order, outcomes: Outcomes) -> list[str]:
     return [f"{shorten(names)}: {notice}" for notice, names in roots_by_notice.items()]
 
 
-def _advice(order: Order, survey: Survey, outcomes: Outcomes) -> list[str]:
+def _advice(order: Order, comparison: ReceiptComparison, outcomes: Outcomes) -> list[str]:
     """Return the notices on the repository's setup, which no pull request causes."""
     advice = []
     unknown = [
-        root.name for root in order.roots if order.is_unknown(root) and root not in survey.errors
+        root.name
+        for root in order.roots
+        if order.is_unknown(root) and root not in comparison.errors
     ]
     if unknown:
         advice.append(
@@ -133,7 +136,7 @@ def _advice(order: Order, survey: Survey, outcomes: Outcomes) -> list[str]:
         )
 
     skipped = (root for root, outcome in outcomes.items() if outcome.status is Status.SKIPPED)
-    for setting, number in Counter(filter(None, map(survey.setting_of, skipped))).items():
+    for setting, number in Counter(filter(None, map(comparison.setting_of, skipped))).items():
         advice.append(f"{count(number, 'root module')} skipped by relying on {setting}")
 
     if skippable := sum(outcome.could_skip for outcome in outcomes.values()):
@@ -212,15 +215,17 @@ def print_review(review: Review) -> None:
             print_notice(f"{root.name}: {notice}")
 
 
-def describe(repository: Repository, order: Order, survey: Survey) -> list[dict[str, Any]]:
+def describe(
+    repository: Repository, order: Order, comparison: ReceiptComparison
+) -> list[dict[str, Any]]:
     """Return the rows of `-list`. A root can run after all roots of lower levels."""
     rows: dict[DiscoveredRoot, dict[str, Any]] = {}
     levels = _levels(order)
     for root in order.roots:
         follows = order.follows[root]
         may_change = [other.name for other in follows if rows[other]["action"] != "skip"]
-        may_change += [other.name for other in order.cycles[root] if survey.reasons[other]]
-        action, reason = _predict(root, survey, may_change)
+        may_change += [other.name for other in order.cycles[root] if comparison.reasons[other]]
+        action, reason = _predict(root, comparison, may_change)
 
         address = root.address
         rows[root] = {
@@ -244,7 +249,7 @@ def _levels(order: Order) -> dict[DiscoveredRoot, int]:
     ordinary_levels = 0  # the number of levels with roots that need not run last
     for root in order.roots:
         level = max((levels[other] + 1 for other in order.follows[root]), default=0)
-        runs_last = root in order.late  # such as a root that may read any state
+        runs_last = root in order.runs_last  # such as a root that may read any state
         if runs_last:
             level = max(level, ordinary_levels)
         else:
@@ -253,13 +258,15 @@ def _levels(order: Order) -> dict[DiscoveredRoot, int]:
     return levels
 
 
-def _predict(root: DiscoveredRoot, survey: Survey, may_change: list[str]) -> tuple[str, str]:
+def _predict(
+    root: DiscoveredRoot, comparison: ReceiptComparison, may_change: list[str]
+) -> tuple[str, str]:
     """Return a root's action and its reason. `may_change` names its unskipped upstream roots."""
-    reason = survey.reasons[root]
-    setting = survey.setting_of(root)
+    reason = comparison.reasons[root]
+    setting = comparison.setting_of(root)
     unchanged = f"unchanged, by {setting}" if setting else "unchanged"
-    if root in survey.errors:
-        return "error", survey.errors[root] or reason or unchanged
+    if root in comparison.errors:
+        return "error", comparison.errors[root] or reason or unchanged
     if reason:
         return "plan", reason
     if may_change:

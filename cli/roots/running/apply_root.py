@@ -16,8 +16,8 @@ An attended apply omits check 3, and only warns of 2 and 4, because the user dec
 from dataclasses import replace
 
 from cli.applying.failures import record_in
+from cli.applying.from_request import apply_request
 from cli.applying.invocation import STOPPED, Failure, current_invocation
-from cli.applying.scope import apply_request
 from cli.output import print_notice, shorten
 from cli.planning.entry import Planned, no_input
 from cli.planning.links import find_refusal, warnings

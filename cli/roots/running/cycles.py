@@ -13,7 +13,7 @@ from cli.output import shorten
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import RootOutcome, Status
-from cli.roots.reviewing.failures import Pending
+from cli.roots.reviewing.failures import PendingUpstream
 from cli.roots.reviewing.lookups import find_affected
 from cli.roots.root import DiscoveredRoot, name_roots
 from cli.roots.running.planned_outputs import changes_read
@@ -90,7 +90,7 @@ class Cycles:
         for root, writers in unseen.items():
             outcome = outcomes[root]
             planned = [writer for writer in writers if outcomes[writer].plan]
-            pending = Pending(
+            pending = PendingUpstream(
                 shorten([writer.name for writer in planned]),
                 outputs={name for writer in planned for name in outcomes[writer].outputs},
                 lacks_state=any(not self.repository.heads[writer].version_no for writer in planned),

@@ -42,7 +42,7 @@ from cli.roots.running.planned_outputs import find_preview_sources, find_uncerta
 from cli.roots.running.progress import Progress
 from cli.roots.running.skips import Skips
 from cli.roots.running.work import PreviewSource, RootTask, RunOptions
-from cli.roots.skipping.survey import Survey
+from cli.roots.skipping.survey import ReceiptComparison
 
 
 class Decisions:
@@ -55,7 +55,7 @@ class Decisions:
         self._is_apply = request.command == "apply"
 
         self.order = Order(repository)
-        self.comparison = Survey(
+        self.comparison = ReceiptComparison(
             repository, self.order, changed=not request.full, refreshes=request.refreshes
         )
 

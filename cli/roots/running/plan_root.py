@@ -34,7 +34,7 @@ from cli.planning.rounds import PlanFailedError, Round, Workplace
 from cli.planning.summary import as_warning
 from cli.policies.checking import stored_policies
 from cli.roots.outcome import RootOutcome, Status
-from cli.roots.reviewing.failures import Pending, find_failed_lookups
+from cli.roots.reviewing.failures import PendingUpstream, find_failed_lookups
 from cli.roots.reviewing.later_changes import read_version_id
 from cli.roots.reviewing.lookups import find_changing
 from cli.roots.reviewing.masking import mask_keys, without_secrets
@@ -71,7 +71,7 @@ class RootPlan:
             if not (outcome.status.is_unfinished or self.unfinished):
                 # Its own readers can still rely on the outputs that depend on no changed value.
                 changed = self._changed_outputs(self.task.writers)
-                outcome.certain_outputs = unaffected_outputs(self.module.readers, changed)
+                outcome.certain_outputs = unaffected_outputs(self.module.dependents, changed)
             outcome.mark_incomplete(str(reason))
 
         outcome.version_id = version_id
@@ -218,7 +218,7 @@ class RootPlan:
         unseen = unplanned if states else unplanned + task.writers
         heads = task.repository.heads
         provider_dependencies = configuration.closure(configuration.nodes("provider"))
-        return Pending(
+        return PendingUpstream(
             names,
             has_unknown_values=any(state.unknown for state in (states or {}).values()),
             in_provider=not provider_dependencies.isdisjoint(self._previewed_blocks()),

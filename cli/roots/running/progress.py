@@ -67,9 +67,9 @@ class Progress:
 
         order, roots = self._order, self._order.roots
         before = list(order.follows[root])
-        if root in order.late:
+        if root in order.runs_last:
             # Such roots are at the end of the list, and wait for all others.
-            before += roots[: len(roots) - len(order.late)]
+            before += roots[: len(roots) - len(order.runs_last)]
         if self._is_apply and len(order.cycles[root]) > 1:
             # The roots of a cycle take turns, so that each sees the outputs of the earlier ones.
             earlier = roots[: roots.index(root)]

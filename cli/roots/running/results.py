@@ -15,10 +15,10 @@ from cli.planning import summary
 from cli.planning.changed.strategy import ChangedScope
 from cli.planning.entry import Planned
 from cli.planning.links import Link
-from cli.planning.remote_state import bookkeeping
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.planning.runs import ERRORED
+from cli.planning.state_client import bookkeeping
 from cli.roots.effects import Effects
 from cli.roots.finding.servers import recorded_path
 from cli.roots.lookup import lookups_of

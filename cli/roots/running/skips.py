@@ -13,7 +13,7 @@ from cli.roots.outcome import Outcomes, RootOutcome, Status
 from cli.roots.reviewing.review_file import Review
 from cli.roots.root import DiscoveredRoot, name_roots
 from cli.roots.running.work import PreviewSource
-from cli.roots.skipping.survey import Survey
+from cli.roots.skipping.survey import ReceiptComparison
 
 
 class Skips:
@@ -21,7 +21,7 @@ class Skips:
 
     def __init__(
         self,
-        comparison: Survey,
+        comparison: ReceiptComparison,
         order: Order,
         outcomes: Outcomes,
         review: Review | None,

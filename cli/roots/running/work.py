@@ -15,10 +15,10 @@ from cli.client import call_server
 from cli.configuration.addresses import show
 from cli.output import print_notice, shorten
 from cli.planning.planned_reads import planned_urls
-from cli.planning.remote_state import bookkeeping
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
+from cli.planning.state_client import bookkeeping
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.lookup import has_lookups
@@ -28,7 +28,7 @@ from cli.roots.reviewing.review_file import Review
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.opening import open_root
 from cli.roots.running.unexpected_reads import ReadCheck, TooEarlyError
-from cli.roots.skipping.survey import Survey
+from cli.roots.skipping.survey import ReceiptComparison
 from pyengine.errors import KilolockError
 from pyengine.state_url import StateUrl
 
@@ -80,7 +80,7 @@ class RootTask:
     repository: Repository
     order: Order
     # The comparison of all roots with their receipts, the records of their empty plans.
-    comparison: Survey
+    comparison: ReceiptComparison
     # The outcomes of the roots that have ended.
     outcomes: Outcomes
     # The first outcome of each root, including the roots that will run again.

@@ -43,7 +43,7 @@ from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping import pins
 from cli.terraform import flags
 from cli.terraform.binary import TerraformBinary
-from cli.terraform.plan_file import Plan
+from cli.terraform.plan import Plan
 from pyengine.provider.lockfile import LOCK_FILE, read_lock_file
 from pyengine.settings import Settings
 

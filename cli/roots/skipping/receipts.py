@@ -20,7 +20,7 @@ from cli.roots.finding.repository import Repository, Upstream
 from cli.roots.finding.servers import StateHead, own_states, recorded_path
 from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping.inputs import Inputs, find_hidden_input, hash_values, read_inputs
-from cli.terraform.plan_file import Plan
+from cli.terraform.plan import Plan
 
 # The reason for planning, by the number of `Digests.steps` that have a receipt.
 REASONS: Final = (

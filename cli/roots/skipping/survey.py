@@ -1,8 +1,9 @@
 """Compare all root modules with their receipts, to find those that `-changed` need not plan.
 
 A *receipt* is a digest of a root's inputs and states, which the server keeps after an empty plan
-(receipts.py). This file computes the current digests before the run, and looks them up in batches.
-The result is provisional: running/skips.py compares a root again if a root before it has run.
+(receipts.py). This file surveys all roots before the run: it computes their current digests, and
+looks them up in batches. The result is provisional: running/skips.py compares a root again if a
+root before it has run.
 """
 
 from collections.abc import Mapping, Sequence
@@ -24,7 +25,7 @@ _UNREAD: Final = "no refresh has read some of its objects since they were last w
 _DRIFTED: Final = "it was found unchanged only after a refresh that was not stored"
 
 
-class Survey:
+class ReceiptComparison:
     """Says for each root why it must be planned, or under which rule it can be skipped."""
 
     def __init__(

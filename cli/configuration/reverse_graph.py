@@ -13,7 +13,7 @@ from cli.configuration.graph import ORDER, Configuration, Edge
 from cli.configuration.items import STATEMENTS
 
 
-class Readers:
+class Dependents:
     """Reverses the edges of only those files that can refer to the requested nodes."""
 
     def __init__(self, configuration: Configuration, *, guesses: bool = True) -> None:

@@ -21,7 +21,7 @@ from pyengine.state_url import StateUrl
 from pyengine.wording import age
 
 
-class RemoteState:
+class StateClient:
     """A client for the state that `settings.state_url` names."""
 
     def __init__(self, settings: Settings) -> None:
