@@ -99,7 +99,7 @@ class Planner:
         if self.fallback is None:
             try:
                 cut = strategy.cut()
-                how = "with pending dependencies held" if strategy.held else "with a wider scope"
+                how = "without the dependencies' changes" if strategy.held else "with a wider scope"
                 self._announce(f"planning again {how}" if is_again else "running a scoped plan")
                 return plan_cut(self.root, cut, strategy.held, flags(native=True), progress)
             except FallbackError as reason:

@@ -57,8 +57,8 @@ def compare(root: RootModule, last: Round, flags: Sequence[str]) -> tuple[Round,
     read = _varying_data_sources(root, last, full)
     if read:
         print_notice(
-            f"verify: {names(read)} returned other values in the unscoped plan; for the readers,"
-            " only the actions were compared"
+            f"verify: {names(read)} returned other values in the unscoped plan; for their"
+            " dependents, only the actions were compared"
         )
     varying = {*timed, *root.dependents.reach([*timed, *read], through_resources=True)}
 

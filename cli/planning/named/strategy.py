@@ -149,7 +149,7 @@ class NamedScope:
         """Name a refused lock, or the held dependencies, whose old values may be the cause."""
         if not self.held:
             return explain_refused_lock(self.root, self.flags)
-        return [f"the plan fails with dependencies held; {self.needs_change(self.held)}"]
+        return [f"the plan fails without its dependencies' changes; {self.needs_change(self.held)}"]
 
     def objection(self, last: Round) -> str | None:
         """Object to changes outside the scope, and to leaving dependents broken."""
