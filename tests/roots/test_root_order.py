@@ -86,6 +86,17 @@ def test_a_cycle_of_declarations_is_an_error_except_for_a_refresh(repository):
     repository.kl("refresh -recursive")
 
 
+@pytest.mark.slow
+def test_a_cycle_with_errors_can_end_before_a_root_that_it_reads(repository):
+    table = '[[root]]\ndirectory = "{}"\nafter = ["{}"]\n'
+    repository.root("net", 'output "v" { value = 1 }')
+    repository.root("a", "READ(b)\nREAD(net)")
+    repository.root("b", "READ(a)")
+    repository.write(".kl.toml", table.format("a", "b") + table.format("b", "a"))
+    done = repository.apply("-jobs=2", 1)
+    assert done.results == {"net": "applied", "a": "failed", "b": "failed"}
+
+
 def test_declared_order_holds_across_an_excluded_root(repository):
     table = '[[root]]\ndirectory = "{}"\nafter = ["{}"]\n'
     for name in "abc":

@@ -52,6 +52,8 @@ class Cycles:
         ended = list(outcomes)  # in the order in which the roots ended
         found = []
         for read, writer in self.order.sources(root):
+            if writer not in outcomes:
+                continue  # a root with an error ends without waiting for its writers
             outcome = outcomes[writer]
             if self.is_apply:  # a root that runs again ends after those that follow it
                 is_seen = ended.index(writer) < ended.index(root)
