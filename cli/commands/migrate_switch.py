@@ -1,8 +1,13 @@
-"""kl migrate switch."""
+"""The command kl migrate switch, which rewrites a repository to use the imported states.
+
+It reads the server's records of the imports, lets cli.migration.switch plan the edits, and saves
+them. `migrate_switch_report` prints the result.
+"""
 
 from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
@@ -13,6 +18,9 @@ from cli.options import TEXT, Command, format_of, settings_of, shared_options
 from cli.output import print_json
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.settings.values import invalid
+
+if TYPE_CHECKING:
+    from cli.migration.switch.imports import Imports
 
 
 @click.command("switch", cls=Command)
@@ -90,27 +98,14 @@ def switch(
       kl migrate switch . -backend-config 'key={dir}/{env}.tfstate'
       kl migrate switch . -var 'environment={env}' -var-file 'environments/{env}.tfvars'
     """
-    from cli.migration.switch.imports import Imports
     from cli.migration.switch.options import Options
     from cli.migration.switch.repository import Switch
     from cli.terraform.binary import find_binary
 
     options = Options(directory.resolve(), backend_config, var, var_file, name, edit_generated)
     options.validate()
-    if not (server := server_url(ctx)):
-        raise invalid("backend blocks need the URL of a server; set KL_STATE_URL or -state-url")
-    imports = use(ctx, lambda client: Imports.read(client, server, name_prefixes(prefix)))
-    if not imports.names:
-        raise KilolockError(
-            "state_not_found",
-            "there is no imported state that you can read; run kl migrate from first",
-        )
-    for each in name_prefixes(prefix):
-        if not any(state.startswith(each) for state in imports.statuses):
-            raise invalid(f"-prefix {each} matches no state that you can read")
-    use(ctx, imports.read_contents)
-    if prefix:
-        imports.read_all = cache(lambda: use(ctx, lambda each: Imports.read(each, server, [""])))
+    imports = _read_imports(ctx, prefix)
+
     settings = settings_of(ctx)
     planned = Switch(
         directory, imports, options, lambda root: find_binary(root, Path.cwd(), settings)
@@ -118,8 +113,35 @@ def switch(
     report = report_of(planned, dry_run=dry_run)
     if not dry_run:
         planned.save()
+
     if format_of(ctx) == "json":
         print_json(report)
     else:
         print_switch(planned, report)
     return EXIT_FAILED if planned.has_failed else 0
+
+
+def _read_imports(ctx: click.Context, prefix: Sequence[str]) -> "Imports":
+    """Read the server's records of the imports that -prefix selects. Fail if there are none."""
+    from cli.migration.switch.imports import Imports
+
+    if not (server := server_url(ctx)):
+        raise invalid("backend blocks need the URL of a server; set KL_STATE_URL or -state-url")
+
+    imports = use(ctx, lambda client: Imports.read(client, server, name_prefixes(prefix)))
+    if not imports.states_by_origin:
+        raise KilolockError(
+            "state_not_found",
+            "there is no imported state that you can read; run kl migrate from first",
+        )
+    for name_prefix in name_prefixes(prefix):
+        if not any(state.startswith(name_prefix) for state in imports.statuses):
+            raise invalid(f"-prefix {name_prefix} matches no state that you can read")
+    use(ctx, imports.read_contents)
+    if prefix:
+        # -prefix may hide an environment of a root module. Only that check needs all imports.
+        imports.read_all = cache(
+            lambda: use(ctx, lambda client: Imports.read(client, server, [""]))
+        )
+
+    return imports

@@ -1,4 +1,9 @@
-"""Print the result of kl migrate switch, and the steps that the user must take next."""
+"""Print the result of kl migrate switch, and the steps that the user must take next.
+
+`report_of` collects the fields for -json, and `print_switch` prints them for people. In this
+output, a *table* is a [[root]] entry in .kl.toml, and a *reader* is a terraform_remote_state block.
+A block is *stale* if it still uses the old copy of a state that has switched to Kilolock.
+"""
 
 import os
 import shlex
@@ -7,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cli.migration.switch.left import NEXT_STEPS, Left
+from cli.migration.switch.unswitched import NEXT_STEPS, UnswitchedBlock
 from cli.output import escaped
 from pyengine.wording import count, listed
 
@@ -18,6 +23,7 @@ _AFTER_SWITCH: Final = """
 Before you merge, stop applies and any scheduled import, and repeat `kl migrate from` for each
 bucket. Then run `kl plan -recursive`, which initializes each root module.
 It must show no changes."""
+# The heading for each field of the report that is printed as a plain list.
 _LISTS: Final = {
     "empty_states": "These states are empty, so their [[root]] tables are commented out:",
     "unclaimed_states": "No root module here matches these imported states:",
@@ -26,6 +32,7 @@ _LISTS: Final = {
     "notes": "Check that this is what your pipeline does:",
     "conflicts": "The options could not be applied to these tables; edit them in .kl.toml:",
 }
+# The headings for the blocks that stay on the old backend, by whether they may be stale.
 _NOT_REWRITTEN: Final = {
     False: "Not rewritten:",
     True: "Not rewritten, and may be STALE after the switch:",
@@ -37,15 +44,17 @@ def report_of(planned: "Switch", *, dry_run: bool) -> dict[str, Any]:
     return {
         "dry_run": dry_run,
         "roots": [os.path.relpath(root.directory) for root in planned.roots],
-        "readers": planned.readers,
+        "readers": planned.rewritten_remote_states,
         "diffs": [file.diff(os.path.relpath(file.path)) for file in planned.changed],
         "backups": [os.path.relpath(path) for path in planned.state_files],
-        "left": planned.left,
+        "left": planned.unswitched,
         "empty_states": planned.empty_states,
-        "unclaimed_states": planned.unclaimed_states,
+        "unclaimed_states": planned.unowned_states,
         "scripts": [os.path.relpath(path) for path in planned.scripts],
         "copies": planned.copies,
-        "generated_files": [os.path.relpath(e.path) for e in planned.changed if e.is_generated],
+        "generated_files": [
+            os.path.relpath(file.path) for file in planned.changed if file.is_generated
+        ],
         "completed_tables": planned.completed_tables,
         "notes": planned.notes,
         "conflicts": planned.conflicts,
@@ -56,10 +65,15 @@ def report_of(planned: "Switch", *, dry_run: bool) -> dict[str, Any]:
 
 def print_switch(planned: "Switch", report: dict[str, Any]) -> None:
     """Print the diffs of a switch, what it did not rewrite, and last the totals."""
-    lines = [line.expandtabs() for diff in report["diffs"] for line in diff.split("\n")]
+    lines: list[str] = []
+    for diff in report["diffs"]:
+        lines += [line.expandtabs() for line in diff.split("\n")]
     lines += [f"{path} becomes a backup" for path in report["backups"]]
+
     lists = {title: report[name] for name, title in _LISTS.items()}
-    lists["Check that these directories are copies of these buckets:"] = planned.unnamed_copies
+    lists["Check that these directories are copies of these buckets:"] = (
+        planned.assumed_bucket_copies
+    )
     lists["These imports are copies, and stop unattended applies. If they are abandoned, run:"] = [
         f"kl delete {shlex.quote(copy)}    # a copy of {original}"
         for copy, original in report["copies"].items()
@@ -68,14 +82,20 @@ def print_switch(planned: "Switch", report: dict[str, Any]) -> None:
         f"{table}: {listed(names, 8)}" for table, names in report["missing_variables"].items()
     ]
     for is_stale, title in _NOT_REWRITTEN.items():
-        lists[title] = [f"{e.place}: {e.reason}" for e in planned.left if e.is_stale == is_stale]
+        lists[title] = [
+            f"{block.place}: {block.reason}"
+            for block in planned.unswitched
+            if block.is_stale == is_stale
+        ]
     for title, items in lists.items():
         if items:
             lines += ["", title, *(f"  {item}" for item in items)]
+
     if planned.roots and not report["dry_run"]:
         lines += _AFTER_SWITCH.split("\n")
         if any(root.needs_tables for root in planned.roots):
             lines.append("Check the variables of each new [[root]] in .kl.toml.")
+
     if lines:
         lines.append("")
     lines += _switch_totals(planned, dry_run=report["dry_run"])
@@ -87,21 +107,22 @@ def _switch_totals(planned: "Switch", *, dry_run: bool) -> Iterator[str]:
     note = " (dry run: nothing was written)" if dry_run else ""
     if planned.completed_tables:
         yield f"Added variables to {count(len(planned.completed_tables), 'table')}{note}"
-    if planned.roots or planned.readers:
-        yield f"Switched {_blocks(len(planned.roots), planned.readers)}{note}"
-    elif planned.left:
+    if planned.roots or planned.rewritten_remote_states:
+        yield f"Switched {_count_blocks(len(planned.roots), planned.rewritten_remote_states)}{note}"
+    elif planned.unswitched:
         yield "NOTHING was switched."
     elif planned.is_finished:
         yield "Nothing was switched: every root module and reader here already uses Kilolock."
-        if set(planned.unclaimed_states) - planned.copies.keys():
+        if set(planned.unowned_states) - planned.copies.keys():
             yield "To add a state to a switched directory, restore its files and switch again."
     else:
         yield "NOTHING was switched: no root module here uses an old backend or this server."
-    if planned.left:
-        yield f"Left on the old backend: {_left(planned.left)}"
+
+    if planned.unswitched:
+        yield f"Left on the old backend: {_count_unswitched(planned.unswitched)}"
     for cause, step in NEXT_STEPS.items():
-        if found := [left for left in planned.left if left.cause == cause]:
-            yield f"- {cause} ({_left(found)}): {step}"
+        if blocks := [block for block in planned.unswitched if block.cause == cause]:
+            yield f"- {cause} ({_count_unswitched(blocks)}): {step}"
 
 
 def _variable_totals(report: dict[str, Any]) -> Iterator[str]:
@@ -117,10 +138,10 @@ def _variable_totals(report: dict[str, Any]) -> Iterator[str]:
         yield from (f"  {path}" for path in unused)
 
 
-def _left(found: Sequence[Left]) -> str:
-    readers = sum(left.is_reader for left in found)
-    return _blocks(len(found) - readers, readers)
+def _count_unswitched(blocks: Sequence[UnswitchedBlock]) -> str:
+    readers = sum(block.is_reader for block in blocks)
+    return _count_blocks(len(blocks) - readers, readers)
 
 
-def _blocks(roots: int, readers: int) -> str:
+def _count_blocks(roots: int, readers: int) -> str:
     return f"{count(roots, 'root module')} and {count(readers, 'reader')}"

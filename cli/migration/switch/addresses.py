@@ -1,7 +1,12 @@
-"""Write the new address of a reader whose old arguments vary.
+"""Write the Kilolock address for a terraform_remote_state block whose old arguments vary.
 
-The varying expressions stay in it. A value that the switch has not seen must fail the plan, and
-never select another state.
+The varying expressions stay in the address. For `key = "live/${var.env}/net.tfstate"`, it is a
+template if that is safe, and otherwise a lookup in a map:
+
+    address = "https://SERVER/v1/states/${var.env}/net"
+    address = { "prod" = "https://SERVER/v1/states/prod/net" }[var.env]
+
+A value that `kl migrate switch` has not seen must fail the plan, and never select another state.
 """
 
 import re
@@ -9,13 +14,14 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from cli.migration.store import STATE_FILE
-from cli.migration.switch.left import LeftError
 from cli.migration.switch.sources import SourceState
+from cli.migration.switch.unswitched import CannotSwitchError
 from pyengine.quoting import quoted
 
 # A quoted template: the text before its first interpolation, the rest, and the text after the last.
 _TEMPLATE: Final = re.compile(r'"([^"\\$%]*)((?:[^"\\$%]*\$\{[^{}~"]*\})+)([^"\\$%]*)"')
-Target = tuple[SourceState, str]  # the old arguments, and the new URL
+# A state that the block can read: its arguments for the old backend, and its URL in Kilolock.
+Target = tuple[SourceState, str]
 
 
 def pattern_of(expression: str) -> str:
@@ -32,36 +38,49 @@ def as_template(
     if not (match := _TEMPLATE.fullmatch(expression)):
         return None
     before, middle, after = match.groups()
+    # A state's name lacks the end of its file's name.
     ending = after.removesuffix(f"/{STATE_FILE}").removesuffix(".tfstate")
+
+    # Each URL must consist of one common start, the interpolated text, and that ending.
     starts = set()
     for source, url in targets:
         rest = (source.values[name] or "").removeprefix(before).removesuffix(after) + ending
         starts.add(url.removesuffix(rest) if url.endswith(rest) else None)
-    start = starts.pop()
-    if starts or start is None:
+    if len(starts) > 1 or None in starts:
         return None
+    start = starts.pop()
+
     template = f'"{start}{middle}{ending}"'
     others = set(all_urls) - {url for _, url in targets}
-    return None if any(re.fullmatch(pattern_of(template), url) for url in others) else template
+    selects_other_state = any(re.fullmatch(pattern_of(template), url) for url in others)
+    return None if selects_other_state else template
 
 
 def as_lookup(varying: Mapping[str, str], targets: Sequence[Target]) -> list[str]:
-    """Return the lines of a map from the varying parts of the arguments. Raises LeftError."""
+    """Return the lines of a lookup whose keys are the varying parts of the arguments.
+
+    `varying` has the expression of each such argument. Raises CannotSwitchError if one key would
+    stand for two states.
+    """
     parts = {name: _varying_part(name, expression) for name, expression in varying.items()}
-    table: dict[str, str] = {}
+    urls_by_key: dict[str, str] = {}
     for source, url in targets:
         key = "/".join(
             (source.values[name] or "").removeprefix(before).removesuffix(after)
             for name, (before, _, after) in parts.items()
         )
-        if table.setdefault(quoted(key), url) != url:
-            raise LeftError("its arguments select different states in different root modules")
+        if urls_by_key.setdefault(quoted(key), url) != url:
+            raise CannotSwitchError(
+                "its arguments select different states in different root modules"
+            )
+
     # cli.configuration.evaluation must be able to evaluate the selector.
     selector = "/".join(template for _, template, _ in parts.values())
-    only = re.fullmatch(r"\$\{(.*)\}", selector) if selector.count("${") == 1 else None
-    index = only[1].strip() if only else f'"{selector}"'
-    width = max(map(len, table))
-    rows = [f"{key:<{width}} = {quoted(url)}" for key, url in sorted(table.items())]
+    lone_expression = re.fullmatch(r"\$\{(.*)\}", selector) if selector.count("${") == 1 else None
+    index = lone_expression[1].strip() if lone_expression else f'"{selector}"'
+
+    width = max(map(len, urls_by_key))
+    rows = [f"{key:<{width}} = {quoted(url)}" for key, url in sorted(urls_by_key.items())]
     if len(rows) == 1:
         return [f"{{ {rows[0]} }}[{index}]"]
     return ["{", *(f"  {row}" for row in rows), f"}}[{index}]"]

@@ -1,8 +1,10 @@
 """Compare the resources in imported states with the resources that a directory declares.
 
-A location alone can mislead in two ways. A pattern may match the state of another configuration,
-whose resources the next apply would destroy. And a pipeline may have an environment that no file
-or option mentions, which would afterwards run against another environment's state.
+`kl migrate switch` finds a directory's states, its *candidates*, by their *origins*: the locations
+that they were imported from. A location alone can mislead in two ways. A -backend-config pattern
+may match the state of another configuration, whose resources the next apply would destroy. And a
+pipeline may have an environment that no file or option mentions, which would afterwards run against
+another environment's state. Its import is *unowned*: no directory matches it.
 """
 
 import re
@@ -13,11 +15,12 @@ from cli.configuration.addresses import Node
 from cli.configuration.checkout import Checkout
 from cli.configuration.statements import Statements
 from cli.migration.switch.backends import OldRoot
-from cli.migration.switch.left import Cause, LeftError
+from cli.migration.switch.unswitched import CannotSwitchError, Cause
 from cli.migration.switch.value_files import names_in
 from pyengine.module_directory import configuration_files
 from pyengine.wording import listed
 
+# A placeholder that matches any value, such as {env}.
 _OPEN_PLACEHOLDER: Final = re.compile(r"\{(?!dir\}|path\})\w+\}")
 
 
@@ -32,23 +35,25 @@ def is_foreign(root: OldRoot, origin: str) -> bool:
 
 
 def require_one_configuration(root: OldRoot) -> None:
-    """Raise LeftError if a pattern has also found a state that fits much less than the others.
+    """Raise CannotSwitchError if a pattern has found a state that fits much less than the others.
 
     `{dir}-{env}` gives the directory app the state app-db-prod, which may share one block with it.
     """
     imports = root.backend.imports
-    is_from_pattern = any(any(claim.parts) for claim in root.claims)
+    is_from_pattern = any(any(candidate.parts) for candidate in root.candidates)
     # A placeholder that lists its values, as {env:dev|prod} does, finds nothing by chance.
     is_open = any(map(_OPEN_PLACEHOLDER.search, root.backend.options.backend_config))
-    if not (is_from_pattern and is_open) or any(table.address for table in root.declared):
+    user_listed_states = any(table.address for table in root.declared)
+    if not is_from_pattern or not is_open or user_listed_states:
         return
+
     shares = {}
     for origin in sorted(root.origins):
         if resources := imports.resources.get(origin):
-            shares[imports.names[origin][0]] = _declared_share(root.checkout, resources)
+            shares[imports.states_by_origin[origin][0]] = _declared_share(root.checkout, resources)
     misfits = [state for state, share in shares.items() if share <= 1 / 2]
     if 0 < len(misfits) < len(shares):
-        raise LeftError(
+        raise CannotSwitchError(
             f"it declares at most half of the resources of {listed(misfits)}; list its"
             " environments, as in {env:dev|prod}",
             Cause.FOREIGN_STATE,
@@ -56,18 +61,18 @@ def require_one_configuration(root: OldRoot) -> None:
 
 
 def require_no_similar_import(
-    root: OldRoot, unclaimed: Collection[str], stateless: Sequence[OldRoot]
+    root: OldRoot, unowned: Collection[str], stateless: Sequence[OldRoot]
 ) -> None:
-    """Raise LeftError if one of the unclaimed imports may be another environment of a root module.
+    """Raise CannotSwitchError if an unowned import may be another environment of a root module.
 
     An import is excused if it fits one of the `stateless` root modules as well. Those stay on their
-    backends because kl does not know their keys, so their states are expected to be unclaimed.
+    backends because kl does not know their keys, so their states are expected to be unowned.
     """
     if any(table.address for table in root.declared):
         return  # the user has listed its states
     imports = root.backend.imports
     similar = []
-    for origin in sorted(unclaimed):
+    for origin in sorted(unowned):
         if not _resembles(root, origin):
             continue
         resources = imports.resources.get(origin)
@@ -75,10 +80,10 @@ def require_no_similar_import(
             share = _declared_share(root.checkout, resources)
             if any(_declared_share(other.checkout, resources) >= share for other in stateless):
                 continue
-        similar.append(f"{imports.names[origin][0]} (from {origin})")
+        similar.append(f"{imports.states_by_origin[origin][0]} (from {origin})")
     if similar:
         reason = f"no root module matches {listed(similar)}, which may be another of its states"
-        raise LeftError(reason, Cause.SIMILAR_IMPORT)
+        raise CannotSwitchError(reason, Cause.SIMILAR_IMPORT)
 
 
 def _resembles(root: OldRoot, origin: str) -> bool:
@@ -89,11 +94,13 @@ def _resembles(root: OldRoot, origin: str) -> bool:
         return _has_similar_location(root, origin)
     if not resources:
         return False
+
     own: set[Node] = set()
-    for each in root.origins:
-        own.update(imports.resources.get(each, ()))
+    for own_origin in root.origins:
+        own.update(imports.resources.get(own_origin, ()))
     if not own:
         return _has_similar_location(root, origin) and not is_foreign(root, origin)
+
     # Production often has more resources than development, so the smaller state is the measure.
     shares_half = 2 * len(own & resources) >= min(len(own), len(resources))
     if not shares_half and not _has_similar_location(root, origin):
@@ -102,12 +109,16 @@ def _resembles(root: OldRoot, origin: str) -> bool:
 
 
 def _has_similar_location(root: OldRoot, origin: str) -> bool:
-    """Return whether an import has a root's key in another bucket, or both keys have its name."""
+    """Return whether an import's location resembles that of one of a root module's states.
+
+    It does if it has the same key in another S3 bucket, or if the directory's name is a word in
+    both the root module's key and the import's name.
+    """
     key = origin.split("/", 3)[-1] if origin.startswith("s3://") else None
-    state = root.backend.imports.names[origin][0]
+    state = root.backend.imports.states_by_origin[origin][0]
     name = [root.directory.name]
-    for claim in root.claims:
-        own_key = claim.match.source.name
+    for candidate in root.candidates:
+        own_key = candidate.match.source.name
         if own_key == key or (names_in(own_key, name) and names_in(state, name)):
             return True
     return False
@@ -118,6 +129,7 @@ def _declared_share(checkout: Checkout, resources: Collection[Node]) -> float:
     blocks = set(map(_top_level_block, resources))
     missing = {block for block in blocks if block not in checkout.module("")}
     if missing:
+        # The ends of a statement, such as a `moved` block, are its `from` and `to` addresses.
         for ends in Statements(checkout).ends.values():
             missing.difference_update(map(_top_level_block, ends.values()))
     return 1 - len(missing) / len(blocks)

@@ -1,7 +1,11 @@
 """The values that the placeholders of -var and -var-file have for one state.
 
-While a root module switches, they come from its backend. After an earlier switch that block is
-gone, so they come from the table's name, the origin of the import and the old backend files.
+`kl migrate switch` accepts {env}, {workspace}, {backend.ARGUMENT}, and the *parts* of an
+environment's name that a pattern defines: `-name '{app}-{env}'` splits shop-prod into two parts.
+
+While a root module switches, the values come from its backend block. After an earlier switch that
+block is gone. They then come from the name of the state's [[root]] table, the old backend files,
+and the state's *origin*, the location that it was imported from.
 """
 
 import os
@@ -11,12 +15,12 @@ from dataclasses import dataclass, field, replace
 from itertools import permutations
 from pathlib import Path
 
-from cli.migration.switch.left import Cause, LeftError
-from cli.migration.switch.matching import Claim, OldBackend
+from cli.migration.switch.matching import Candidate, OldBackend
 from cli.migration.switch.options import Options
 from cli.migration.switch.patterns import fill, placeholders, splits
 from cli.migration.switch.sources import BUCKETS, LOCATION_ARGUMENTS
 from cli.migration.switch.tables import Table
+from cli.migration.switch.unswitched import CannotSwitchError, Cause
 from cli.migration.switch.value_files import ValueFiles, environment_of
 
 
@@ -39,20 +43,24 @@ class Environment:
     is_empty: bool = False
 
     @classmethod
-    def of_claim(cls, claim: Claim, backend: OldBackend) -> "Environment":
+    def of_candidate(cls, candidate: Candidate, backend: OldBackend) -> "Environment":
         """Describe a state of a root module that switches now."""
-        match, name = claim.match, claim.environment
-        if not name and claim.file and match.workspace == "default":
-            name = environment_of(Path(os.path.relpath(claim.file, backend.directory)))
+        match = candidate.match
+        name = candidate.environment
+        if not name and candidate.file and match.workspace == "default":
+            name = environment_of(Path(os.path.relpath(candidate.file, backend.directory)))
+
+        # Each update overrides the less reliable values before it.
         arguments: dict[str, object] = {}
         # A copy of a bucket is in directories that are named after it.
-        directories = reversed(match.place.split("/"))
+        directories = reversed(match.bucket_path.split("/"))
         arguments.update(zip(reversed(BUCKETS[backend.kind]), directories, strict=False))
-        arguments.update(backend.arguments_with(claim.file))
+        arguments.update(backend.arguments_with(candidate.file))
         arguments.update({key: value for key, value in match.source.values.items() if value})
+
         is_empty = backend.imports.is_empty(match.origin)
         return cls(
-            name or match.workspace, match.workspace, arguments, claim.parts, is_empty=is_empty
+            name or match.workspace, match.workspace, arguments, candidate.parts, is_empty=is_empty
         )
 
     @classmethod
@@ -68,6 +76,7 @@ class Environment:
         if origin.startswith("s3://"):
             bucket, key = origin.removeprefix("s3://").split("/", 1)
             if workspace != "default":
+                # The object is at PREFIX/WORKSPACE/KEY.
                 key = f"/{key}".partition(f"/{workspace}/")[2]
             arguments.update(bucket=bucket, key=key)
 
@@ -79,27 +88,31 @@ class Environment:
             elif found := match_origin(argument, pattern, origin, parts):
                 parts = found
                 arguments.setdefault(argument, fill(pattern, found[0]))
+
         # A pattern that is meant for other root modules may fit this location by chance.
-        parts = [each for each in parts if name in map("-".join, permutations(each.values()))]
+        parts = [split for split in parts if _spells_name(split, name)]
         is_joined = "-" in name and not (parts or file) and name not in origin
         return cls(name, workspace, arguments, parts, is_joined)
 
     def expand(self, text: str, name_patterns: Sequence[str]) -> str | None:
         """Fill in the placeholders of a text, or return None if this state lacks one of them.
 
-        Raises LeftError if the text needs a part of a name that cannot be split in exactly one way.
+        Raises CannotSwitchError if the text needs a part of a name that has no unique split.
         """
         values = {"workspace": self.workspace}
         for argument, value in self.arguments.items():
             if isinstance(value, str) and not placeholders(value):
                 values[f"backend.{argument}"] = value
+
         needed = set(placeholders(text))
-        needs_name = any("." not in each for each in needed - {"workspace"})
+        # All placeholders but {workspace} and {backend.ARGUMENT} come from the name.
+        needs_name = any("." not in placeholder for placeholder in needed - {"workspace"})
         if needs_name and self.name != "default":
             values |= {"env": self.name} | self._split_name(name_patterns)
         return fill(text, values) if needed <= values.keys() else None
 
     def _split_name(self, patterns: Sequence[str]) -> dict[str, str]:
+        """Return the name's parts, by the first -name that fits, or else by -backend-config."""
         ways = list(self.parts)
         for pattern in patterns:
             if found := list(splits(pattern, self.name, {})):
@@ -107,18 +120,20 @@ class Environment:
                 break
         else:
             if patterns:
-                raise LeftError(f"its environment {self.name} fits no -name", Cause.NAME)
+                raise CannotSwitchError(f"its environment {self.name} fits no -name", Cause.NAME)
             if self.is_ambiguous:
-                raise LeftError(
+                raise CannotSwitchError(
                     f"{{env}} would be {self.name} in the workspace {self.workspace}; use"
                     " {workspace}, or confirm that with -name '{env}'",
                     Cause.NAME,
                 )
             if self.is_joined:
                 reason = f"its name {self.name} has parts; repeat the -backend-config, or add -name"
-                raise LeftError(reason, Cause.NAME)
+                raise CannotSwitchError(reason, Cause.NAME)
         if len(ways) > 1:
-            raise LeftError(f"its environment {self.name} can be split in several ways", Cause.NAME)
+            raise CannotSwitchError(
+                f"its environment {self.name} can be split in several ways", Cause.NAME
+            )
         return ways[0] if ways else {}
 
 
@@ -130,18 +145,22 @@ def with_ambiguities(environments: Sequence[Environment], options: Options) -> l
     """
     if "workspace" in placeholders(" ".join([*options.variables, *options.var_files])):
         return list(environments)
-    in_use = [each for each in environments if not each.is_empty]
-    with_own_state = {each.name for each in in_use if each.workspace == "default"}
-    if len({each.name for each in in_use}) == 1 and len(in_use) > 2:
-        with_own_state.clear()  # only the workspaces tell these states apart
+
+    in_use = [environment for environment in environments if not environment.is_empty]
+    with_default_workspace = {
+        environment.name for environment in in_use if environment.workspace == "default"
+    }
+    if len({environment.name for environment in in_use}) == 1 and len(in_use) > 2:
+        with_default_workspace.clear()  # only the workspaces tell these states apart
+
     marked = []
-    for each in environments:
+    for environment in environments:
         is_clear = (
-            each.workspace in (each.name, "default")
-            or each.name in with_own_state
-            or any(each.parts)
+            environment.workspace in (environment.name, "default")
+            or environment.name in with_default_workspace
+            or any(environment.parts)
         )
-        marked.append(replace(each, is_ambiguous=not is_clear))
+        marked.append(replace(environment, is_ambiguous=not is_clear))
     return marked
 
 
@@ -163,12 +182,19 @@ def match_origin(
     elif argument == "bucket" and origin.startswith("s3://"):
         texts = [segments[2]]
     else:
+        # The argument has no fixed position, so try each one.
         texts = ["/".join(segments[start : start + length]) for start in range(len(segments) - 1)]
+
     found: list[dict[str, str]] = []
     for parts in known:
         for text in dict.fromkeys(texts):
             found += splits(pattern, text, parts)
     return found
+
+
+def _spells_name(parts: Mapping[str, str], name: str) -> bool:
+    """Return whether the values of the parts, joined by hyphens in some order, are a name."""
+    return name in map("-".join, permutations(parts.values()))
 
 
 def _workspace_of(table: Table, state: str, origin: str) -> str:

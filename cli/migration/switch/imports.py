@@ -1,4 +1,13 @@
-"""The server's records: where each state came from, and what each reader last read."""
+"""The server's records of imported states, and the search for those that a backend names.
+
+`kl migrate switch` contacts no bucket. It identifies a state by its *origin*, the location that `kl
+migrate from` imported it from. For the s3 and local backends, that is the URL or path which the
+backend's arguments spell.
+
+A gcs or azurerm state is imported from a *bucket copy*, a directory into which the user has
+downloaded the bucket. Its origin is a path such as /tmp/acme/app/default.tfstate. That path ends
+with the object's name, and only the directories above it hint at the bucket.
+"""
 
 import re
 from collections import defaultdict
@@ -12,13 +21,14 @@ from cli.client import ServerClient, decode
 from cli.configuration.addresses import Node, node_of
 from cli.migration.copies import read_copies
 from cli.migration.store import state_url
-from cli.migration.switch.left import Cause, LeftError
 from cli.migration.switch.patterns import splits
 from cli.migration.switch.sources import BUCKETS, KEYS, SourceState
+from cli.migration.switch.unswitched import CannotSwitchError, Cause
 from cli.migration.transfer import MigrationStatus, read_status, read_statuses
 from pyengine.errors import KilolockError
 
-_MARK: Final = "\ue000"  # around the name of an unknown argument
+# A private-use character. `_origin_regex` puts it around the name of each unknown argument.
+_MARK: Final = "\ue000"
 
 
 @dataclass(frozen=True)
@@ -30,31 +40,35 @@ class Match:
     # The backend arguments that name it.
     source: SourceState
     # Its S3 bucket, or the directory that is the copy of its bucket.
-    place: str
+    bucket_path: str
 
     @property
     def workspace(self) -> str:
         """Return the Terraform workspace."""
         return self.source.values["workspace"] or ""
 
-    def places(self, argument: str) -> list[str]:
-        """Return the names that may be a bucket argument's value: those directly above the key."""
+    def bucket_names(self, argument: str) -> list[str]:
+        """Return the last segments of `bucket_path`, which may be a bucket argument's value.
+
+        An azurerm storage account may be one level higher, above its container.
+        """
         depth = 2 if argument == "storage_account_name" else 1
-        return self.place.split("/")[-depth:]
+        return self.bucket_path.split("/")[-depth:]
 
     def splits(self, argument: str, pattern: str, known: Mapping[str, str]) -> list[dict[str, str]]:
         """Return the ways in which a pattern fits an argument, as `patterns.splits` does."""
         value = self.source.values[argument]
         # The bucket of a copy shows only in its path.
-        for text in self.places(argument) if value is None else [value]:
+        texts = self.bucket_names(argument) if value is None else [value]
+        for text in texts:
             if found := list(splits(pattern, text, known)):
                 return found
         return []
 
-    def is_in(self, arguments: Mapping[str, str | None]) -> bool:
+    def is_in_bucket(self, arguments: Mapping[str, str | None]) -> bool:
         """Return whether the origin shows that the state came from the arguments' bucket."""
         names = filter(arguments.get, BUCKETS[self.source.backend])
-        return all(arguments[name] in self.places(name) for name in names)
+        return all(arguments[name] in self.bucket_names(name) for name in names)
 
 
 class Imports:
@@ -66,8 +80,10 @@ class Imports:
         statuses: Mapping[str, MigrationStatus],
         reads: Sequence[Mapping[str, Any]],
     ) -> None:
-        self.server, self.statuses = server, statuses
-        # The rows of kl.external_state_reads.
+        self.server = server
+        self.statuses = statuses
+        # The rows of kl.external_state_reads: the terraform_remote_state blocks in the states that
+        # read another backend.
         self.reads = reads
         # The buckets that the repository's backend blocks name, by backend.
         self.buckets: dict[str, set[tuple[str, ...]]] = defaultdict(set)
@@ -81,12 +97,12 @@ class Imports:
         self.older_copies: set[str] = set()
         # The current serial of the state from each origin.
         self.serials: dict[str, object] = {}
-        # The states that came from each origin.
+        # The states that came from each origin: several, if it was imported with several prefixes.
         names = defaultdict(list)
         for name, status in statuses.items():
             if status.origin:
                 names[status.origin].append(name)
-        self.names = dict(names)
+        self.states_by_origin = dict(names)
 
     @classmethod
     async def read(cls, client: ServerClient, server: str, prefixes: Sequence[str]) -> "Imports":
@@ -98,6 +114,7 @@ class Imports:
             raise KilolockError("server_too_old", "kl migrate switch needs kld 0.5; upgrade it")
         for name, status in statuses.items():
             if status.origin:
+                # The server compares a state with its import only when it is given the origin.
                 statuses[name] = await read_status(client, name, status.origin)
         return cls(server, statuses, decode(await client.call("external_state_reads", {})))
 
@@ -106,7 +123,7 @@ class Imports:
         serials = {
             row["name"]: row["serial"] for row in decode(await client.call("list_states", {}))
         }
-        for origin, names in self.names.items():
+        for origin, names in self.states_by_origin.items():
             self.serials[origin] = serials.get(names[0])
             try:
                 rows = decode(await client.call("list_resources", {"state": names[0]}))
@@ -116,47 +133,65 @@ class Imports:
                 raise
             nodes = {node_of(row["address"]) for row in rows}
             self.resources[origin] = {node for node in nodes if node.kind == "resource"}
+
         # Of three equal states, the server does not list every pair, so the pairs are merged.
         for copy in await read_copies(client):
-            one, other = self.origin_of(copy.state), self.origin_of(copy.copy_of)
-            group = {one, other} | self.copies[one] | self.copies[other]
+            copy_origin = self.origin_of(copy.state)
+            original_origin = self.origin_of(copy.copy_of)
+            group = (
+                {copy_origin, original_origin}
+                | self.copies[copy_origin]
+                | self.copies[original_origin]
+            )
             self.copies.update(dict.fromkeys(group, group))
             if copy.is_older:
-                self.older_copies.add(one)
+                self.older_copies.add(copy_origin)
 
     @cached_property
-    def written(self) -> set[str]:
-        """Return the origins of the states that some root module has already written here."""
-        statuses = self.statuses.values()
-        return {e.origin for e in statuses if e.origin and e.refusal and not e.only_refreshed}
+    def written_in_kilolock(self) -> set[str]:
+        """Return the origins of the states that were written since their import.
+
+        Some root module already uses such a state in Kilolock. A refresh does not show that.
+        """
+        origins = set()
+        for status in self.statuses.values():
+            # The server would refuse another import from the same origin if the state has advanced.
+            has_advanced = status.refusal and not status.only_refreshed
+            if status.origin and has_advanced:
+                origins.add(status.origin)
+        return origins
 
     def state_at(self, origin: str) -> str:
-        """Return the state that was imported from a location. Raises LeftError."""
-        names = self.names.get(origin, ())
+        """Return the state that was imported from a location. Raises CannotSwitchError."""
+        names = self.states_by_origin.get(origin, ())
         if not names:
             reason = f"no state that you can read was imported from {origin}"
-            raise LeftError(reason, Cause.NOT_IMPORTED)
+            raise CannotSwitchError(reason, Cause.NOT_IMPORTED)
         if len(names) > 1:
             reason = f"{origin} was imported as {' and '.join(names)}; add -prefix"
-            raise LeftError(reason, Cause.AMBIGUOUS)
+            raise CannotSwitchError(reason, Cause.AMBIGUOUS)
         if not self.statuses[names[0]].is_latest:
             reason = f"the import of {names[0]} has not finished; run kl migrate from"
-            raise LeftError(reason, Cause.NOT_IMPORTED)
+            raise CannotSwitchError(reason, Cause.NOT_IMPORTED)
         return names[0]
 
     def url(self, origin: str) -> str:
-        """Return the address of the state from a location. Raises LeftError."""
+        """Return the address of the state from a location. Raises CannotSwitchError."""
         return state_url(self.server, self.state_at(origin))
 
     def is_empty(self, origin: str) -> bool:
         """Return whether the state from a location has no resources and no outputs."""
-        return all(self.statuses[name].is_empty for name in self.names[origin])
+        return all(self.statuses[name].is_empty for name in self.states_by_origin[origin])
 
     def is_nested(self, match: Match) -> bool:
-        """Return whether a copy's key begins deeper than a bucket in the imported directory."""
+        """Return whether a match in a bucket copy may be only the end of a longer key.
+
+        A state's name has the directories below the one that was imported. If more of them precede
+        the key than the bucket accounts for, the real key probably begins higher up.
+        """
         depth = len(BUCKETS[match.source.backend]) + 1
-        directories = "/".join(match.place.split("/")[-depth:])
-        names = self.names[match.origin] if match.source.is_copied else ()
+        directories = "/".join(match.bucket_path.split("/")[-depth:])
+        names = self.states_by_origin[match.origin] if match.source.is_copied else ()
         return any(f"/{directories}/" in f"/{name.partition('@')[0]}/" for name in names)
 
     def origin_of(self, state: str) -> str:
@@ -183,47 +218,73 @@ class Imports:
     ) -> Iterator[Match]:
         """Yield the imports that a backend names with some values of its unknown arguments.
 
-        patterns: regular expressions that restrict those values.
+        `patterns` restricts those values, with a regular expression by argument name.
         """
         if source.backend == "local" and "path" in source.unknown:
             return  # many paths name one file
         if "workspace" in source.unknown:
+            # The default workspace's location has another form, so it needs a search of its own.
             yield from self.matching(source.having(workspace="default"), patterns)
-        marked = source.having(**{name: f"{_MARK}{name}{_MARK}" for name in source.unknown})
-        pieces = re.escape(marked.name if source.is_copied else marked.location).split(_MARK)
-        given = {KEYS[source.backend]: ".+", **(patterns or {})}
-        pieces[1::2] = [f"(?P<{name}>{given.get(name, '[^/]+')})" for name in pieces[1::2]]
-        pattern = re.compile(("(?P<place>/.*)/" if source.is_copied else "") + "".join(pieces))
-        for origin in sorted(self.names):
-            if (found := pattern.fullmatch(origin)) is None:
+
+        regex = _origin_regex(source, patterns or {})
+        for origin in sorted(self.states_by_origin):
+            found = regex.fullmatch(origin)
+            if found is None:
                 continue
             values = found.groupdict()
-            place = values.pop("place", None)
+            bucket_copy = values.pop("bucket_copy", None)
             if values.get("workspace") == "default" or "/" in values.get("workspace", ""):
                 continue
             filled = source.having(**values)
-            match = Match(origin, filled, place or "".join(filled.buckets))
-            if place is None or self._may_be_copy(match):
+            match = Match(origin, filled, bucket_copy or "".join(filled.buckets))
+            if bucket_copy is None or self._may_be_bucket_copy(match):
                 yield match
 
-    def _may_be_copy(self, match: Match) -> bool:
-        """A copy's path must name its bucket, unless no other bucket is in sight."""
-        source, directory = match.source, Path(match.place)
-        inner = source.values[BUCKETS[source.backend][-1]]
+    def _may_be_bucket_copy(self, match: Match) -> bool:
+        """Return whether the directory above a matching key may be a copy of the backend's bucket.
+
+        The directory must have the bucket's name, unless no other bucket could be meant.
+        """
+        source = match.source
+        directory_name = Path(match.bucket_path).name
+        bucket = source.values[BUCKETS[source.backend][-1]]  # for azurerm, the container
         # Without a prefix, the name default.tfstate would fit every state of a gcs bucket.
         has_prefix = source.values.get("prefix") != ""
-        if inner == directory.name or (inner is None and has_prefix):
-            return match.is_in(source.values)
+        if bucket == directory_name or (bucket is None and has_prefix):
+            return match.is_in_bucket(source.values)
+
         is_only_bucket = self.buckets[source.backend] == {tuple(source.buckets)}
         # A directory below the imported one is in the state's name, and may be another bucket.
-        is_top = not any(directory.name in e.split("/")[:-1] for e in self.names[match.origin])
-        return has_prefix and is_only_bucket and is_top and inner not in self._directories
+        states = self.states_by_origin[match.origin]
+        is_top = not any(directory_name in state.split("/")[:-1] for state in states)
+        return has_prefix and is_only_bucket and is_top and bucket not in self._directories
 
     @cached_property
     def _s3_buckets(self) -> set[str]:
-        return {origin.split("/")[2] for origin in self.names if origin.startswith("s3://")}
+        return {
+            origin.split("/")[2] for origin in self.states_by_origin if origin.startswith("s3://")
+        }
 
     @cached_property
     def _directories(self) -> set[str]:
-        paths = (origin for origin in self.names if origin.startswith("/"))
-        return {part for path in paths for part in path.split("/")[1:-1]}
+        """Return the name of every directory in the paths of the imported files."""
+        names: set[str] = set()
+        for origin in self.states_by_origin:
+            if origin.startswith("/"):
+                names.update(origin.split("/")[1:-1])
+        return names
+
+
+def _origin_regex(source: SourceState, patterns: Mapping[str, str]) -> re.Pattern[str]:
+    """Return a regular expression for a state's origin, with a group for each unknown argument."""
+    # Only SourceState knows how arguments form a location, so it spells one with marked names.
+    marked = source.having(**{name: f"{_MARK}{name}{_MARK}" for name in source.unknown})
+    location = marked.name if source.is_copied else marked.location
+
+    # Every second piece is an argument's name. By default, only the key may contain slashes.
+    pieces = re.escape(location).split(_MARK)
+    regexes = {KEYS[source.backend]: ".+", **patterns}
+    pieces[1::2] = [f"(?P<{name}>{regexes.get(name, '[^/]+')})" for name in pieces[1::2]]
+
+    start = "(?P<bucket_copy>/.*)/" if source.is_copied else ""
+    return re.compile(start + "".join(pieces))

@@ -1,4 +1,8 @@
-"""The options in which the user describes what the pipeline passes to Terraform."""
+"""The options of `kl migrate switch`, which describe what the pipeline passes to Terraform.
+
+One option applies to all root modules and environments, so its value can have placeholders, as in
+`-backend-config 'key={dir}/{env}.tfstate'`. `patterns` has their syntax.
+"""
 
 import os
 from collections.abc import Sequence
@@ -32,6 +36,7 @@ class Options:
     def validate(self) -> None:
         """Raise `invalid_configuration` if an option is wrong for any repository."""
         known = {"env", "workspace", *DIRECTORY_PLACEHOLDERS}
+        # -backend-config and -name define placeholders, which -var and -var-file can then use.
         for pattern in (*self.backend_config, *self.names):
             known.update(name for name in placeholders(pattern) if "." not in name)
         known.update(f"backend.{argument}" for argument in PUBLIC_ARGUMENTS)
@@ -51,7 +56,7 @@ class Options:
                 )
 
     def for_root(self, pattern: str, root: Path) -> str:
-        """Return a pattern with the {dir} and {path} of a root module."""
+        """Fill in a root module's {dir} and {path}, and keep the other placeholders."""
         return fill(pattern, {"dir": root.name, "path": os.path.relpath(root, self.directory)})
 
     def file_locations(self, name: str, root: Path) -> list[Path]:

@@ -41,6 +41,8 @@ def splits(pattern: str, text: str, known: Mapping[str, str]) -> Iterator[dict[s
         return
     if not text.startswith(pattern[: first.start()]):
         return
+
+    # Try each value for the first placeholder. A value is not empty, and has no slash.
     rest = text[first.start() :]
     segment = rest.partition("/")[0]
     for length in range(1, len(segment) + 1):

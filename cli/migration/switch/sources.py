@@ -1,4 +1,10 @@
-"""Where each of the old backends keeps a state."""
+"""Compute where the s3, gcs, azurerm and local backends keep a state, from their arguments.
+
+`kl migrate switch` compares that location with the locations that states were imported from. The
+backends name their arguments differently, so the package says *bucket* for those in BUCKETS, and
+*key* for the one in KEYS. kl cannot read gcs or azurerm itself: their states are imported from a
+local copy of the bucket.
+"""
 
 import posixpath
 from collections.abc import Mapping
@@ -41,18 +47,18 @@ PUBLIC_ARGUMENTS: Final = LOCATION_ARGUMENTS | {
     "use_lockfile",
     "use_oidc",
 }
+# The server shows this in place of a sensitive argument.
 _MASK: Final = "(sensitive value)"
 
 
 @dataclass(frozen=True)
 class SourceState:
-    """A state of an old backend. A value of None is unknown.
-
-    directory: the root module, in which relative paths begin.
-    """
+    """The arguments that select a state of an old backend, as far as they are known."""
 
     backend: str
+    # The root module, in which relative paths begin.
     directory: Path
+    # The backend's ARGUMENTS, and "workspace". None means that the value is unknown.
     values: Mapping[str, str | None]
 
     @classmethod
@@ -68,13 +74,17 @@ class SourceState:
 
     @classmethod
     def recorded(cls, row: Mapping[str, Any], directory: Path) -> "SourceState | None":
-        """Convert a row of kl.external_state_reads. None: it has another backend."""
+        """Return the state that a terraform_remote_state block read at its last apply.
+
+        `row` is from kl.external_state_reads. Return None for a backend that kl does not rewrite.
+        """
         if row["backend"] not in ARGUMENTS:
             return None
         # A config that is masked as a whole has no arguments.
         given = row["arguments"] or dict.fromkeys(ARGUMENTS[row["backend"]], _MASK)
         source = cls.of(row["backend"], directory, given | {"workspace": row["workspace"]})
-        return source.having(**{name: None for name, e in source.values.items() if e == _MASK})
+        masked = {name: None for name, value in source.values.items() if value == _MASK}
+        return source.having(**masked)
 
     @property
     def unknown(self) -> list[str]:
@@ -95,7 +105,8 @@ class SourceState:
     def name(self) -> str:
         """Return the name of the object in its bucket, or the path of a local file."""
         values = {name: value or "" for name, value in self.values.items()}
-        key, workspace = values[KEYS[self.backend]], values["workspace"]
+        key = values[KEYS[self.backend]]
+        workspace = values["workspace"]
         match self.backend, workspace:
             case "gcs", _:
                 return posixpath.normpath(f"{key}/{workspace}.tfstate".lstrip("/"))

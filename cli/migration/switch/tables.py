@@ -1,4 +1,10 @@
-"""Write [[root]] tables, and add variables to existing ones. All other bytes are preserved."""
+"""Write the [[root]] tables of a switch to .kl.toml, and add variables to existing ones.
+
+A table tells kl the address and the variables of one state of a root module. The user's comments
+and formatting must survive, so an existing table is edited as text, with regular expressions. Those
+do not cover all of TOML, so the result is parsed again, and refused unless it has the expected
+values.
+"""
 
 import re
 import tomllib
@@ -14,6 +20,7 @@ from pyengine.settings.project_file import DeclaredRoot, read_declared_roots
 from pyengine.settings.values import invalid
 from pyengine.textfile import decode_leniently
 
+# The line that begins a table, possibly after a byte order mark.
 _HEADER: Final = re.compile(rb"(?m)^(?:\xef\xbb\xbf)?[ \t]*\[\[[ \t]*root[ \t]*\]\]")
 
 
@@ -42,7 +49,8 @@ class Table:
     def of(cls, declared: DeclaredRoot) -> "Table":
         """Return an editable copy of a table of .kl.toml."""
         table = cls(declared.directory, declared.name, declared.address, existing=declared)
-        table.var_files, table.variables = list(declared.var_files), dict(declared.variables)
+        table.var_files = list(declared.var_files)
+        table.variables = dict(declared.variables)
         return table
 
     @property
@@ -60,10 +68,12 @@ class Table:
             file.append(self._text(file.path.parent))
 
     def _text(self, top: Path) -> str:
+        """Return a new table for the .kl.toml in the directory `top`."""
         lines = ["[[root]]", f"directory = {_toml(self.directory.relative_to(top).as_posix())}"]
         if self.address:
             lines += [f"name = {_toml(self.name)}", f"address = {_toml(self.address)}"]
-            lines.append('data_dir = ".terraform"')  # path.module of a download begins with it
+            # Another data directory would change path.module in downloaded modules.
+            lines.append('data_dir = ".terraform"')
         if self.var_files:
             lines.append(f"var_files = {_toml(self.var_files)}")
         if self.variables:
@@ -82,6 +92,7 @@ class Table:
             f"{file.path}: kl cannot edit the [[root]] of {self.directory} as it is written; add"
             " its variables by hand"
         )
+
         declared = read_declared_roots(existing.file)
         starts = [header.end() for header in _HEADER.finditer(file.source)]
         if len(starts) != len(declared):
@@ -96,11 +107,15 @@ class Table:
         if self.var_files != list(existing.var_files):
             text = _with_files(text, self.var_files)
             expected["var_files"] = self.var_files
-        if added := {k: v for k, v in self.variables.items() if k not in existing.variables}:
+        added = {
+            name: value for name, value in self.variables.items() if name not in existing.variables
+        }
+        if added:
             text = _with_variables(text, added)
             expected["variables"] = expected.get("variables", {}) | added
         if _parse_table(text) != expected:
             raise failure
+
         if "\r\n" in old:
             text = text.replace("\n", "\r\n")
         file.edits.append((start, end, text.encode(errors="surrogateescape")))
@@ -115,6 +130,7 @@ def require_valid(project_file: TextFile) -> None:
 
 
 def _with_files(text: str, files: list[str]) -> str:
+    """Replace or add `var_files` in the text of a table."""
     # A list with comments in it does not match, because they would be lost.
     if found := re.search(r"(?m)^[ \t]*var_files\s*=\s*(\[[^]#]*\])", text):
         return text[: found.start(1)] + _toml(files) + text[found.end(1) :]
@@ -131,7 +147,7 @@ def _with_variables(text: str, variables: Mapping[str, str]) -> str:
     if found := re.search(r"(?m)^[ \t]*\[root\.variables\].*", text):
         return "\n".join([text[: found.end()], *assignments]) + text[found.end() :]
     if re.search(r"(?m)^[ \t]*variables\.", text):
-        return _with_line(text, "\n".join(f"variables.{each}" for each in assignments))
+        return _with_line(text, "\n".join(f"variables.{assignment}" for assignment in assignments))
     return _with_line(text, f"variables = {{ {', '.join(assignments)} }}")
 
 
@@ -149,6 +165,7 @@ def _with_line(text: str, new: str) -> str:
 
 
 def _parse_table(text: str) -> dict[str, Any]:
+    """Parse the text after a [[root]] header. Invalid text gives no values."""
     try:
         return dict(tomllib.loads(f"[[root]]{text}")["root"][0])
     except tomllib.TOMLDecodeError:
@@ -163,4 +180,5 @@ def _assignments(variables: Mapping[str, str]) -> list[str]:
 
 
 def _toml(value: str | list[str]) -> str:
+    """Return a value in TOML, which writes strings and lists as JSON does."""
     return msgspec.json.format(msgspec.json.encode(value), indent=0).decode()

@@ -1,4 +1,4 @@
-"""Refuse a switch that has an option which matches nothing.
+"""Refuse `kl migrate switch`, before it writes a file, if one of its options matches nothing.
 
 Such an option is a typo, or describes states that were not imported. Without it, a directory could
 be tied to one environment, or be planned with the defaults of its variables. Root modules that stay
@@ -11,10 +11,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from cli.migration.switch.environments import match_origin
-from cli.migration.switch.left import NEXT_STEPS
 from cli.migration.switch.patterns import fill, placeholders, splits
 from cli.migration.switch.roots import Roots
 from cli.migration.switch.sources import ARGUMENTS, LOCATION_ARGUMENTS
+from cli.migration.switch.unswitched import NEXT_STEPS
 from pyengine.settings.values import invalid
 
 
@@ -25,14 +25,16 @@ def require_matches(roots: Roots) -> None:
     problems = [*_backend_problems(roots, directories), *_variable_problems(roots, directories)]
     if not problems:
         return
+
     message = "; ".join([*problems, "nothing was written"])
-    if roots.left:  # the cause may be the same
-        first = roots.left[0]
+    if roots.unswitched:  # the reason for which a root module stays may explain the mismatch
+        first = roots.unswitched[0]
         message += f". {first.place} would stay: {first.reason}; {NEXT_STEPS[first.cause]}"
     raise invalid(message)
 
 
 def _backend_problems(roots: Roots, directories: set[Path]) -> Iterator[str]:
+    """Yield a message for each -backend-config that matches nothing."""
     for option in roots.options.backend_config:
         if "=" not in option:
             paths = (os.path.normpath(directory / option) for directory in directories)
@@ -43,6 +45,7 @@ def _backend_problems(roots: Roots, directories: set[Path]) -> Iterator[str]:
 
 
 def _variable_problems(roots: Roots, directories: set[Path]) -> Iterator[str]:
+    """Yield a message for each -var, -var-file and -name that matches nothing."""
     options = roots.options
     modules = [roots.layout.checkouts[directory].module("") for directory in directories]
     for option in options.variables:
@@ -53,9 +56,11 @@ def _variable_problems(roots: Roots, directories: set[Path]) -> Iterator[str]:
             yield f"-var {name} matches no variable of a root module"
         elif not is_set and not may_be_set and not roots.stated.conflicts:
             yield f"-var {option} has no value for any root module"
+
     for option in options.var_files:
         if option not in roots.stated.used_files and not _may_match_later(roots, option):
             yield f"-var-file {option} matches no file of a root module"
+
     for pattern in options.names:
         fits = any(list(splits(pattern, name, {})) for name in roots.environment_names)
         if not fits:
@@ -67,11 +72,14 @@ def _matches_state(roots: Roots, option: str) -> bool:
     argument, _, value = option.partition("=")
     if argument not in LOCATION_ARGUMENTS:
         return not placeholders(value)  # such as `region`, which only -var can use
+
     for root in (*roots.switching, *roots.staying):
         if argument in ARGUMENTS[root.backend.kind]:
             pattern = roots.options.for_root(value, root.directory)
-            if any(claim.match.splits(argument, pattern, {}) for claim in root.claims):
+            if any(candidate.match.splits(argument, pattern, {}) for candidate in root.candidates):
                 return True
+
+    # After an earlier switch, only the location that a state was imported from can be compared.
     for origin, directory in roots.switched_earlier.items():
         pattern = roots.options.for_root(value, directory)
         # The location of a default workspace does not show where the others would be.

@@ -1,4 +1,9 @@
-"""Give each state the variables that the user states with -var and -var-file."""
+"""Apply -var and -var-file in `kl migrate switch`, and find the variables that are still missing.
+
+kl cannot see which variables a pipeline passes, so the user *states* them, as in `-var-file
+'envs/{env}.tfvars'`. For each state, the placeholders are filled in, and the result goes into its
+*table*, the [[root]] entry in .kl.toml. A variable that an existing table sets is never changed.
+"""
 
 import os
 import re
@@ -23,21 +28,23 @@ class StatedVariables:
     """Applies the options to tables, and records where it could not."""
 
     def __init__(self, options: Options, layout: Layout) -> None:
-        self._options, self._layout = options, layout
+        self._options = options
+        self._layout = layout
         # The -var-file options that have found a file.
         self.used_files: set[str] = set()
-        # The tables for which an option may not do what is expected, by a sentence on that.
-        self.skipped: dict[str, list[Table]] = defaultdict(list)
+        # Warnings that an option may not do what the user expects, each with the affected tables.
+        self.notes: dict[str, list[Table]] = defaultdict(list)
         # The existing tables that contradict an option, and therefore stay as they are.
         self.conflicts: list[str] = []
 
     def apply(self, table: Table, environment: Environment) -> None:
-        """Add the files and the declared variables to a table. Raises LeftError."""
+        """Add the files and the declared variables to a table. Raises CannotSwitchError."""
         if self._layout.checkouts[table.directory].module("").keys("var"):
             self._add_files(table, environment)
             self._add_variables(table, environment)
 
     def _add_files(self, table: Table, environment: Environment) -> None:
+        """Merge the -var-file options into a table's `var_files`."""
         stated = []
         has_file_of_environment = False
         for option in self._options.var_files:
@@ -45,7 +52,7 @@ class StatedVariables:
             name = environment.expand(pattern, self._options.names)
             path = self._options.find_file(name, table.directory) if name else None
             if path is None:
-                self.skipped[f"-var-file {option} names no file"].append(table)
+                self.notes[f"-var-file {option} names no file"].append(table)
                 continue
             self.used_files.add(option)
             stated.append(Path(os.path.relpath(path, table.directory)).as_posix())
@@ -53,23 +60,27 @@ class StatedVariables:
 
         if has_file_of_environment and not table.existing:
             # The user's statement replaces what kl has inferred from the names of files.
-            table.var_files, table.possible_files = stated, []
+            table.var_files = stated
+            table.possible_files = []
             return
+
         listed = [name for name in map(os.path.normpath, table.var_files) if name in stated]
         others = [name for name in table.var_files if os.path.normpath(name) not in stated]
         if listed != stated:
             # The last file wins, and that should be the one of the environment.
             table.var_files = [*others, *stated] if has_file_of_environment else [*stated, *others]
         if has_file_of_environment and others:
-            self.skipped[f"no -var-file names {', '.join(others)}, which is kept"].append(table)
+            self.notes[f"no -var-file names {', '.join(others)}, which is kept"].append(table)
 
     def _add_variables(self, table: Table, environment: Environment) -> None:
+        """Set those -var options in a table whose variables its root module declares."""
         module = self._layout.checkouts[table.directory].module("")
         stated = {}
         for option in self._options.variables:
             name, _, pattern = option.partition("=")
             if f"var.{name}" not in module:
                 continue
+            # .kl.toml is committed. A lone placeholder, such as {env}, reveals no secret.
             is_sensitive = arguments(module, f"var.{name}").get("sensitive") == "true"
             if is_sensitive and not _ONE_PLACEHOLDER.fullmatch(pattern):
                 raise invalid(
@@ -81,7 +92,7 @@ class StatedVariables:
             if value is not None:
                 stated[name] = value
             elif name not in stated and name not in table.variables:
-                self.skipped[f"-var {option} has no value"].append(table)
+                self.notes[f"-var {option} has no value"].append(table)
 
         for name, value in stated.items():
             if table.existing and table.existing.variables.get(name, value) != value:
@@ -92,14 +103,19 @@ class StatedVariables:
             self._note_overridden_files(table, stated)
 
     def _note_overridden_files(self, table: Table, stated: dict[str, str]) -> None:
-        """A table's variable wins over the variable files, as -var does. TF_VAR_NAME would not."""
+        """Warn if a stated variable overrides another value in a variable file.
+
+        A table's variable wins over the files, as -var does. If the pipeline used TF_VAR_NAME
+        instead, the file has won until now.
+        """
         files = [flag for flag in self._layout.flags(table) if flag.startswith("-var-file=")]
         assigned = Variables(table.directory, files)
         in_files = set[str]().union(*assigned.files.values())
         for name in sorted(in_files & stated.keys()):
-            if f'"{stated[name]}"'.encode() not in assigned.texts[name][-1]:
+            last_assignment = assigned.texts[name][-1]
+            if f'"{stated[name]}"'.encode() not in last_assignment:
                 sentence = f"unlike TF_VAR_{name}, -var {name} overrides a variable file"
-                self.skipped[sentence].append(table)
+                self.notes[sentence].append(table)
 
 
 def label(table: Table) -> str:
@@ -129,10 +145,12 @@ def unused_variable_files(tables: Sequence[Table], layout: Layout, files: ValueF
     every_table = list(tables)
     for declared in layout.declared.values():
         every_table += map(Table.of, declared)
-    used = {path.resolve() for table in every_table for path in layout.variable_files(table)}
+    used: set[Path] = set()
+    for table in every_table:
+        used.update(path.resolve() for path in layout.variable_files(table))
 
-    candidates: set[Path] = set()
+    passable: set[Path] = set()
     for directory in {table.directory for table in tables}:
         keys = layout.checkouts[directory].module("").keys("var")
-        candidates.update(files.passable_to(directory, {key.removeprefix("var.") for key in keys}))
-    return sorted(path for path in candidates if path.resolve() not in used)
+        passable.update(files.passable_to(directory, {key.removeprefix("var.") for key in keys}))
+    return sorted(path for path in passable if path.resolve() not in used)

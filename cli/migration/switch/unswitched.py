@@ -1,4 +1,9 @@
-"""Why a root module or a reader stays on its old backend."""
+"""Why `kl migrate switch` leaves a root module or a remote state block on its old backend.
+
+A check raises CannotSwitchError. That does not end the command: the error becomes an
+UnswitchedBlock in the report, and other blocks still switch. The report ends with the next step for
+each Cause.
+"""
 
 from enum import StrEnum
 from typing import Final
@@ -7,20 +12,23 @@ from msgspec import Struct
 
 
 class Cause(StrEnum):
-    """The kinds of reasons. Each has one next step."""
+    """The kinds of reasons. -json prints these values, so they must not change."""
 
     NOT_IMPORTED = "not imported"
     NO_KEY = "key unknown"
     AMBIGUOUS = "state ambiguous"
     SHARED_WORKSPACE = "workspace ambiguous"
     FOREIGN_STATE = "state of another configuration"
+    # An import that no directory uses looks like another environment of the root module.
     SIMILAR_IMPORT = "similar import"
     UNREADABLE = "backend file unreadable"
+    # An environment's name does not give one clear value to each placeholder, such as {env}.
     NAME = "name not split"
     GENERATED = "generated file"
     TERRAGRUNT = "Terragrunt"
     WORKSPACE = "terraform.workspace"
     UPSTREAM = "upstream not switched"
+    # The block is outside the directory being switched, for example in another repository.
     ELSEWHERE = "in another place"
     UNKNOWN_VALUE = "value unknown"
     UNSUPPORTED = "not supported"
@@ -48,7 +56,7 @@ NEXT_STEPS: Final = {
 }
 
 
-class LeftError(Exception):
+class CannotSwitchError(Exception):
     """A block cannot be rewritten safely. The message says why."""
 
     def __init__(self, reason: str, cause: Cause = Cause.UNSUPPORTED) -> None:
@@ -56,12 +64,14 @@ class LeftError(Exception):
         self.cause = cause
 
 
-class Left(Struct):
-    """A block left on the old backend."""
+class UnswitchedBlock(Struct):
+    """A block that stays on the old backend. -json prints these fields in the list `left`."""
 
+    # Where the block is: a directory, a file, or a file or a state with the block's address.
     place: str
     reason: str
-    # It may use the old copy of a switched state.
+    # The block may use the old copy of a switched state, which makes the exit status 1.
     is_stale: bool
     cause: Cause
+    # True for a terraform_remote_state block, and false for a root module's backend.
     is_reader: bool
