@@ -1,4 +1,8 @@
-"""kl migrate from and to, and their group."""
+"""The group kl migrate, and its commands `from` (import) and `to` (export).
+
+Both open a *store*, the S3 bucket or directory with the state files, and pass it with their options
+to cli.migration. `migrate_report` prints the results. `migrate_switch` has the third command.
+"""
 
 from importlib.util import find_spec
 from pathlib import Path
@@ -22,6 +26,7 @@ from cli.output import escaped, print_notice
 from pyengine.settings.values import invalid
 from pyengine.wording import count
 
+# The options that both commands have.
 _OPTIONS: Final = (
     click.option("-dry-run", is_flag=True, help="Read and check, but write nothing."),
     click.option(
@@ -96,7 +101,7 @@ def migrate() -> None:
 @_options
 @shared_options
 @click.pass_context
-def move_in(
+def migrate_from(
     ctx: click.Context,
     /,
     source: str,
@@ -122,7 +127,7 @@ def move_in(
     importer = Importer(batch, history=not no_history, delete_missing=delete_missing)
     results = use(ctx, importer.run, create=not batch.dry_run, pool=True)
     reads = call(ctx, "external_state_reads")
-    # The search reads all imported resources, and only a new version can add a copy.
+    # The search for duplicate states reads all imported resources. Only a new version can add one.
     has_written = not batch.dry_run and any(result.versions for result in results)
     copies = use(ctx, read_copies) if has_written else []
     return print_import(ctx, batch, results, reads, copies)
@@ -134,7 +139,7 @@ def move_in(
 @_options
 @shared_options
 @click.pass_context
-def move_out(ctx: click.Context, /, destination: str, *, force: bool, **options: Any) -> int:  # noqa: ANN401
+def migrate_to(ctx: click.Context, /, destination: str, *, force: bool, **options: Any) -> int:  # noqa: ANN401
     """Export the current version of all states to S3 or a directory.
 
     DESTINATION is s3://BUCKET/PREFIX or a directory. The .tfstate files contain all secrets, so
@@ -151,6 +156,8 @@ def move_out(ctx: click.Context, /, destination: str, *, force: bool, **options:
 
 
 def _batch(location: str, options: dict[str, Any]) -> Batch:
+    """Combine the store and the options of a run, which prints a line for each finished state."""
+
     def progress(result: TransferResult, number: int, total: int) -> None:
         versions = f", {count(result.versions, 'version')}" if result.versions else ""
         note = " (dry run)" if options["dry_run"] else ""
@@ -158,15 +165,19 @@ def _batch(location: str, options: dict[str, Any]) -> Batch:
         click.echo(escaped(line), err=True)
 
     prefixes = name_prefixes(options["prefix"])
-    store = _open(location, options)
+    store = _open_store(location, options)
     return Batch(store, prefixes, options["only"], options["exclude"], options["dry_run"], progress)
 
 
-def _open(location: str, options: dict[str, Any]) -> Store:
+def _open_store(location: str, options: dict[str, Any]) -> Store:
+    """Return the bucket or the directory at a location."""
     if not location.startswith("s3://"):
-        if ":/" in location.partition("env:")[0] or not location or Path(location).is_file():
+        # The env:/ of a workspace in a downloaded bucket is no URL scheme.
+        is_other_url = ":/" in location.partition("env:")[0]
+        if is_other_url or not location or Path(location).is_file():
             raise invalid("the location must be s3://BUCKET/PREFIX or a directory")
         return Directory(Path(location))
+
     if find_spec("boto3") is None:
         raise invalid("S3 needs boto3: install Kilolock with the extra s3, or pip install boto3")
     from cli.migration.bucket import Bucket

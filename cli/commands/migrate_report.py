@@ -1,4 +1,9 @@
-"""Print the results of an import or export, and the steps that the user must take next."""
+"""Print the results of `kl migrate from` and `to`, and the steps that the user must take next.
+
+An import also reports the terraform_remote_state blocks that still read another backend. Such a
+read is *linked* if the server has matched its location to an imported state. Only then can the
+server mask that state's sensitive outputs in the reader.
+"""
 
 from collections import Counter
 from typing import Any, Final
@@ -15,7 +20,7 @@ from cli.output import escaped, print_json, print_notice, print_table, shorten
 from pyengine.errors import EXIT_FAILED
 from pyengine.wording import count
 
-_BACKEND: Final = """
+_BACKEND_SETTINGS: Final = """
 Backend settings for {name}; for another state, change the name:
 
   terraform {{
@@ -30,11 +35,11 @@ If the server requires a token, set TF_HTTP_USERNAME=kl and TF_HTTP_PASSWORD to 
 In a checkout without .terraform and local state files, run `terraform init`.
 `terraform plan` must then show no changes.
 `kl migrate switch DIRECTORY` rewrites backend blocks and terraform_remote_state for you."""
-_WORKSPACES: Final = (
+_WORKSPACE_WARNING: Final = (
     'with the http backend, terraform.workspace is always "default". kl migrate switch replaces it'
     " with a variable. If you switch by hand, do the same, or Terraform may REPLACE RESOURCES."
 )
-_UNLINKED: Final = (
+_UNLINKED_WARNING: Final = (
     "secrets from terraform_remote_state stay unmasked if the state that it reads is encrypted or"
     " not imported. Before you grant state:view, import that state or see docs/migration-rules.md."
     " Readers:"
@@ -43,7 +48,7 @@ _STALE_READS: Final = (
     "These data sources still read another backend. Its values go stale once you switch:"
 )
 _READ_COLUMNS: Final = ["state", "address", "backend", "location", "workspace", "linked"]
-_RULES: Final = {
+_IGNORED_LABELS: Final = {
     "backup": "backups",
     "cache": "cache directories",
     "link": "links to directories",
@@ -61,9 +66,10 @@ def print_import(
 ) -> int:
     """Print an import with its warnings, and return the exit status.
 
-    reads: the rows of kl.external_state_reads.
+    `reads` has the rows of kl.external_state_reads, and `copies` the states that duplicate another.
     """
-    names = [one.state for one in results if one.outcome in ("imported", "unchanged", "advanced")]
+    usable_outcomes = ("imported", "unchanged", "advanced")
+    names = [result.state for result in results if result.outcome in usable_outcomes]
     server = server_url(ctx) or "https://SERVER"
     addresses = {name: state_url(server, name) for name in names}
     copies = [
@@ -72,7 +78,8 @@ def print_import(
         if copy.state in addresses or copy.copy_of in addresses
     ]
     ignored = dict(batch.ignored)
-    code = print_totals(
+
+    exit_status = print_totals(
         ctx,
         batch,
         results,
@@ -82,26 +89,45 @@ def print_import(
         copies=copies,
     )
     if ignored and format_of(ctx) != "json":
-        counts = (f"{text}: {ignored[rule]}" for rule, text in _RULES.items() if rule in ignored)
+        counts = (
+            f"{label}: {ignored[kind]}"
+            for kind, label in _IGNORED_LABELS.items()
+            if kind in ignored
+        )
         click.echo(f"Ignored {'; '.join(counts)}")
     if names and format_of(ctx) != "json":
         if not batch.dry_run:
-            click.echo(_BACKEND.format(name=escaped(names[0]), address=addresses[names[0]]))
+            click.echo(
+                _BACKEND_SETTINGS.format(name=escaped(names[0]), address=addresses[names[0]])
+            )
         if reads:
-            click.echo(f"\n{_STALE_READS}\n")
-            rows = [row | {"linked": "yes" if row.get("linked") else "no"} for row in reads]
-            print_table(_READ_COLUMNS, [[row[name] for name in _READ_COLUMNS] for row in rows])
+            _print_reads(reads)
+
+    _warn_of_unlinked_readers(results, reads)
+    _warn_of_workspaces(names)
+    _print_leftovers(batch, results, copies)
+    return exit_status
+
+
+def _print_reads(reads: list[dict[str, Any]]) -> None:
+    click.echo(f"\n{_STALE_READS}\n")
+    rows = [row | {"linked": "yes" if row.get("linked") else "no"} for row in reads]
+    print_table(_READ_COLUMNS, [[row[name] for name in _READ_COLUMNS] for row in rows])
+
+
+def _warn_of_unlinked_readers(results: list[TransferResult], reads: list[dict[str, Any]]) -> None:
     unlinked = {row["state"] for row in reads if not row.get("linked")}
-    if exposed := [one.state for one in results if one.state in unlinked]:
-        print_notice(f"warning: {_UNLINKED} {shorten(exposed)}")
-    # Always, because workspaces under an unknown key prefix look like ordinary states.
+    if exposed := [result.state for result in results if result.state in unlinked]:
+        print_notice(f"warning: {_UNLINKED_WARNING} {shorten(exposed)}")
+
+
+def _warn_of_workspaces(names: list[str]) -> None:
+    """Warn in any case, since workspaces under an unknown key prefix look like ordinary states."""
     workspaces = [name for name in names if split_name(name)[1]]
     affected = " If you use only the default workspace, this does not affect you."
     if workspaces:
         affected = f" Workspaces: {escaped(shorten(workspaces))}"
-    print_notice(f"warning: {_WORKSPACES}{affected}")
-    _print_leftovers(batch, results, copies)
-    return code
+    print_notice(f"warning: {_WORKSPACE_WARNING}{affected}")
 
 
 def _print_leftovers(batch: Batch, results: list[TransferResult], copies: list[Copy]) -> None:
@@ -110,10 +136,10 @@ def _print_leftovers(batch: Batch, results: list[TransferResult], copies: list[C
         print_notice(f"warning: {escaped(copy.advice())}")
     for result in results:
         if result.is_missing and not result.problems:
-            print_notice(f"{result.state} has left the source; {_fate(result, batch)}")
+            print_notice(f"{result.state} has left the source; {_describe_missing(result, batch)}")
 
 
-def _fate(missing: TransferResult, batch: Batch) -> str:
+def _describe_missing(missing: TransferResult, batch: Batch) -> str:
     """Describe what became of a state that has left the source."""
     if missing.kept_because:
         return f"it stays, because {missing.kept_because}"
@@ -127,7 +153,7 @@ def _fate(missing: TransferResult, batch: Batch) -> str:
 def print_totals(
     ctx: click.Context, batch: Batch, results: list[TransferResult], **fields: object
 ) -> int:
-    """Print the problems and totals, and return the exit status."""
+    """Print the problems and totals, and return the exit status. -json also prints `fields`."""
     for result in results:
         for problem in result.problems:
             print_notice(f"{result.location}: {problem}")

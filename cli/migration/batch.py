@@ -1,4 +1,9 @@
-"""Choose the states of a migration, and transfer a few at a time."""
+"""The steps that an import and an export share: select states, and transfer a few at a time.
+
+`importing` or `exporting` pairs state names with files in the *store*, the bucket or directory on
+the other side. `Batch.run` then gives each pair a `Transfer`. A failure of one state is reported in
+its result, and does not stop the others.
+"""
 
 import asyncio
 from collections import Counter
@@ -13,9 +18,14 @@ from cli.migration.transfer import Transfer, TransferResult
 from cli.output import escaped
 from pyengine.errors import KilolockError
 
-_IN_FLIGHT: Final = 4
-# Every other state would fail in the same way.
-_FATAL: Final = ("unauthenticated", "server_unavailable", "server_too_old", "unexpected_answer")
+_CONCURRENT_TRANSFERS: Final = 4
+# These errors end the run, because every other state would fail in the same way.
+_FATAL_CODES: Final = (
+    "unauthenticated",
+    "server_unavailable",
+    "server_too_old",
+    "unexpected_answer",
+)
 
 # The files for each state name. Several are a conflict.
 Files = dict[str, list[Entry]]
@@ -26,25 +36,28 @@ class Batch:
     """The store and the options of one run of `kl migrate`."""
 
     store: Store
-    # Each is empty or ends with a slash. An import uses the last one.
+    # The -prefix options. Each is empty or ends with a slash. An import uses the last one.
     prefixes: Sequence[str]
     only: Sequence[str]
     exclude: Sequence[str]
     dry_run: bool
     # Gets each result, its number and the total.
     progress: Callable[[TransferResult, int, int], None]
-    # The number of files that each rule has kept out of an import.
+    # The number of files that an import has ignored, by `Entry.ignored_as` or as "excluded".
     ignored: Counter[str] = field(default_factory=Counter)
 
     def is_state(self, entry: Entry) -> bool:
         """Return whether a file is a state, by its name or else by its first bytes."""
         try:
-            return entry.is_certain or has_state_content(self.store.start(entry.key))
+            return entry.is_known_state or has_state_content(self.store.read_start(entry.key))
         except (KilolockError, OSError):
             return True  # the transfer then names it as unreadable
 
     def prefer_present(self, entries: list[Entry]) -> list[Entry]:
-        """Drop the delete markers that renamed keys leave behind."""
+        """Return the files that still exist, or else the first one.
+
+        A renamed S3 key leaves a delete marker behind, which must not conflict with the new key.
+        """
         if len(entries) <= 1:
             return entries
         entries = sorted(entries, key=lambda entry: entry.key)
@@ -52,8 +65,9 @@ class Batch:
 
     def is_selected(self, name: str, key: str = "") -> bool:
         """Return whether -only and -exclude admit a state and its file."""
-        if any(fnmatchcase(text, pattern) for text in (name, key) for pattern in self.exclude):
-            return False
+        for pattern in self.exclude:
+            if fnmatchcase(name, pattern) or fnmatchcase(key, pattern):
+                return False
         return not self.only or any(fnmatchcase(name, pattern) for pattern in self.only)
 
     async def run(
@@ -63,8 +77,9 @@ class Batch:
         move: Callable[[Transfer], Awaitable[None]],
     ) -> list[TransferResult]:
         """Call `move` for each state. An error that concerns one state becomes its problem."""
+        # The workers share this iterator, so each state is taken once.
         waiting = iter(sorted(files.items()))
-        uses = Counter(entries[0].key for entries in files.values())
+        states_per_key = Counter(entries[0].key for entries in files.values())
         results: list[TransferResult] = []
 
         async def work() -> None:
@@ -72,11 +87,13 @@ class Batch:
                 key = entries[0].key
                 result = TransferResult(escaped(name), escaped(self.store.location(key)))
                 try:
-                    _require_usable(name, entries, uses[key])
+                    _require_usable(name, entries, states_per_key[key])
+                    # The transfer needs the real name. The escaped one only reports an unusable
+                    # file.
                     result.state = name
                     await move(Transfer(client, self.store, key, result, self.dry_run))
                 except (KilolockError, OSError) as exc:
-                    if isinstance(exc, KilolockError) and exc.code in _FATAL:
+                    if isinstance(exc, KilolockError) and exc.code in _FATAL_CODES:
                         raise
                     result.problems.append(escaped(str(exc)))
                 results.append(result)
@@ -84,7 +101,7 @@ class Batch:
 
         try:
             async with asyncio.TaskGroup() as group:
-                for _ in range(_IN_FLIGHT):
+                for _ in range(_CONCURRENT_TRANSFERS):
                     group.create_task(work())
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
@@ -92,12 +109,16 @@ class Batch:
 
 
 def full_name(prefix: str, name: str) -> str:
-    """No state name may end with /lock: that is the lock address of another state."""
+    """Return a state's name in Kilolock, with its -prefix.
+
+    No name may end with /lock, which is the lock address of another state. It becomes /lock_.
+    """
     full = prefix + name
     return f"{full}_" if full.endswith("/lock") else full
 
 
 def _require_usable(name: str, entries: list[Entry], states_in_file: int) -> None:
+    """Raise `migration_failed` unless exactly one state is paired with one transferable file."""
     if states_in_file > 1:
         raise KilolockError(
             "migration_failed", f"{name} and another state map to one file; -exclude all but one"
@@ -108,7 +129,7 @@ def _require_usable(name: str, entries: list[Entry], states_in_file: int) -> Non
             f"{' and '.join(entry.key for entry in entries)} map to one name; -exclude all"
             " but one. To import the others, repeat the command for each with a different -prefix",
         )
-    if entries[0].obstacle:
-        raise KilolockError("migration_failed", entries[0].obstacle)
+    if entries[0].problem:
+        raise KilolockError("migration_failed", entries[0].problem)
     if name.encode(errors="replace").decode() != name:
         raise KilolockError("migration_failed", "the file name is not UTF-8")

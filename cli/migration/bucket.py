@@ -1,4 +1,13 @@
-"""State files in a bucket, as Terraform's s3 backend writes them."""
+"""Read and write states in an S3 bucket for `kl migrate`, as Terraform's s3 backend does.
+
+`store.Store` documents the public methods. The backend uses these locations:
+
+- The default workspace is at KEY, and any other at WORKSPACE_PREFIX/WORKSPACE/KEY. So the
+  workspaces of s3://BUCKET/PREFIX are usually outside PREFIX.
+- A lock is the object KEY.tflock, or the item BUCKET/KEY in a DynamoDB table.
+- That table also has the state's MD5 *digest*, in the item BUCKET/KEY-md5. Terraform refuses a
+  state that does not match it.
+"""
 
 import posixpath
 from base64 import b64encode
@@ -29,11 +38,12 @@ from pyengine.errors import KilolockError
 PAGE_SIZE: Final = 1000
 _UNSUPPORTED: Final = (405, 501)  # HTTP statuses
 _UNNAMED: Final = frozenset({"", "env:/"})  # workspace prefixes that say nothing about a state
+# The settings that a replaced object keeps.
 _ENCRYPTION: Final = ("ServerSideEncryption", "SSEKMSKeyId", "BucketKeyEnabled")
 
 
 @contextmanager
-def _translated() -> Iterator[None]:
+def _as_migration_error() -> Iterator[None]:
     try:
         yield
     except (BotoCoreError, ClientError, ValueError) as exc:  # ValueError: an invalid endpoint
@@ -43,7 +53,7 @@ def _translated() -> Iterator[None]:
 class Bucket:
     """A `Store` at s3://BUCKET/PREFIX. A revision's ID is its S3 version ID and its ETag."""
 
-    @_translated()
+    @_as_migration_error()
     def __init__(
         self,
         url: str,
@@ -56,10 +66,16 @@ class Bucket:
         self._prefix = f"{prefix.rstrip('/')}/" if prefix else ""
         # Terraform removes empty and "." parts from the key of a workspace, but from no other.
         self._clean_prefix = _directory(prefix)
-        self._workspaces = sorted(set(map(_directory, workspace_prefixes)), key=len, reverse=True)
-        self._tables, self._notify, self._has_versions = tables, notify, True
+        # Longest first, so that a key is matched with the most specific prefix.
+        self._workspace_prefixes = sorted(
+            set(map(_directory, workspace_prefixes)), key=len, reverse=True
+        )
+        self._lock_tables = tables
+        self._notify = notify
+        self._has_versions = True
         # The current revision of each object, as `find` has listed it.
         self._listed: dict[str, str] = {}
+
         session = boto3.Session()
         # Many S3-compatible stores reject AWS's newer checksums. Uploads carry Content-MD5 instead.
         config = Config(
@@ -71,68 +87,70 @@ class Bucket:
         self._s3 = session.client("s3", **options)
         self._dynamodb: Any = session.client("dynamodb", **options) if tables else None
 
-    def find(self, former: Collection[str]) -> Iterator[Entry]:
+    def find(self, origins: Collection[str]) -> Iterator[Entry]:
         latest = self._list_latest()
+        # A delete marker has neither an ETag nor a size.
         self._listed = {key: _revision_id(item) for key, item in latest.items() if "ETag" in item}
-        sizes = {key: item.get("Size") for key, item in latest.items()}  # None for a deleted key
-        # Any other key that ends with .backup may be the key of a backend.
-        originals = {key for key, size in sizes.items() if size and key.endswith(".tfstate")}
+        sizes = {key: item.get("Size") for key, item in latest.items()}
+        # Only these can have backups. Any other key that ends with .backup may be a backend's key.
+        state_keys = {key for key, size in sizes.items() if size and key.endswith(".tfstate")}
+
         root = self.location("")
-        known = {place.removeprefix(root) for place in former if place.startswith(root)}
-        sizes = dict.fromkeys(known) | sizes
+        imported = {origin.removeprefix(root) for origin in origins if origin.startswith(root)}
+        sizes = dict.fromkeys(imported) | sizes
+
         for key, name in self._names(sizes):
             size = sizes[key]
-            if key in known or (key.endswith(".tfstate") and CACHES.isdisjoint(key.split("/"))):
-                absence = Presence.DELETED if key in latest else Presence.UNLISTED
-                presence = absence if size is None else Presence.PRESENT
-                yield Entry(key, name, is_certain=True, presence=presence)
-            elif size is not None:
-                rule = "backup" if is_backup(key, originals) else "" if size else "other"
-                yield Entry(key, name, rule=rule)
+            is_named_like_state = key.endswith(".tfstate") and CACHES.isdisjoint(key.split("/"))
+            if key in imported or is_named_like_state:
+                presence = Presence.PRESENT
+                if size is None:
+                    presence = Presence.DELETED if key in latest else Presence.UNLISTED
+                yield Entry(key, name, is_known_state=True, presence=presence)
+            elif size is None:
+                continue
+            elif is_backup(key, state_keys):
+                yield Entry(key, name, ignored_as="backup")
+            elif size == 0:
+                yield Entry(key, name, ignored_as="other")
+            else:
+                yield Entry(key, name)
 
-    @_translated()
-    def start(self, key: str) -> bytes:
+    @_as_migration_error()
+    def read_start(self, key: str) -> bytes:
         found = self._s3.get_object(
             Bucket=self._bucket, Key=key, Range=f"bytes=0-{START_BYTES - 1}"
         )
         return bytes(found["Body"].read())
 
-    def is_at_rest(self, key: str, revision_id: str) -> bool:
+    def is_unchanged_and_unlocked(self, key: str, revision_id: str) -> bool:
         if self._listed.get(key) != revision_id or f"{key}.tflock" in self._listed:
             return False
         return self._lock_in_table(key) is None
 
     def keys_for(
-        self,
-        name: str,
-        relatives: Sequence[Entry],
-        origins: Mapping[str, str],
+        self, name: str, siblings: Sequence[Entry], origins: Mapping[str, str]
     ) -> list[str]:
         directory, workspace = split_name(name)
-        prefixes, keys = set(), set()
-        for relative in relatives:
-            if not (other := split_name(relative.name)[1]):
-                keys.add(posixpath.normpath(relative.key))
-            for prefix in self._workspaces if other else ():
-                if relative.key.startswith(f"{prefix}{other}/"):
-                    prefixes.add(prefix)
-                    keys.add(relative.key.removeprefix(f"{prefix}{other}/"))
-                    break
-        if workspace and not keys and directory in set(self._workspaces) - _UNNAMED:
-            prefixes, keys = {directory}, {f"{self._prefix}{STATE_FILE}"}
-        keys = keys or {self._prefix + _key_like_origin(directory, origins)}
+        prefixes, keys = self._backend_arguments_of(siblings)
+        is_named_after_prefix = directory in self._workspace_prefixes and directory not in _UNNAMED
+        if workspace and not keys and is_named_after_prefix:  # see `_names`
+            prefixes = {directory}
+            keys = {f"{self._prefix}{STATE_FILE}"}
+        if not keys:
+            keys = {self._prefix + _key_like_origin(directory, origins)}
         if not workspace:
             return sorted(keys)
-        return sorted(
-            workspace_key(prefix, workspace, key)
-            for prefix in prefixes or self._workspaces
-            for key in keys
-        )
+
+        workspace_keys = []
+        for prefix in prefixes or self._workspace_prefixes:
+            workspace_keys += [workspace_key(prefix, workspace, key) for key in keys]
+        return sorted(workspace_keys)
 
     def location(self, key: str) -> str:
         return f"s3://{self._bucket}/{key}"
 
-    @_translated()
+    @_as_migration_error()
     def lock(self, key: str) -> str | None:
         file = f"{key}.tflock"
         listed = self._s3.list_objects_v2(Bucket=self._bucket, Prefix=file)
@@ -147,14 +165,14 @@ class Bucket:
             return []
         return [Revision(_revision_id(item), item["LastModified"]) for item in reversed(items)]
 
-    @_translated()
+    @_as_migration_error()
     def read(self, key: str, revision: Revision) -> bytes:
         version, etag = revision.id.rsplit(" ", 1)
         options = {"VersionId": version} if self._has_versions else {}
         found = self._s3.get_object(Bucket=self._bucket, Key=key, IfMatch=etag, **options)
         return bytes(found["Body"].read())
 
-    @_translated()
+    @_as_migration_error()
     def write(self, key: str, document: bytes, replaces: Revision | None) -> None:
         options = {"IfNoneMatch": "*"}
         if replaces:
@@ -162,26 +180,32 @@ class Bucket:
             options = {name: old[name] for name in _ENCRYPTION if name in old}
             options["IfMatch"] = replaces.id.rsplit(" ", 1)[1]
         options["ContentMD5"] = b64encode(md5(document, usedforsecurity=False).digest()).decode()
+
         # Terraform refuses a state that contradicts its digest in the table, but accepts one
         # without a digest. So an interruption between these steps does no harm.
-        for table in self._tables:
+        for table in self._lock_tables:
             self._dynamodb.delete_item(TableName=table, Key=self._item_key(f"{key}-md5"))
         self._s3.put_object(
             Bucket=self._bucket, Key=key, Body=document, ContentType="application/json", **options
         )
         item = self._item_key(f"{key}-md5") | {"Digest": _digest(document)}
-        for table in self._tables:
+        for table in self._lock_tables:
             self._dynamodb.put_item(TableName=table, Item=item)
 
-    @_translated()
+    @_as_migration_error()
     def repair(self, key: str, revision: Revision, *, dry_run: bool) -> bool:
         was_outdated = False
-        for table in self._tables:
+        for table in self._lock_tables:
             item = self._item(table, f"{key}-md5")
-            if item is None or item["Digest"] == (digest := _digest(self.read(key, revision))):
+            if item is None:
                 continue
+            digest = _digest(self.read(key, revision))
+            if item["Digest"] == digest:
+                continue
+
             was_outdated = True
-            # Terraform writes the object and then the digest. One of these checks notices it.
+            # Terraform writes the object and then the digest. If it does so right now, either this
+            # check or the condition of the update fails.
             if self.revisions(key)[-1:] != [revision]:
                 raise KilolockError("migration_failed", "the object has just changed; try again")
             if not dry_run:
@@ -193,9 +217,25 @@ class Bucket:
                 )
         return was_outdated
 
-    @_translated()
+    def _backend_arguments_of(self, entries: Sequence[Entry]) -> tuple[set[str], set[str]]:
+        """Return the values of `workspace_key_prefix` and of `key` that lead to some objects."""
+        prefixes = set()
+        keys = set()
+        for entry in entries:
+            _, workspace = split_name(entry.name)
+            if not workspace:
+                keys.add(posixpath.normpath(entry.key))
+                continue
+            for prefix in self._workspace_prefixes:
+                if entry.key.startswith(f"{prefix}{workspace}/"):
+                    prefixes.add(prefix)
+                    keys.add(entry.key.removeprefix(f"{prefix}{workspace}/"))
+                    break
+        return prefixes, keys
+
+    @_as_migration_error()
     def _lock_in_table(self, key: str) -> str | None:
-        for table in self._tables:
+        for table in self._lock_tables:
             if self._item(table, key) is not None:
                 return f"DynamoDB table {table}"
         return None
@@ -213,15 +253,17 @@ class Bucket:
     def _list_latest(self) -> dict[str, dict[str, Any]]:
         """Return the latest version or delete marker of each key that may be in this source."""
         # Terraform puts the workspace before the whole key, so it is outside our prefix.
-        prefixes = {self._prefix, *self._workspaces}
+        prefixes = {self._prefix, *self._workspace_prefixes}
         latest = {}
         for prefix in sorted(prefixes):
             is_covered = prefix.startswith(tuple(prefixes - {prefix}))
             if not is_covered:
-                latest.update({e["Key"]: e for e in self._list(prefix) if e["IsLatest"]})
+                latest.update(
+                    {item["Key"]: item for item in self._list(prefix) if item["IsLatest"]}
+                )
         return latest
 
-    @_translated()
+    @_as_migration_error()
     def _list(self, prefix: str) -> list[dict[str, Any]]:
         """Return the versions and delete markers, or the objects if the server has no versions."""
         if self._has_versions:
@@ -240,7 +282,11 @@ class Bucket:
         pages = self._s3.get_paginator(operation).paginate(
             Bucket=self._bucket, Prefix=prefix, PaginationConfig={"PageSize": PAGE_SIZE}
         )
-        return [item for page in pages for field in fields for item in page.get(field, ())]
+        items: list[dict[str, Any]] = []
+        for page in pages:
+            for field in fields:
+                items += page.get(field, ())
+        return items
 
     def _names(self, keys: Collection[str]) -> Iterator[tuple[str, str]]:
         """Yield the keys of this source, each with its state name.
@@ -248,28 +294,26 @@ class Bucket:
         The workspace prefix is part of the name if the key alone does not identify a root module.
         """
         parts = {key: found for key in keys if (found := self._split(key, keys))}
-        prefixes = defaultdict(set)
+        prefixes_by_path = defaultdict(set)
         for prefix, workspace, path in parts.values():
             if workspace:
-                prefixes[path].add(prefix)
+                prefixes_by_path[path].add(prefix)
+
         for key, (prefix, workspace, path) in parts.items():
-            is_shared = path == STATE_FILE or len(prefixes[path]) > 1
-            is_named = is_shared and prefix not in _UNNAMED
-            yield key, state_name(prefix + path if is_named else path, workspace)
+            is_ambiguous = path == STATE_FILE or len(prefixes_by_path[path]) > 1
+            name_needs_prefix = is_ambiguous and prefix not in _UNNAMED
+            yield key, state_name(prefix + path if name_needs_prefix else path, workspace)
 
     def _split(self, key: str, keys: Container[str]) -> tuple[str, str, str] | None:
         """Return a key's workspace prefix, workspace and path, or None if it is outside."""
         is_inside = key.startswith(self._prefix)
-        for prefix in self._workspaces:
+        for prefix in self._workspace_prefixes:
             workspace, _, rest = key.removeprefix(prefix).partition("/")
-            if (
-                key.startswith(prefix)
-                and workspace not in ("", ".", "..")
-                and rest
-                and rest.startswith(self._clean_prefix)
-                # Without a prefix, only the default key distinguishes a workspace from a directory.
-                and (prefix or not is_inside or rest in keys)
-            ):
+            has_workspace = key.startswith(prefix) and workspace not in ("", ".", "..")
+            is_rest_inside = rest and rest.startswith(self._clean_prefix)
+            # Without a prefix, only the default key distinguishes a workspace from a directory.
+            is_plain_directory = not prefix and is_inside and rest not in keys
+            if has_workspace and is_rest_inside and not is_plain_directory:
                 return prefix, workspace, rest.removeprefix(self._clean_prefix)
         return ("", "", key.removeprefix(self._prefix)) if is_inside else None
 
@@ -285,6 +329,7 @@ def _directory(path: str) -> str:
 
 
 def _digest(document: bytes) -> dict[str, str]:
+    """Return a document's MD5 as a DynamoDB string value."""
     return {"S": md5(document, usedforsecurity=False).hexdigest()}
 
 

@@ -1,4 +1,9 @@
-"""Imports that copy another import. The rule is in kl.copied_imports."""
+"""Find the imported states that are copies of another import.
+
+`terraform init -migrate-state` leaves the old state behind, so a bucket can have two states that
+manage the same objects. In Kilolock, that stops unattended applies, so the import and the switch
+name such copies. The SQL function kl.copied_imports decides what counts as one.
+"""
 
 import shlex
 
@@ -36,6 +41,6 @@ async def read_copies(client: ServerClient) -> list[Copy]:
 
 
 def probably_abandoned(copies: list[Copy]) -> list[Copy]:
-    """Of two states that copy each other, keep the older one, or both if their dates are equal."""
+    """Return the copies to warn about. Of two that copy each other, the newer one is left out."""
     newer = {(copy.copy_of, copy.state) for copy in copies if copy.is_older}
     return [copy for copy in copies if (copy.state, copy.copy_of) not in newer]

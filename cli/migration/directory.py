@@ -1,4 +1,14 @@
-"""State files in a directory tree, as Terraform's local backend writes them."""
+"""Read and write state files in a directory tree for `kl migrate`.
+
+`store.Store` documents the public methods. The tree may have the files of Terraform's local
+backend, or be a downloaded gcs or azurerm bucket. The workspace prod of `app` is then:
+
+- local: app/terraform.tfstate.d/prod/terraform.tfstate
+- gcs: app/prod.tfstate, beside app/default.tfstate
+- azurerm: app.tfstateenv:prod
+
+A state's *origin* is the location that it was imported from.
+"""
 
 import os
 import posixpath
@@ -34,33 +44,35 @@ _ERRORED: Final = (
 
 
 class Directory:
-    """A `Store` whose keys are relative paths. A file has one revision."""
+    """A `Store` whose keys are relative paths. A file has one revision, with its SHA-256 as ID."""
 
     def __init__(self, root: Path) -> None:
         self._root = root.resolve()
 
-    def find(self, former: Collection[str]) -> Iterator[Entry]:
+    def find(self, origins: Collection[str]) -> Iterator[Entry]:
         if self._root.exists():
             yield from self._walk(self._root, set())
-        for path in map(Path, former):
+        for path in map(Path, origins):
             if path.is_relative_to(self._root) and not os.path.lexists(path):
                 key = path.relative_to(self._root).as_posix()
-                yield Entry(key, state_name(key), is_certain=True, presence=Presence.UNLISTED)
+                yield Entry(key, state_name(key), is_known_state=True, presence=Presence.UNLISTED)
 
-    def start(self, key: str) -> bytes:
+    def read_start(self, key: str) -> bytes:
         path = self._root / key
         if not path.is_file():  # opening a pipe would block
             return b""
         with path.open("rb") as file:
             return file.read(START_BYTES)
 
-    def is_at_rest(self, key: str, revision_id: str) -> bool:
-        return not self.lock(key) and [each.id for each in self.revisions(key)] == [revision_id]
+    def is_unchanged_and_unlocked(self, key: str, revision_id: str) -> bool:
+        if self.lock(key):
+            return False
+        return [revision.id for revision in self.revisions(key)] == [revision_id]
 
     def keys_for(
         self,
         name: str,
-        relatives: Sequence[Entry],  # noqa: ARG002
+        siblings: Sequence[Entry],  # noqa: ARG002
         origins: Mapping[str, str],
     ) -> list[str]:
         if key := _imported_key(name, origins):
@@ -108,18 +120,23 @@ class Directory:
             new.replace(path)
 
     def repair(self, key: str, revision: Revision, *, dry_run: bool) -> bool:  # noqa: ARG002
-        return False
+        return False  # the local backend keeps no digest
 
     def _is_data_directory(self, key: str) -> bool:
-        start = self.start(f"{key}/{STATE_FILE}")
+        """Return whether a directory has the backend record that `terraform init` writes."""
+        start = self.read_start(f"{key}/{STATE_FILE}")
         return b'"backend"' in start and not has_state_content(start)
 
     def _has_namesake(self, directory: Path) -> bool:
-        """Return whether another file gets the name of a directory."""
+        """Return whether a file other than default.tfstate gets a directory's name as a state."""
         return (directory / STATE_FILE).exists() or Path(f"{directory}.tfstate").exists()
 
-    def _walk(self, directory: Path, linked: set[Path], obstacle: str = "") -> Iterator[Entry]:
-        """Unlike rglob, fail on an unreadable directory: it may contain states."""
+    def _walk(self, directory: Path, linked: set[Path], problem: str = "") -> Iterator[Entry]:
+        """Yield the entries below a directory. An unreadable one fails, since it may have states.
+
+        A link that leaves the tree is followed only to report the states behind it, with `problem`
+        as the message. `linked` has the targets that were followed, to avoid cycles.
+        """
         names = sorted(os.listdir(directory))  # noqa: PTH208
         present = set(names)
         for file in names:
@@ -127,27 +144,27 @@ class Directory:
             key = path.relative_to(self._root).as_posix()
             name = state_name(key)
             if file in CACHES or (file.startswith(".terraform") and self._is_data_directory(key)):
-                yield Entry(key, name, rule="cache")
+                yield Entry(key, name, ignored_as="cache")
             elif path.is_dir() and not path.is_symlink():
-                yield from self._walk(path, linked, obstacle)
+                yield from self._walk(path, linked, problem)
             elif path.is_dir():
-                yield Entry(key, name, rule="link")
+                yield Entry(key, name, ignored_as="link")
                 target = path.resolve()
                 if not any(map(target.is_relative_to, (self._root, *linked))):
                     linked.add(target)
                     advice = f"it is behind a symbolic link; import {target}, or -exclude it"
                     yield from self._walk(path, linked, advice)
-            elif obstacle and path.resolve().is_relative_to(self._root):
+            elif problem and path.resolve().is_relative_to(self._root):
                 continue  # the link leads above the source, where this file has its own entry
             elif _STATE_BACKUP.fullmatch(file) or is_backup(file, present):
-                yield Entry(key, name, rule="backup")
+                yield Entry(key, name, ignored_as="backup")
             elif file == "errored.tfstate":
-                yield Entry(key, name, obstacle=_ERRORED)
+                yield Entry(key, name, problem=_ERRORED)
             elif file == _GCS_DEFAULT and not self._has_namesake(directory):
                 short = state_name(key.removesuffix(file) + STATE_FILE)
-                yield Entry(key, short, is_certain=True, obstacle=obstacle)
+                yield Entry(key, short, is_known_state=True, problem=problem)
             else:
-                yield Entry(key, name, file.endswith(".tfstate"), obstacle=obstacle)
+                yield Entry(key, name, is_known_state=file.endswith(".tfstate"), problem=problem)
 
 
 def _imported_key(name: str, origins: Mapping[str, str]) -> str | None:
@@ -160,12 +177,16 @@ def _imported_key(name: str, origins: Mapping[str, str]) -> str | None:
     origin = origins.get(workspace) or _new_azure_workspace(workspace, origins)
     if not origin.startswith("/"):
         return None
+
     path = Path(origin)
     directory = family_of(name)
     parent, last = posixpath.split(directory.rstrip("/"))
+    # app/default.tfstate is the state `app`, or `app/default` if another file has taken that name.
     is_named_after_file = last == "default" and path.parent.name != "default"
     if path.name == _GCS_DEFAULT and not workspace and not is_named_after_file:
         return directory + path.name
+
+    # Choose the key from which an import would derive this state's name again.
     for key in (directory + path.name, posixpath.join(parent, path.name)):
         if split_name(state_name(key)) == (directory, workspace):
             return key

@@ -1,4 +1,9 @@
-"""kl migrate to: choose the file for each state, and write it."""
+"""kl migrate to: choose the file for each state, and write it to a bucket or a directory.
+
+The old backend must find each state where it expects it. So a state goes to the file that maps to
+its name, or to its *origin*, the location that it was imported from. For a state without such a
+file, the store derives a key from its *family*: the Terraform workspaces of the same root module.
+"""
 
 import asyncio
 from collections import defaultdict
@@ -13,55 +18,67 @@ from pyengine.errors import KilolockError
 
 async def export_states(batch: Batch, client: ServerClient, *, force: bool) -> list[TransferResult]:
     """Export states. A state that has or had a file in the store is written to that file."""
-    locks = {
+    lock_holders = {
         row["name"]: row["locked_by"]
         for row in decode(await client.call("list_states", {}))
         if row["name"].startswith(tuple(batch.prefixes))
     }
-    statuses = await read_statuses(client, locks)
+    statuses = await read_statuses(client, lock_holders)
     origins = {name: status.origin for name, status in statuses.items() if status.origin}
-    files = await asyncio.to_thread(_destinations, batch, list(locks), origins)
+
+    files = await asyncio.to_thread(_destinations, batch, list(lock_holders), origins)
     if not files:
         raise KilolockError("state_not_found", "no state matches; see kl list")
     return await batch.run(
-        client, files, lambda each: each.move_out(locks[each.result.state], force=force)
+        client,
+        files,
+        lambda transfer: transfer.export_state(lock_holders[transfer.result.state], force=force),
     )
 
 
 def _destinations(batch: Batch, names: list[str], origins: dict[str, str]) -> Files:
     """Return the file for each selected state. Several are a conflict."""
-    families = defaultdict(list)  # the workspaces of each root module
-    found = {}
-    for entry in batch.store.find(origins.values()):
-        if not entry.rule and not entry.obstacle:
-            families[family_of(entry.name)].append(entry)
-            found[batch.store.location(entry.key)] = entry
-    # An origin maps to another name if the import had another source or -prefix.
-    for name, origin in origins.items():
-        prefix, short = _split_prefix(batch, name)
-        if origin in found and full_name(prefix, found[origin].name) != name:
-            families[family_of(short)].append(replace(found[origin], name=short))
+    families = _files_by_family(batch, origins)
     workspace_origins: dict[str, dict[str, str]] = defaultdict(dict)
     for name, origin in origins.items():
-        workspace_origins[family_of(name)][split_name(name)[1]] = origin
+        _, workspace = split_name(name)
+        workspace_origins[family_of(name)][workspace] = origin
+
     files = {}
     for name in filter(batch.is_selected, names):
-        prefix, short = _split_prefix(batch, name)
-        family = list(filter(batch.is_state, families[family_of(short)]))
-        entries = batch.prefer_present(
-            [entry for entry in family if full_name(prefix, entry.name) == name]
-        )
+        prefix, short_name = _split_prefix(batch, name)
+        family = list(filter(batch.is_state, families[family_of(short_name)]))
+        own_files = [entry for entry in family if full_name(prefix, entry.name) == name]
+        entries = batch.prefer_present(own_files)
         if not entries:
-            keys = batch.store.keys_for(
-                short, batch.prefer_present(family), workspace_origins[family_of(name)]
-            )
-            entries = [Entry(key, short) for key in keys]
+            siblings = batch.prefer_present(family)
+            keys = batch.store.keys_for(short_name, siblings, workspace_origins[family_of(name)])
+            entries = [Entry(key, short_name) for key in keys]
         entries = [entry for entry in entries if batch.is_selected(name, entry.key)]
         if entries:
             files[name] = entries
     return files
 
 
+def _files_by_family(batch: Batch, origins: dict[str, str]) -> defaultdict[str, list[Entry]]:
+    """Return the files that the store has or had, grouped by root module."""
+    families = defaultdict(list)
+    by_location = {}
+    for entry in batch.store.find(origins.values()):
+        if not entry.ignored_as and not entry.problem:
+            families[family_of(entry.name)].append(entry)
+            by_location[batch.store.location(entry.key)] = entry
+
+    # An origin maps to another name if the import had another source or -prefix. Its file is then
+    # also listed under the state's actual name.
+    for name, origin in origins.items():
+        prefix, short_name = _split_prefix(batch, name)
+        if origin in by_location and full_name(prefix, by_location[origin].name) != name:
+            families[family_of(short_name)].append(replace(by_location[origin], name=short_name))
+    return families
+
+
 def _split_prefix(batch: Batch, name: str) -> tuple[str, str]:
+    """Return the longest -prefix that a state's name has, and the rest of the name."""
     prefix = max(filter(name.startswith, batch.prefixes), key=len)
     return prefix, name.removeprefix(prefix)

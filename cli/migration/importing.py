@@ -1,4 +1,13 @@
-"""kl migrate from: compare the files of a source with the earlier imports, and catch up."""
+"""kl migrate from: import the new and changed states of a *source*, a bucket or a directory.
+
+The command can be repeated, which keeps Kilolock a mirror of the source. Each run has four steps:
+
+1. List the source, and pair its files with the earlier imports by their *origin*, the location that
+   each state was imported from.
+2. Report the *missing* states, whose files are gone. With -delete-missing, delete them.
+3. Import the other files; see `transfer`.
+4. Record the revisions that were compared, so that the next run need not download them.
+"""
 
 from asyncio import to_thread
 from collections import defaultdict
@@ -29,25 +38,25 @@ class Importer:
         """Import the selected states, and report those that have left the source."""
         batch = self.batch
         imports = await read_imports(client, self._prefix)
-        files, missing = await to_thread(self._survey, imports)
+        files, missing = await to_thread(self._classify_files, imports)
 
         # First, because a renamed file may need the name of the state that it has left behind.
         results = await batch.run(
-            client, missing, lambda each: each.settle_missing(delete=self.delete_missing)
+            client, missing, lambda transfer: transfer.handle_missing(delete=self.delete_missing)
         )
         removed = {result.state for result in results if result.outcome == "removed"}
 
-        async def move_in(transfer: Transfer) -> None:
+        async def import_state(transfer: Transfer) -> None:
             result = transfer.result
             earlier = imports.get(result.state)
             is_same_file = earlier is not None and earlier.origin == result.location
-            await transfer.move_in(
+            await transfer.import_state(
                 history=self.history,
                 verified=earlier.verified_revision if earlier and is_same_file else None,
                 is_new=result.state in removed,
             )
 
-        results += await batch.run(client, files, move_in)
+        results += await batch.run(client, files, import_state)
         if not batch.dry_run:
             await record_comparisons(client, results)
         return sorted(results, key=lambda result: result.state)
@@ -56,7 +65,7 @@ class Importer:
     def _prefix(self) -> str:
         return self.batch.prefixes[-1]
 
-    def _survey(self, imports: dict[str, Import]) -> tuple[Files, Files]:
+    def _classify_files(self, imports: dict[str, Import]) -> tuple[Files, Files]:
         """List the source. Return the files to import, and the imported ones that are gone."""
         batch = self.batch
         earlier_names = self._names_by_origin(imports)
@@ -68,16 +77,19 @@ class Importer:
             name = full_name(self._prefix, entry.name)
             if earlier and name not in earlier:  # a file keeps the name of its first import
                 name = min(earlier)
-            if entry.rule or not batch.is_selected(name, entry.key):
+            if entry.ignored_as or not batch.is_selected(name, entry.key):
                 if entry.presence is not Presence.UNLISTED:
-                    batch.ignored[entry.rule or "excluded"] += 1
+                    batch.ignored[entry.ignored_as or "excluded"] += 1
             elif earlier and entry.presence is not Presence.PRESENT:
                 missing[name] = [entry]
             elif batch.is_state(entry):
                 files.setdefault(name, []).append(entry)
             else:
                 batch.ignored["other"] += 1
-        if not (files or missing) or (missing and not self._is_credible(entries)):
+
+        if not files and not missing:
+            raise self._nothing_found(missing)
+        if missing and not self._is_credible(entries):
             raise self._nothing_found(missing)
         return {name: batch.prefer_present(found) for name, found in files.items()}, missing
 
@@ -85,11 +97,11 @@ class Importer:
         """Return the files of the source, and the origins in it that no file has any more."""
         entries = list(self.batch.store.find(origins))
         # The store does not recognize an origin in which a control character is escaped.
-        present = {self._origin(each) for each in entries if each.presence is Presence.PRESENT}
+        present = {self._origin(entry) for entry in entries if entry.presence is Presence.PRESENT}
         return [
-            each
-            for each in entries
-            if each.presence is Presence.PRESENT or self._origin(each) not in present
+            entry
+            for entry in entries
+            if entry.presence is Presence.PRESENT or self._origin(entry) not in present
         ]
 
     def _origin(self, entry: Entry) -> str:
@@ -104,15 +116,19 @@ class Importer:
         return names
 
     def _is_credible(self, entries: list[Entry]) -> bool:
-        """Return whether a listing shows that states are gone.
+        """Return whether a listing can be trusted to show that states are gone.
 
-        One without any state more likely comes from a wrong endpoint or an unmounted disk. Delete
-        markers are enough to name the states, but not to empty the mirror.
+        A listing without any state more likely comes from a wrong endpoint or an unmounted disk. S3
+        delete markers alone are enough to report the states, but not to delete all of them.
         """
         for entry in entries:
             if entry.presence is Presence.DELETED and not self.delete_missing:
                 return True
-            if entry.presence is Presence.PRESENT and not entry.rule and self.batch.is_state(entry):
+            if (
+                entry.presence is Presence.PRESENT
+                and not entry.ignored_as
+                and self.batch.is_state(entry)
+            ):
                 return True
         return False
 

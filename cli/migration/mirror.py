@@ -21,7 +21,9 @@ class Import(msgspec.Struct, frozen=True):
     """A row of kl.list_imports."""
 
     name: str
+    # The S3 URL or the path that the state was imported from.
     origin: str
+    # The version of that file which the state is known to equal.
     verified_revision: str | None = None
 
 
@@ -32,6 +34,7 @@ async def read_imports(client: ServerClient, prefix: str) -> dict[str, Import]:
     except KilolockError as exc:
         if exc.code != "server_too_old":
             raise
+        # An older server knows only the origins, so every state is verified again.
         names = [row["name"] for row in decode(await client.call("list_states", {}))]
         statuses = await read_statuses(client, [name for name in names if name.startswith(prefix)])
         rows = [Import(name, status.origin) for name, status in statuses.items() if status.origin]
@@ -39,7 +42,7 @@ async def read_imports(client: ServerClient, prefix: str) -> dict[str, Import]:
 
 
 async def record_comparisons(client: ServerClient, results: Sequence[TransferResult]) -> None:
-    """Record the results in which a state was compared with its source."""
+    """Record the states that were compared with a source, in one call per Kilolock environment."""
     by_environment: dict[str, dict[str, str | None]] = defaultdict(dict)
     for result in results:
         if result.revision or result.is_missing:

@@ -1,4 +1,11 @@
-"""The interface to another backend, and the mapping of its files to state names."""
+"""The interface to another backend's files, and the mapping of those files to state names.
+
+A *store* is the S3 bucket or the directory that `kl migrate` imports from or exports to; see
+`bucket` and `directory`. A *key* is a file's path in the store, and a *location* is its full URL or
+absolute path. A state's *origin* is the location that it was imported from.
+
+Each Terraform workspace is a separate state in Kilolock, with the name ROOT@WORKSPACE.
+"""
 
 import posixpath
 import re
@@ -14,9 +21,11 @@ from pyengine.state_url import state_path
 
 STATE_FILE: Final = "terraform.tfstate"
 _LOCAL_WORKSPACE: Final = re.compile(r"(.*/|)terraform\.tfstate\.d/([^/]+)/terraform\.tfstate")
+# A state name with a workspace, such as app@prod.
 _WORKSPACE: Final = re.compile(r"(.*[^/])@(?!\.\.?\Z|default\Z)([^/@]+)")
 _AZURE_WORKSPACE: Final = re.compile(r"(.*\.tfstate)env:([^/]+)")
 _BACKUP: Final = re.compile(r"(.+?)(?:\.\d+)?\.backup")
+# The directories in which a .tfstate file is usually no root module's state.
 CACHES: Final = frozenset({".terraform", ".terragrunt-cache", ".git"})
 START_BYTES: Final = 65536  # of a file, to recognize a state
 
@@ -31,16 +40,16 @@ class Presence(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A file or key below the location, and the name that its state would have."""
+    """A file in a store, and the name that its state would have without -prefix."""
 
     key: str
     name: str
-    # It is a state, whatever its content.
-    is_certain: bool = False
-    # Why it is ignored, whatever its content.
-    rule: str = ""
+    # The file counts as a state because of its name or an earlier import, whatever its content.
+    is_known_state: bool = False
+    # Why the file is ignored: "backup", "cache", "link" or "other". Empty if it is not.
+    ignored_as: str = ""
     # Why it cannot be imported, if it is a state.
-    obstacle: str = ""
+    problem: str = ""
     presence: Presence = Presence.PRESENT
 
 
@@ -55,25 +64,25 @@ class Revision:
 class Store(Protocol):
     """A bucket or a directory tree. Methods block, and raise KilolockError or OSError."""
 
-    def find(self, former: Collection[str]) -> Iterator[Entry]:
-        """Yield every file. former: locations that count as deleted states if they are absent."""
+    def find(self, origins: Collection[str]) -> Iterator[Entry]:
+        """Yield every file, and an entry for each of the `origins` here whose file is gone."""
         ...
 
-    def start(self, key: str) -> bytes:
+    def read_start(self, key: str) -> bytes:
         """Return the first `START_BYTES` of a file."""
         ...
 
     def keys_for(
-        self, name: str, relatives: Sequence[Entry], origins: Mapping[str, str]
+        self, name: str, siblings: Sequence[Entry], origins: Mapping[str, str]
     ) -> list[str]:
         """Return the key for a state that has no file yet; several if it is ambiguous.
 
-        `relatives` are the files of its other Terraform workspaces. `origins` has the location
+        `siblings` are the files of its other Terraform workspaces. `origins` has the location
         that each of its workspaces was imported from, with "" for the default workspace.
         """
         ...
 
-    def is_at_rest(self, key: str, revision_id: str) -> bool:
+    def is_unchanged_and_unlocked(self, key: str, revision_id: str) -> bool:
         """Return whether a file of `find` has this revision and no lock, without a download."""
         ...
 
@@ -110,6 +119,7 @@ def has_state_content(start: bytes) -> bool:
     try:
         fields = msgspec.json.decode(text, type=dict[str, msgspec.Raw]).keys()
     except (msgspec.DecodeError, ValueError, RecursionError):
+        # The start of a large state is not valid JSON.
         return bool(re.search(rb'"(lineage|serial|encrypted_data|check_results)"\s*:', text))
     if "backend" in fields:  # the backend record of `init`
         return False
@@ -127,9 +137,11 @@ def is_backup(key: str, keys: Container[str]) -> bool:
 def state_name(path: str, workspace: str = "") -> str:
     """Return `app` for app.tfstate and app/terraform.tfstate, or `app@prod` for a workspace."""
     if not workspace and (match := _LOCAL_WORKSPACE.fullmatch(path)):
-        path, workspace = match[1] + STATE_FILE, match[2]
+        path = match[1] + STATE_FILE
+        workspace = match[2]
     elif not workspace and (match := _AZURE_WORKSPACE.fullmatch(path)):
-        path, workspace = match[1], match[2]
+        path = match[1]
+        workspace = match[2]
     directory, _, file = path.rpartition("/")
     stem = directory if file == STATE_FILE else path.removesuffix(".tfstate")
     # A key may have parts that a URL cannot.
@@ -156,5 +168,8 @@ def split_name(name: str) -> tuple[str, str]:
 
 
 def family_of(name: str) -> str:
-    """Return the directory that the workspaces of a root module share, with lock_ as lock."""
+    """Return the directory that the states of a root module's workspaces have in common.
+
+    This undoes the underscore that `batch.full_name` adds: net/lock_ belongs with net/lock@prod.
+    """
     return re.sub(r"\block_/\Z", "lock/", split_name(name)[0])

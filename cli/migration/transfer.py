@@ -1,4 +1,13 @@
-"""Import or export one state, and verify it. The rules of an import are in kl.migrate_version."""
+"""Import or export one state, and verify the copy by reading it back.
+
+The *store* is the bucket or directory on the other side, and a *revision* is one version of a file
+in it. Kilolock need not return a state byte for byte, so two documents are compared by their
+*fingerprints*, hashes that ignore white space and the order of objects.
+
+kl takes no lock in the store. Instead, an import checks Terraform's lock and the latest revision
+both before and after it copies. The SQL function kl.migrate_version decides whether a revision may
+be stored, and never overwrites a version.
+"""
 
 from asyncio import to_thread
 from collections.abc import Iterable
@@ -6,6 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from hashlib import sha256
+from typing import NamedTuple
 
 import msgspec
 from msgspec import Struct
@@ -18,12 +28,16 @@ from pyengine.origin import Origin
 
 
 class TransferResult(Struct):
-    """The outcome for one state, also of a dry run. Any problem means exit status 1."""
+    """The result for one state, also of a dry run. -json prints these fields."""
 
     state: str
     location: str
+    # See "Outcomes" in docs/migration-rules.md. "deleted" means that the file has left the source,
+    # and "removed" that the state was therefore deleted in Kilolock.
     outcome: str = "skipped"
+    # The number of versions that were copied.
     versions: int = 0
+    # Any problem means exit status 1.
     problems: list[str] = msgspec.field(default_factory=list)
     # The revision of the source, once an import has compared the state with it.
     revision: str | None = None
@@ -34,15 +48,29 @@ class TransferResult(Struct):
 
 
 class MigrationStatus(Struct):
-    """A row of kl.migration_status."""
+    """A row of kl.migration_status. The defaults describe a state that does not exist."""
 
+    # The last revision that was imported, and its date in the source.
     revision: str | None = None
     written_at: datetime | None = None
+    # That revision was the source's latest one, so its import has finished.
     is_latest: bool = False
+    # Why the server would refuse another revision: the state did not come from the given location,
+    # or was written in Kilolock since.
     refusal: str | None = None
+    # Nothing but refreshes has written since the import, so the refusal does not apply.
     only_refreshed: bool = False
+    # The location that the state was imported from.
     origin: str | None = None
-    is_empty: bool | None = None  # None from a server before 0.5
+    # The state has no resources and no outputs. A server before 0.5 gives None.
+    is_empty: bool | None = None
+
+
+class _StateFile(NamedTuple):
+    """One revision's content in UTF-8, with its fingerprint."""
+
+    document: bytes
+    fingerprint: bytes
 
 
 class _InvalidStateError(KilolockError):
@@ -59,35 +87,42 @@ class Transfer:
     result: TransferResult
     dry_run: bool
 
-    async def move_in(self, *, history: bool, verified: str | None, is_new: bool) -> None:
+    async def import_state(self, *, history: bool, verified: str | None, is_new: bool) -> None:
         """Import the revisions that Kilolock does not have yet.
 
         `verified` is the revision that the state is known to equal. `is_new` means that this run
         has deleted the state of this name, or would have without -dry-run.
         """
-        if verified and await self._is_at_rest(verified):
-            self.result.outcome, self.result.revision = "unchanged", verified
+        if verified and await self._is_unchanged_and_unlocked(verified):
+            self.result.outcome = "unchanged"
+            self.result.revision = verified
             return
+
         await self._require_unlocked("wait until Terraform has finished")
         revisions = await to_thread(self.store.revisions, self.key)
         if not revisions:
             self.result.outcome = "deleted"
             return
         latest = revisions[-1]
+
         status = MigrationStatus()
         if not is_new:
             status = await read_status(self.client, self.result.state, self.result.location)
         is_caught_up = status.revision == latest.id and status.is_latest
         if status.refusal and is_caught_up:
-            self.result.outcome, self.result.revision = "advanced", latest.id
+            # The state has changed in Kilolock, but the source has nothing new.
+            self.result.outcome = "advanced"
+            self.result.revision = latest.id
             return
         if status.refusal and not status.only_refreshed:
             raise _failed(status.refusal)
+
         # Read first: without a valid current version, an old one would become current.
         current = await to_thread(self._read, latest)
         if is_caught_up:
-            await self._verify("current", current[1])
-            self.result.outcome, self.result.revision = "unchanged", latest.id
+            await self._verify("current", current.fingerprint)
+            self.result.outcome = "unchanged"
+            self.result.revision = latest.id
             return
 
         earlier = _missing_history(revisions, status) if history else []
@@ -95,14 +130,16 @@ class Transfer:
         if (await to_thread(self.store.revisions, self.key))[-1:] != [latest]:
             raise _failed("the source changed during the import; run the command again")
         await self._require_unlocked("run the command again when Terraform has finished")
-        self.result.outcome, self.result.revision = "imported", latest.id
+        self.result.outcome = "imported"
+        self.result.revision = latest.id
 
-    async def settle_missing(self, *, delete: bool) -> None:
+    async def handle_missing(self, *, delete: bool) -> None:
         """Report an imported state that the listing lacks, and delete it if the server agrees."""
         if await to_thread(self.store.revisions, self.key):
             raise _failed("the source changed during the import; run the command again")
         result = self.result
-        result.outcome, result.is_missing = "deleted", True
+        result.outcome = "deleted"
+        result.is_missing = True
         if not delete:
             return
         arguments = {"state": result.state, "origin": result.location, "apply": not self.dry_run}
@@ -110,13 +147,14 @@ class Transfer:
         if result.kept_because is None:
             result.outcome = "removed"
 
-    async def move_out(self, locked_by: str | None, *, force: bool) -> None:
+    async def export_state(self, locked_by: str | None, *, force: bool) -> None:
         """Write the current version to the store."""
         # Not even with -force: the destination may be the source that this state lags behind.
         if locked_by:
             raise _failed(f"locked in Kilolock by {locked_by}; wait, or use kl unlock")
         if not force:
             await self._require_unlocked("to write anyway, add -force")
+
         document = await self._pull("current")
         expected = await to_thread(_fingerprint, document)
         replaces, found = await to_thread(self._read_destination)
@@ -126,29 +164,36 @@ class Transfer:
             return
         if replaces and not force:
             raise _failed("the destination differs; to replace it, add -force")
+
         if not self.dry_run:
             await to_thread(self.store.write, self.key, document, replaces)
-            if (await to_thread(self._read_destination))[1] != expected:
+            _, written = await to_thread(self._read_destination)
+            if written != expected:
                 raise _failed("verification failed: the destination differs from what was written")
-        self.result.outcome, self.result.versions = "exported", 1
+        self.result.outcome = "exported"
+        self.result.versions = 1
 
     async def _store_all(
-        self, revisions: list[Revision], current: tuple[bytes, bytes], after: str | None
+        self, revisions: list[Revision], current: _StateFile, after: str | None
     ) -> None:
-        """Store the revisions that follow `after`. `current` is `_read` of the last one."""
+        """Import revisions in order, and leave out the old ones that are no valid states.
+
+        `current` is the content of the last one. `after` is the ID of the revision that was
+        imported before the first one.
+        """
         if self.dry_run:
             await self._require_importable()
         latest = revisions[-1]
         for revision in revisions:
             try:
-                read = current if revision is latest else await to_thread(self._read, revision)
+                file = current if revision is latest else await to_thread(self._read, revision)
             except _InvalidStateError as exc:
                 self.result.problems.append(f"left out the version of {revision.written_at}: {exc}")
                 continue
             origin = Origin(
                 self.result.location, revision.id, revision.written_at, after, revision is latest
             )
-            await self._store(origin, *read)
+            await self._store(origin, file.document, file.fingerprint)
             after = revision.id
 
     async def _require_importable(self) -> None:
@@ -168,11 +213,13 @@ class Transfer:
                 raise _failed(f"the state is larger than the server's {limit} bytes (KL_MAX_BODY)")
             self.result.versions += 1
             return
+
         options = {"source": "import", "slice": "", "force": "false"}
         options["migrated_from"] = msgspec.json.encode(origin).decode()
         written = decode(await self.client.write_state(self.result.state, document, options))
-        self.result.outcome = "incomplete"
-        self.result.versions += written["outcome"] == "written"
+        self.result.outcome = "incomplete"  # until `import_state` has passed its last check
+        if written["outcome"] == "written":
+            self.result.versions += 1
         await self._verify(written["version_id"], fingerprint)
 
     async def _verify(self, version: str, expected: bytes) -> None:
@@ -186,19 +233,19 @@ class Transfer:
         pieces = self.client.read_state(self.result.state, {"version": version, "slice": ""})
         return b"".join([piece async for piece in pieces])
 
-    async def _is_at_rest(self, revision: str) -> bool:
-        return await to_thread(self.store.is_at_rest, self.key, revision)
+    async def _is_unchanged_and_unlocked(self, revision: str) -> bool:
+        return await to_thread(self.store.is_unchanged_and_unlocked, self.key, revision)
 
     async def _require_unlocked(self, advice: str) -> None:
         if lock := await to_thread(self.store.lock, self.key):
             raise _failed(f"locked ({lock}); {advice}")
 
-    def _read(self, revision: Revision) -> tuple[bytes, bytes]:
-        """Return a document and its fingerprint."""
+    def _read(self, revision: Revision) -> _StateFile:
+        """Read a revision from the store. Raises _InvalidStateError if it is no valid state."""
         content = self.store.read(self.key, revision)
         try:
             document = textfile.decode(content, "the file").encode()
-            return document, _fingerprint(document)
+            return _StateFile(document, _fingerprint(document))
         except KilolockError as exc:
             raise _InvalidStateError("migration_failed", exc.message) from exc
 
@@ -208,12 +255,12 @@ class Transfer:
         if not revisions:
             return None, None
         with suppress(_InvalidStateError):
-            return revisions[-1], self._read(revisions[-1])[1]
+            return revisions[-1], self._read(revisions[-1]).fingerprint
         return revisions[-1], None
 
 
 async def read_status(client: ServerClient, state: str, origin: str = "") -> MigrationStatus:
-    """Return the import status of a state. revision: only if it came from `origin`."""
+    """Return the import status of a state. It has a `revision` only if it came from `origin`."""
     rows = await client.call("migration_status", {"state": state, "origin": origin})
     return next(iter(msgspec.json.decode(rows, type=list[MigrationStatus])), MigrationStatus())
 
@@ -237,7 +284,7 @@ def _missing_history(revisions: list[Revision], status: MigrationStatus) -> list
             return revisions[index + 1 : -1]
     # Nothing was imported yet, or that revision has expired.
     since = status.written_at
-    return [each for each in revisions[:-1] if since is None or each.written_at >= since]
+    return [older for older in revisions[:-1] if since is None or older.written_at >= since]
 
 
 def _fingerprint(document: bytes) -> bytes:
