@@ -4,8 +4,9 @@ The plan must belong to this root module's state. It must also pass the policies
 other states (cli/planning/links.py, where each such finding is a *link*). Both checks run now,
 because the policies and the other states may have changed since the plan was saved.
 
-A plan that kl has saved has a manifest (saved_plan.py). If its lane is NATIVE, it was planned
-against a temporary slice of the state, which must still exist.
+A plan that kl has saved has a manifest (saved_plan.py). Its *lane* says how the plan ran: in the
+real directory, or, if NATIVE, on a reduced copy of the configuration. A NATIVE plan belongs to a
+temporary *slice*, a subset of the state with its own backend address, which must still exist.
 """
 
 from collections.abc import Sequence
@@ -47,11 +48,11 @@ def apply_file(
     -ignore-other-states, links to other states only warn.
     """
     path = root.directory / name
-    saved_plan.require_own_label(root, name)
+    saved_plan.require_own_label(root, name)  # kl names the state and server in the zip comment
     if manifest:
         _require_applicable(root, name, manifest)
-    require_saved(root)
-    policies.require_stored(root, ignored_policies)
+    require_saved(root)  # no earlier apply may have left an errored.tfstate
+    policies.require_stored(root, ignored_policies)  # each ignored policy must exist
 
     show = cache(lambda: root.binary.output(root.show_command(path, flags)))
     version_no = root.state.read_version_no()
@@ -74,6 +75,7 @@ def apply_file(
 
     if code == 0:
         # A move by `kl state mv -to-state` is pending until its block has followed the object.
+        # `plan_links` includes the moves that this plan undoes.
         not_undone = set(moves) - set(plan_links)
         followed = [move for move in not_undone if _has_block_arrived(move, plan)]
         links.settle_moves(root.state, followed, version_no)

@@ -304,9 +304,10 @@ def _summary_of(root: RootModule, planned: Planned) -> str:
 
 
 def _save(root: RootModule, last: Round, fallback: str | None, request: Request, out: str) -> None:
-    """Save a plan. `fallback` is the reason, if any, why it had to run in the real directory."""
+    """Save a plan. `fallback` says why, if kl could not plan a reduced copy of the directory."""
     manifest = saved_plan.describe(root, last, fallback, is_plain=request.is_plain)
     saved_plan.save(root, last, manifest, request.flags, Path(out))
+    # A plan of such a copy is bound to a temporary slice of the state, which its apply needs.
     root.runs.end(last.run, keep_slice=True)
     apply = root.command("apply", f"./{out}" if out.startswith("-") else out)
     print_notice(f"saved the plan; to apply it, run: {apply}")
@@ -362,6 +363,7 @@ def show(ctx: click.Context, file: str, *, as_json: bool, no_color: bool) -> int
     root = find_root_module(ctx)
     if root is None:
         return binary_of(ctx).run(args)
+    # The provider relay searches these texts for the resource types whose schemas Terraform needs.
     return run_command(root, args, lambda: texts_of_file(root.directory / file))
 
 

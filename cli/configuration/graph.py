@@ -182,7 +182,7 @@ class Configuration:
 
     @cached_property
     def _imports(self) -> dict[Node, list[Node]]:
-        """Return the import blocks of each resource. Only Terraform makes it wait for them."""
+        """Return the import blocks of each resource. OpenTofu does not wait for them."""
         found: dict[Node, list[Node]] = {}
         for statement in () if self.is_tofu else self.nodes("import"):
             text = (self.fact(statement, "to") or "").removeprefix("${").removesuffix("}")
@@ -200,13 +200,18 @@ class Configuration:
         is_one_output = f"output.{name}" in self.module(inner)
         outputs = [f"output.{name}"] if is_one_output else self.module(inner).keys("output")
         found = [(node, ALL), *((Node(inner, key), ALL) for key in outputs)]
-        # Terraform cannot tell instances apart before it runs, so it waits for the whole module.
+        # Terraform waits for the whole module after a computed index or a splat, as in
+        # `module.a[var.i].id`. With a constant index, it waits only for the named output.
         if order and (not is_one_output or reference.first in ("[]", "*")):
             found += [(other, ORDER) for other in self.everything(inner)]
         return found
 
     def _attribute(self, node: Node, reference: Reference) -> str:
-        """Return the one attribute or output that a reference plainly reads, or ALL."""
+        """Return the one attribute or output that a reference plainly reads, or ALL.
+
+        `first` and `second` are the steps after the address of the block: a name, "[0]" for any
+        constant index, "[]" for a computed one, "*" for a splat, or "" for anything else.
+        """
         repetition, name = self.repetition(node), reference.first
         if name == "*" and repetition == "for_each":
             return ALL

@@ -63,6 +63,7 @@ class Importer:
 
     @property
     def _prefix(self) -> str:
+        """Return the start of the imported states' names. The last -prefix option wins."""
         return self.batch.prefixes[-1]
 
     def _classify_files(self, imports: dict[str, Import]) -> tuple[Files, Files]:
@@ -94,7 +95,10 @@ class Importer:
         return {name: batch.prefer_present(found) for name, found in files.items()}, missing
 
     def _list(self, origins: Collection[str]) -> list[Entry]:
-        """Return the files of the source, and the origins in it that no file has any more."""
+        """Return the files of the source, and the origins in it that no file has any more.
+
+        Such an origin is DELETED if it has an S3 delete marker, and otherwise UNLISTED.
+        """
         entries = list(self.batch.store.find(origins))
         # The store does not recognize an origin in which a control character is escaped.
         present = {self._origin(entry) for entry in entries if entry.presence is Presence.PRESENT}

@@ -10,7 +10,9 @@ then looks in both directions:
 - A dependent outside the scope may read a value that changes. kl reports it, or adds it to the
   scope with -with-dependents.
 
-An orphan is a resource that is in the state, but not in the configuration.
+An orphan is a resource that is in the state, but not in the configuration. `scope.removed` has the
+orphans in the scope, and `scope.partial` the blocks of which only some instances are in it.
+`statements.connected` adds the addresses that `moved` blocks link to the given ones.
 """
 
 from collections.abc import Iterable
@@ -96,7 +98,10 @@ class NamedScope:
         return cut(configuration, self.root.statements, scope, self.held, outputs)
 
     def targets(self, *, native: bool) -> list[str]:
-        """Return addresses that cover the scope. A cut needs them only for instances."""
+        """Return the -target addresses that cover the scope.
+
+        `native` means that Terraform plans a cut, which needs them only to select instances.
+        """
         scope, configuration = self.scope, self.root.configuration
         if native and not scope.partial:
             return []

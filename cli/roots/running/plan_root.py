@@ -62,6 +62,7 @@ class RootPlan:
 
     def run(self) -> RootOutcome:
         """Return the outcome, which is incomplete if the apply may do more than it shows."""
+        # The review file records this version, so that the apply can name later changes.
         version_id = read_version_id(self.module.state) if self.task.options.out else UNSET
         try:
             outcome = self._preview() or self._plan_stored()
@@ -92,7 +93,7 @@ class RootPlan:
         planned = None
         try:
             planned = plan_request(Planner(module), task.request, no_input)
-            task.check_reads(module, planned.last)
+            task.check_reads(module, planned.last)  # raises if a writer had to be planned first
             if task.options.verify and not planned.strategy.verify(planned.last):
                 return conclude_failure(task, module, "the plan differs from the unscoped plan")
         except PlanFailedError as exc:
@@ -133,7 +134,8 @@ class RootPlan:
             Orphans(module)  # raises if the state was deleted
 
         flags = task.request.plan_flags
-        is_certain = any(source.is_certain for source in sources.values())
+        # If kl cannot evaluate a state address, only a plan shows whether the root reads a source.
+        surely_reads_source = any(source.is_certain for source in sources.values())
         # `show -json` needs the preview's temporary directory, so its result is collected
         # meanwhile.
         plan_json_texts: list[bytes] = []
@@ -143,7 +145,7 @@ class RootPlan:
             states = {url: self._planned_state(source) for url, source in sources.items()}
             last, used_urls = preview(module, flags, self._previewed_blocks(), states, keep_json)
         except FallbackError as reason:
-            if not is_certain:
+            if not surely_reads_source:
                 return self._plan_stored(reason)
             names = name_roots(task.writers)
             raise _NoPreviewError(f"it cannot be previewed after {names}: {reason}") from None
@@ -151,7 +153,7 @@ class RootPlan:
             return self._failed_preview(exc.output, states)
 
         task.check_reads(module, last)
-        if not (used_urls or is_certain):
+        if not (used_urls or surely_reads_source):
             return None
         writers = []
         for url in used_urls or sources:
@@ -170,7 +172,7 @@ class RootPlan:
         outcome = outcome_of(module, last, "preview", links)
         self._pass_on_json(outcome, last, show, secrets)
         if task.options.verify and outcome.changes:
-            task.drop_receipts()
+            task.drop_receipts()  # or an earlier empty plan could let -changed skip this root
         outcome.detail += f" (preview after {names})"
 
         outcome.masked_addresses = mask_keys(

@@ -170,6 +170,8 @@ def receipts_for(
         digests = digests_of(root, repository, replace(after, lock_file=lock_file), head, upstream)
         if rule not in digests.skips:
             continue
+        # The server also keeps receipts of single blocks, with the addresses that they read. The
+        # prefix "root:" marks the receipt of a whole root, whose digest already covers its reads.
         for number, digest in enumerate([*digests.steps, digests.skips[rule]]):
             address = f"root:{module.state.slice_name}:{number}"
             receipts.append({"address": address, "digest": digest, "reads": []})
@@ -209,6 +211,7 @@ def _unchanged_head(
 
 
 def _rule_for(inputs: Inputs, *, is_unproven: bool) -> SkipRule:
+    """Return the rule that a skip needs. `is_unproven` means that kl cannot compare some input."""
     if is_unproven:
         return SkipRule.UNEDITED_WITH_DATA if inputs.lookups else SkipRule.UNEDITED
     return SkipRule.ASSUMED if inputs.lookups else SkipRule.EXACT

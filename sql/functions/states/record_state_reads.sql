@@ -1,3 +1,9 @@
+-- The dependencies between states come from these records. A state alone is not enough: a scoped
+-- apply stores no data source that it only reads, and no state says which outputs are used. kl
+-- calls this after an empty plan, and before and after an apply.
+--
+-- A read that the configuration no longer has is marked as ended, not deleted. Its row then hides
+-- the data source, which the state may still contain.
 create or replace function kl.record_state_reads(
     p_state    text,
     p_reads    jsonb,
@@ -9,10 +15,12 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
+    -- "finish" is part of state:write. A token that expires during an apply keeps it for a while.
     v_state kl_internal.states%rowtype := kl_internal.lock_state_row(
         p_state, p_create => true, p_permission => 'finish', p_slice => p_slice
     );
     v_paths kl_internal.paths := (kl_internal.find_slice(v_state.id, p_slice)).writes;
+    -- The slice "rest" has all that no other slice owns. It shares the records of the whole state.
     v_slice text := case p_slice when 'rest' then '' else p_slice end;
 begin
     perform kl_internal.require_own_run(v_state.id);
@@ -106,6 +114,7 @@ begin
         where read.state_id = v_state.id
     ));
     perform kl_internal.record_used_outputs(v_state.id, p_reads, p_complete, v_paths);
+    -- Remove the state again if only the lock above has created it.
     perform kl_internal.forget_unwritten(v_state);
 end;
 $$;
