@@ -133,7 +133,7 @@ class Commands(Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Find the command that the first argument names, or suggest a similar one."""
         if not ctx.resilient_parsing:
-            args = translate(ctx, args)
+            args = translate(ctx, args)  # from an older spelling of a kl command
         name = args[0]
         if name in _MODULES or name.startswith("-") or ctx.resilient_parsing:
             return super().resolve_command(ctx, args)

@@ -5,7 +5,10 @@ those notes when they exit: `recording` stores one root module's failure in kl.a
 `announcing` posts all failures of the command to a webhook.
 
 An apply is *stopped* if kl has refused it or was itself interrupted, and has *failed* after any
-other error. Instance keys may be secret, so they are masked in the stored and posted reasons.
+other error. With -recursive, a root module can also be *not run* or *incomplete* (`Status` in
+roots/outcome.py). An apply is *unattended* if it has -auto-approve or a plan file.
+
+Instance keys may be secret, so they are masked in the stored and posted reasons.
 """
 
 import os
@@ -73,7 +76,10 @@ def record_in(root: RootModule, failure: Failure) -> None:
 def record(
     settings: Settings, failure: Failure, info: Mapping[str, object], commit: str | None
 ) -> str:
-    """Record a failure for the state of the settings. Return the reason that its row now has."""
+    """Record a failure for the state of the settings. Return the stored reason.
+
+    The server keeps the more exact reason that a failed run may already have.
+    """
     address = StateUrl.read(str(settings.state_url))
     reason: str = call_server(
         # An outage may be the cause of the failure, and the apply has already waited for its end.

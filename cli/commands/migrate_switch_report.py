@@ -3,6 +3,9 @@
 `report_of` collects the fields for -json, and `print_switch` prints them for people. In this
 output, a *table* is a [[root]] entry in .kl.toml, and a *reader* is a terraform_remote_state block.
 A block is *stale* if it still uses the old copy of a state that has switched to Kilolock.
+
+The field "copies" lists the imported states that no root module here owns, and that manage the same
+objects as a state in use. A copy of a *bucket* is unrelated: a local directory with its files.
 """
 
 import os

@@ -40,6 +40,8 @@ def find_users(ctx: click.Context, given: GivenPlan, plans: Sequence[GivenPlan])
         links += _find_imports(ctx, given, importer)
 
     call_for_state = partial(call, ctx, state=given.state)
+    # Such a plan may come from -destroy, which omits the previous addresses of moved objects. The
+    # search must then find out where the state has them.
     only_deletes = all(resource.change.actions == ("delete",) for resource in resources)
     try:
         users, unsearched = search_other_states(
@@ -54,6 +56,7 @@ def find_users(ctx: click.Context, given: GivenPlan, plans: Sequence[GivenPlan])
 
 def _remaining_users(users: list[Link], given: GivenPlan, plans: Sequence[GivenPlan]) -> list[Link]:
     """Leave out the users that are objects of `given` itself, and those that `plans` remove."""
+    # For a slice, the search also covers the same state, because other slices may have users.
     own = {
         (given.state, resource.previous_address or resource.address)
         for resource in stored_objects(given.plan)

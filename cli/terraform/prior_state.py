@@ -2,6 +2,9 @@
 
 A plan file has two states. Here, "stored" is the one from the backend, and "fresh" the one after
 the plan's refresh. Their differences are drift, and a stored object without a fresh one is "lost".
+
+If kl cannot read the states in the file, as with an encrypted plan, it uses the output of
+`show -json`, which has less detail (see `from_shown`).
 """
 
 import re
@@ -97,7 +100,12 @@ class PriorState:
 
     @classmethod
     def from_shown(cls, shown: dict[str, Any], pulled: Pulled | None = None) -> Self:
-        """Read the output of `show -json`. It lacks the stored state, which `pulled` supplies."""
+        """Read the output of `show -json`. It lacks the stored state, which `pulled` supplies.
+
+        `pulled` only tells which objects were found or lost. A resource block without drift counts
+        as stored with its fresh values. A data source or a drifted block that has fresh objects
+        counts as not stored: `is_new` is true, `refreshed` returns ALL, and `resources` omits it.
+        """
         fresh: _Blocks = {}
         modules = [shown.get("prior_state", {}).get("values", {}).get("root_module", {})]
         for module in modules:
@@ -144,7 +152,10 @@ class PriorState:
         }
 
     def resources(self) -> set[Node]:
-        """Return the resource blocks that had objects before the refresh."""
+        """Return the resource blocks that had objects before the refresh.
+
+        With `show -json`, this omits the drifted blocks that still have objects.
+        """
         return {node for node in self._stored if node.kind == "resource"}
 
     def has(self, node: Node) -> bool:

@@ -3,6 +3,9 @@
 A slice is the part of the state that a scoped plan sees, and that its apply locks. The plan needed
 every block of the cut configuration, but many of them turn out not to change. The apply reserves
 for writing only the blocks that it must store, and for reading only their dependencies.
+
+The *cut* is the part of the configuration that Terraform was given, and a *round* is one run of
+`terraform plan`.
 """
 
 from cli.configuration.addresses import Node, addresses, is_root_output
@@ -16,6 +19,9 @@ def narrow_slice(
     root: RootModule, orphans: Orphans, last: Round, cut: Cut, to_store: set[Node]
 ) -> bool:
     """Narrow the slice of the round `last` to the blocks in `to_store` and their dependencies.
+
+    `to_store` has the blocks that the plan changes, and those whose stored objects the apply must
+    update without a planned change, for example after drift.
 
     Returns False if a colleague has written to the slice since the plan.
     """
@@ -33,6 +39,7 @@ def narrow_slice(
         output for output in outputs if not configuration.closure([output]).isdisjoint(writes)
     }
 
+    # The slice can only shrink. `seen` has the blocks in it that only outputs depend on.
     in_slice = cut.writes | cut.reads | cut.seen
     return bool(
         root.state.call(

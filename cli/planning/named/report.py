@@ -5,7 +5,10 @@ list the blocks that it omits. An objection is a reason not to save or apply the
 compares the plan with a full one.
 
 `last` is always the final run of `terraform plan`. If it has no `cut`, Terraform planned the real
-directory with -target.
+directory with -target: a *fallback* plan, which may also change dependencies of the scope.
+
+An *orphan* is in the state, but has no block. A dependent *breaks* if an apply without it can leave
+it broken, or lose a trigger of its replacement. `of_files` says that the user gave -f.
 """
 
 from collections.abc import Iterator
@@ -59,6 +62,7 @@ def notices(named: NamedResult, last: Round, *, of_files: bool) -> Iterator[str]
     if last.cut and last.cut.skipped_outputs:
         summary += f"; computed after the apply: output {shorten(last.cut.skipped_outputs)}"
     yield summary
+    # A partial scope names single instances, so it needs -target even with a cut.
     if not last.cut or scope.partial:
         unseen = [node for node in scope.nodes - last.plan.evaluated if _is_skipped_by_target(node)]
         if unseen:
@@ -119,6 +123,7 @@ def verify(named: NamedResult, last: Round) -> bool:
             is_planned = named.scope.has(change.address)
         if not is_planned:
             return False
+        # With `order`, this includes the blocks that only run first, and supply no value.
         needs = root.configuration.closure([change.node], order=True)
         own_calls = map(parent, enclosing(change.node.module))
         return outside.isdisjoint(needs - {change.node, *own_calls})

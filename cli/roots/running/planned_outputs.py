@@ -18,7 +18,11 @@ from cli.roots.running.work import PreviewSource
 def find_preview_sources(
     root: DiscoveredRoot, repository: Repository, order: Order, outcomes: Outcomes
 ) -> dict[str, PreviewSource]:
-    """Return by URL the states whose planned outputs a root reads, or may read."""
+    """Return by URL the states whose planned outputs a root reads, or may read.
+
+    A state with slices can have several writers. If no read is certain and a preview is impossible,
+    the root is planned on the stored outputs instead.
+    """
     # A read that only the server has recorded may be out of date. An address that kl cannot
     # evaluate may name any root that has ended.
     possible = list(order.recorded.get(root, ()))
@@ -42,7 +46,10 @@ def find_preview_sources(
 def find_uncertain_writers(
     root: DiscoveredRoot, order: Order, outcomes: Outcomes
 ) -> list[DiscoveredRoot]:
-    """Return the unfinished roots from which a root reads an output that may still change."""
+    """Return the unfinished roots from which a root reads an output that may still change.
+
+    An *unfinished* root has ended, but as failed, stopped, incomplete or not run.
+    """
     uncertain = set()
     for read, writer in order.sources(root):
         if order.comes_first(writer, root) and outcomes[writer].is_uncertain(read.outputs):

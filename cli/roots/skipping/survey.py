@@ -4,6 +4,10 @@ A *receipt* is a digest of a root's inputs and states, which the server keeps af
 (receipts.py). This file surveys all roots before the run: it computes their current digests, and
 looks them up in batches. The result is provisional: running/skips.py compares a root again if a
 root before it has run.
+
+A root can have several digests that allow a skip, one for each `SkipRule`. The rule EXACT covers
+all inputs. The others rely on `assume_unchanged` or `skip_unedited` in .kl.toml, with which the
+user accepts inputs that kl cannot compare, such as data sources.
 """
 
 from collections.abc import Mapping, Sequence
@@ -108,6 +112,7 @@ class ReceiptComparison:
 
     def _explain(self, digests: Mapping[DiscoveredRoot, Digests]) -> None:
         """Find out why these roots have no receipt that counts."""
+        # `refresh=None` also matches the receipts that do not count for this kind of run.
         matched = self._repository.servers.match(
             {root: [*own.steps, *own.skips.values()] for root, own in digests.items()}, refresh=None
         )

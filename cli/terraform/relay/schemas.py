@@ -1,6 +1,12 @@
 """The schema responses of a plugin: cached in the user's cache directory, and cut to some types.
 
-A schema in the database could have been written by any token, so it is never used here.
+Loading the schema of a large provider is a fixed cost of every plan. The relay stands between
+Terraform and the plugin, and serves a cached schema with only the types that the configuration or
+the state names. If Terraform then fails over a `missing` type, kl repeats the run without the
+relay.
+
+The database also stores provider schemas. Any token could have written those, so they are never
+used here.
 """
 
 import hashlib
@@ -67,7 +73,10 @@ class PluginSchemas:
         return bool(self._schema.server_capabilities.get_provider_schema_optional)
 
     def cut(self, texts: Iterable[bytes]) -> None:
-        """Remove the types that no text names. Functions and unknown fields stay."""
+        """Remove the types that no text names. Functions and unknown protobuf fields stay.
+
+        `texts` has the configuration files, and the state or the names of its types.
+        """
         named = {name for text in texts for name in self._names(text)}
         for types in self._maps:
             for name in set(types) - named:
@@ -124,8 +133,8 @@ async def fetch(plugin: Plugin, directory: Path, environ: Mapping[str, str]) -> 
 def _path(plugin: Plugin, environ: Mapping[str, str]) -> Path:
     """Return the cache file for a plugin in an environment.
 
-    A schema can depend on whether a variable is set, and on the value of a switch. Other values are
-    left out of the key: they may be credentials, which change in each run.
+    A schema can depend on whether a variable is set, and on a value such as "true" or "off". Other
+    values are left out of the key: they may be credentials, which change in each run.
     """
     shape = sorted(
         (name, value if _SWITCH.fullmatch(value) else bool(value))

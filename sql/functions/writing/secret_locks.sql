@@ -1,6 +1,15 @@
+-- A state that reads another with terraform_remote_state is a reader of that upstream. A secret is
+-- a string from an upstream's sensitive output, which its readers mask (upstream_secrets.sql).
+--
 -- A write searches its objects for all secrets, and a new secret is searched for in all objects. If
 -- both happened at once, neither would see the other's uncommitted rows, and a secret would stay
--- unmasked. lock_upstreams and lock_readers make one of the two wait.
+-- unmasked. lock_upstreams and lock_readers make one of the two wait: the first runs before a
+-- reader is searched, and the second after an upstream has stored new sensitive strings.
+--
+-- A reader knows its upstream in one of two ways, and each has its own lock:
+-- - By name. upstreams.place is then 'WORKSPACE/ENVIRONMENT/', or '' for the default environment.
+-- - By the location that it was imported from (states.origin), such as s3://bucket/key. Only a
+--   location starts with a slash or has two in a row, which '(^|/)/' tests.
 
 -- Take a shared lock on the secrets of each state that this state reads.
 create or replace function kl_internal.lock_upstreams(p_state_id uuid)
