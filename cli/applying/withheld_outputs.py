@@ -28,7 +28,9 @@ from cli.planning.rounds import PlanFailedError, Round
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
 
-_ROUNDS: Final = 8  # a concurrent apply that overtakes a round computes the output, too
+# A round is *overtaken* if another apply changes an output's resources before the round writes it.
+# That apply computes the output, too, so a limit on the rounds does little harm.
+_ROUNDS: Final = 8
 _SUPERSEDED: Final = "another apply changed it after the plan"
 _DIFF: Final = re.compile(r"^Changes to Outputs:\n((?:(?: .*)?\n)*)", re.MULTILINE)
 
@@ -48,7 +50,11 @@ class WithheldOutputs:
         self._given_up: dict[str, set[Node]] = {}
 
     def read(self, slice_name: str) -> None:
-        """Read which outputs the server left out of the last write to a slice."""
+        """Read which outputs the server left out of the last write to a slice.
+
+        Each scoped run has a temporary slice with the run's name: the part of the state that its
+        Terraform sees. The server records the withheld outputs there.
+        """
         try:
             slices = self._root.state.call("list_slices", slice=slice_name)
         except KilolockError as exc:
@@ -117,7 +123,7 @@ class WithheldOutputs:
             if strategy:
                 self._give_up_blocked(wanted - removed, strategy)
 
-        if last and last.cut:
+        if last and last.cut:  # without a cut, the planner fell back to the whole configuration
             self._give_up(self._exposed(last), "it is sensitive only in the state")
         elif self._pending == wanted:  # no single output is to blame
             self._give_up(set(wanted), "it cannot be planned on its own")

@@ -3,6 +3,18 @@
 Terraform identifies a configuration by module, source and alias, and not by its local name. A
 module has its own if it has a block with arguments. Otherwise an entry of the call's `providers`
 applies, then an empty block, and for a default configuration finally that of the parent module.
+
+A scoped plan runs on a reduced copy of the configuration. That copy must keep every *item* (a block
+or a part of one, see items.py) that connects a resource to its provider. A `Node` names an item by
+its module, which is "" for the root module, and by a key:
+
+    kind       key                    item
+    provider   provider.aws.west      a provider block
+    required   required.aws           an entry of `required_providers`
+    meta       meta.aws               a `provider_meta` block
+    passed     module.net{aws.west}   an entry of a module call's `providers`
+
+A *fact* is something that the parser has noted about an item, usually the text of an argument.
 """
 
 from collections.abc import Iterator
@@ -112,7 +124,7 @@ class ProviderGraph:
         return address, nodes + further
 
     def _items(self, address: ProviderAddress, local: str) -> Iterator[Node]:
-        """Yield the block of a configuration in its own module, with the settings that name it."""
+        """Yield the "required", "meta" and "provider" items of an address, in its own module."""
         for name in dict.fromkeys([local, *self._local_names(address.module, address.source)]):
             block = Node(address.module, f"provider.{name}.{address.alias}".removesuffix("."))
             if name == local or block in self._configuration:

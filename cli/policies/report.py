@@ -37,7 +37,12 @@ class Report:
 
     @property
     def passed(self) -> list[str]:
-        """Return the names of the policies that have passed, and have met no unknown value."""
+        """Return the names of the policies that have passed, and have met no unknown value.
+
+        The plan of -recursive saves these. Its apply can run root modules in parallel if all
+        enforced policies are among them. An unknown value could still turn into a violation,
+        whereas a masked one stays hidden in the apply, too.
+        """
         unproven = {result.name for result in self._not_passed()}
         unproven.update(result.name for result in self.policies if _may_have_unknown_values(result))
         return sorted({result.name for result in self.policies} - unproven)

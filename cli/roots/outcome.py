@@ -2,6 +2,9 @@
 
 The root's process sends a `RootOutcome` to the main process, which creates one itself for a root
 that needs no process. The decisions for later roots, the report and the review file all use it.
+
+The *review file* is the saved plan of a whole run, with which an apply compares its own plans. A
+root's *readers* read its outputs with `terraform_remote_state`, and it is *upstream* of them.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -68,7 +71,8 @@ class RootOutcome:
     status: Status
     # The explanation beside the status in the final table.
     detail: str = ""
-    # "full", "partial" or "preview", or None if the root has no plan.
+    # The kind of its plan, or None if it has none: "full" for all blocks, "partial" for only some,
+    # or "preview" for a plan against the planned outputs of upstream roots, which is never applied.
     plan: str | None = None
     changes: list[ChangeRecord] = field(default_factory=list)
     # For each address with a secret key, the form that a summary shows.
@@ -95,7 +99,8 @@ class RootOutcome:
     could_skip: bool = False
     # Its row in the result of `kl refresh -recursive`.
     refreshed: Any = None
-    # For a review file: the version of the state before the plan, as in `ReviewedRoot`.
+    # For a review file: the version of the state before the plan. It is None if there was no
+    # state, and unset if the root has no plan.
     version_id: str | UnsetType | None = UNSET
     # The data sources that its plan has read, and those that it has failed to read.
     lookups: list[Lookup] = field(default_factory=list)

@@ -1,4 +1,9 @@
-"""Run the real terraform or tofu for a root module."""
+"""Run the real terraform or tofu for a root module.
+
+Terraform stops gracefully at its first SIGINT or SIGTERM, but exits without saving the state at its
+second. It shares kl's process group, so it gets a signal for the group, such as Ctrl-C, directly.
+kl therefore forwards only a signal for kl alone. A `Witness` (see signals.py) tells the two apart.
+"""
 
 import os
 import re
@@ -22,6 +27,7 @@ from pyengine.provider.cli_config import read_cli_config
 from pyengine.settings import Settings
 
 _POLL_SECONDS: Final = 0.1
+# Signals this close together count as one: `timeout` signals its child, and then the group.
 _SAME_SIGNAL_SECONDS: Final = 0.5
 # A version manager selects the release for each directory from these files.
 _VERSION_FILES: Final = (
@@ -139,6 +145,7 @@ class TerraformBinary:
             earlier = len(self.interrupts)
             if earlier and args[0] in ("plan", "apply"):  # the previous run finished regardless
                 raise KeyboardInterrupt
+            # Nothing writes to this pipe. It reaches EOF when all processes that inherit it exit.
             ended, inherited = os.pipe()
             stack.callback(os.close, ended)
             try:

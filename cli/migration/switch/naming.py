@@ -1,9 +1,11 @@
-"""Name the deployment environments of a root module that is about to switch.
+"""Name the deployment environments of a root module for `kl migrate switch`.
 
+That command rewrites backend blocks, so that they use the states that were imported into Kilolock.
 A root module with several states gets a [[root]] table in .kl.toml for each, and the tables need
 distinct names. A state that a pattern such as `key={env}.tfstate` has found already has a name. Any
 other is named after the backend file that selects it: prod.tfbackend gives `prod`. A directory's
-only environment needs no name.
+only environment may stay unnamed, but it too takes the name of its backend file, unless the
+directory's path already has that name.
 
 The *candidates* are the root module's imported states, as `matching` has found them.
 """
@@ -51,11 +53,13 @@ def _has_several_environments(backend: OldBackend, candidates: Sequence[Candidat
     if len(selections) > 1:
         return True
 
+    # If the block omits the bucket, the nearest backend files in the directory tree supply it. One
+    # whose bucket has no imports suggests an environment that is still to be migrated.
     nearest = backend.nearest_buckets()
     if len(nearest) > 1 and backend.file_with_unimported_bucket(nearest):
         return True
 
-    # If the pipeline selects the state, and no workspaces explain several variable files, then
+    # If -backend-config selects the state, and no workspaces explain several variable files, then
     # those files are probably for several environments.
     if backend.is_partial or backend.key_files():
         has_workspaces = any(candidate.match.workspace != "default" for candidate in candidates)

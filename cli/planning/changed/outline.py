@@ -1,4 +1,8 @@
-"""The summary of a state that `-changed` reads before it chooses a scope."""
+"""The summary of a state that `-changed` reads before it chooses a scope.
+
+`kl plan -changed` skips the blocks that have a *receipt*: a record that Terraform found nothing to
+do for the same inputs and state (see receipts.py). The blocks that it plans are its *scope*.
+"""
 
 from msgspec import Struct
 
@@ -8,15 +12,18 @@ class Outline(Struct, frozen=True):
 
     # The current version, or 0 if there is no state yet.
     version_no: int
-    # Whether the token has the permission state:write.
+    # Whether the token has the permission state:write. If not, the plan takes no lock and stores no
+    # receipts.
     may_write: bool
-    # Whether the state has any receipt (see `receipts`) that has not expired.
+    # Whether the state has any receipt that has not expired. If not, kl runs a full plan.
     has_receipts: bool
-    # The addresses of the stored outputs.
+    # The addresses of the stored outputs, to find those that the configuration no longer has.
     outputs: list[str]
-    # The number of instances of each block that has several.
+    # The number of instances of each block that has several, to estimate the cost of planning it.
     instances: dict[str, int]
-    # The objects that a refresh did not find, and that are still in the state.
+    # The objects that a refresh did not find, and that are still in the state. They do not join the
+    # scope for that reason. A plan without a refresh only names them in a notice.
     deleted: list[str]
-    # The blocks that scoped applies are changing now.
+    # The blocks that scoped applies are changing now. The plan leaves them out where it can, to
+    # avoid waiting for their locks.
     applying: list[str] = []

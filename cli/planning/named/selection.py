@@ -1,4 +1,17 @@
-"""Resolve `-f` and `-target` to the first scope of a plan."""
+"""Resolve `-f` and `-target` to the first scope of a plan.
+
+The *scope* has the blocks that a plan may change. strategy.py starts with this one, and may widen
+it after it has seen a plan. `-f FILE` selects the blocks that the file declares. If the file only
+supplies values, as a variable file or a template does, it selects the blocks that read them.
+
+An *orphan* is a resource in the state that has no block. It is *deleted* unless a `moved` block
+leads it to an existing block, and *announced* if a `removed` block covers it. A colleague may have
+added it in a newer checkout, so it is selected only if a target or a selected block covers its
+address. The name of a deleted file is not enough.
+
+If the state is encrypted or a file is unreadable, kl cannot list the orphans, and `orphans.unknown`
+has the reason. Targets are then accepted unchecked.
+"""
 
 import os
 import shlex
@@ -41,9 +54,10 @@ class Selection:
         self._variables, self._orphans = variables, orphans
         self._nodes: set[Node] = set()
         self._instances: set[Node] = set()  # blocks of which a target names some instances
+        # The addresses that nodes cannot express: instances, and those that kl cannot check.
         self._targets: list[Target] = []
         # The local values, variables and the like that may have been edited, too. The blocks that
-        # read them do not join the scope for that reason.
+        # read them are reported as affected, and join the scope only with -with-dependents.
         self.inputs: set[Node] = set()
 
     def select(self, files: Sequence[str], targets: Sequence[Target]) -> Scope:
@@ -155,6 +169,7 @@ class Selection:
         """Add the addresses that a `moved`, `import` or `removed` block names."""
         statements, orphans = self._root.statements, self._orphans
         self._nodes.add(statement)
+        # `ends` has its `from` and `to`. `later` adds the addresses to which those move in turn.
         for end in statements.later(statements.ends[statement].values()):
             self._nodes |= self._below(end)
             if orphans.unknown:

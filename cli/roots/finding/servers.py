@@ -111,6 +111,7 @@ class Servers:
         if found.token_is_trusted or same_server(root.url, self.named):
             return found
 
+        # The user vouches for a server with `kl login` or TF_HTTP_ADDRESS.
         may_inherit = self._runs_terraform or is_vouched_for(root.url, env)
         inherited_password = env.get("TF_HTTP_PASSWORD") if may_inherit else None
         password = backend.get("password") or inherited_password
@@ -134,8 +135,9 @@ class Servers:
     ) -> set[tuple[DiscoveredRoot, str]]:
         """Return the digests that have a receipt (the record of an empty plan), with their roots.
 
-        `refresh` says whether the receipt must stand for a plan with or without a refresh. With
-        None, any receipt counts.
+        `refresh` says whether the plan that is to be skipped would refresh. If so, a receipt counts
+        only if providers have read the root's objects since their last write. If not, any receipt
+        counts unless it was recorded with drift. With None, neither condition applies.
         """
         pairs = [(root, digest) for root in digests for digest in digests[root]]
         wanted = own_states(root for root, _ in pairs)

@@ -68,7 +68,8 @@ class Progress:
         order, roots = self._order, self._order.roots
         before = list(order.follows[root])
         if root in order.runs_last:
-            # Such roots are at the end of the list, and wait for all others.
+            # These are the roots that may read any state and their followers, or with -destroy all
+            # other roots. They are at the end of the list, and wait for the rest.
             before += roots[: len(roots) - len(order.runs_last)]
         if self._is_apply and len(order.cycles[root]) > 1:
             # The roots of a cycle take turns, so that each sees the outputs of the earlier ones.

@@ -48,13 +48,16 @@ from pyengine.provider.lockfile import LOCK_FILE, read_lock_file
 from pyengine.settings import Settings
 
 # Data source types that read local files, run programs, or read the state of another backend.
+# They forbid any skip, even if `assume_unchanged` in .kl.toml lists them.
 _NEVER_ASSUMED: Final = (
     *("local_*", "archive_*", "external", "*_external", "shell_*", "git_*", "sops_*", "dotenv*"),
     *("template_*", "helm_*", "kustomization*", "kubectl_*", "jsonnet_*", "utils_*", "env*"),
     *("tfe_outputs", "*remote_state*", "*_stack_output*", "docker_image"),
 )
-# Resource types that `skip_unedited` leaves to the nightly plan, although every plan of their root
-# includes them. Add no type whose credentials or certificates would expire without an apply.
+# Resource types whose provider reads the clock or a file while it plans. Other such types forbid
+# any skip, but `skip_unedited` may skip a root with these. A missed change then shows in the user's
+# nightly `-verify` job (docs/ci.md). Add no type whose credentials or certificates would expire
+# without an apply.
 _PLANNED_NIGHTLY: Final = ("aws_acm_certificate", "okta_app_oauth")
 
 
@@ -99,8 +102,9 @@ def read_inputs(
     if reason := _find_always_planned_type(configuration, lookups, settings):
         return Inputs(never_skip_reason=reason)
 
-    # A "volatile" fingerprint forbids any skip. A setting can allow these blocks and the clock, so
-    # they are exempt here, and `_find_unproven_reason` reports them instead.
+    # A fingerprint is the hash of one block's inputs. It is "volatile" if kl cannot hash them all,
+    # which forbids any skip. A setting can allow the `settled` blocks and the clock, so they are
+    # exempt here, and `_find_unproven_reason` reports them instead.
     surroundings = msgspec.structs.replace(
         surroundings_of(binary, root.address.slice, settings.always_plan, {}),
         settled=_blocks_left_to_settings(configuration, settings),

@@ -1,4 +1,10 @@
-"""The few parts of HTTP/2 (RFC 9113) that the router needs."""
+"""The few parts of HTTP/2 (RFC 9113) that router.py needs.
+
+The router sits between Terraform (the client) and a provider plugin (the server), which speak gRPC,
+so that a cache can serve the schema calls. It forwards frames without decoding their messages. It
+only needs to see which method a call names and when the call ends, and to make Terraform reconnect
+if a call needs another destination.
+"""
 
 import asyncio
 import struct

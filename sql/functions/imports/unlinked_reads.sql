@@ -1,3 +1,8 @@
+-- After kl migrate has imported a state, a terraform_remote_state data source (a reader) may still
+-- name the old location, which is the state's origin. Such a read is linked to the imported state
+-- if its reads_location, the digest of the location that it names, matches that origin. This file
+-- has the helpers for that match, and reports the reads that have none.
+
 create or replace view kl.unlinked_reads
 with (security_barrier)
 as
@@ -17,7 +22,9 @@ imported. location is null unless it is an S3 URL or an absolute path.';
 create or replace view kl_internal.external_readers as
 select resource.*
 from kl_internal.current_resources as resource
--- The type spares uncached objects their masking. "is not null" keeps it out of the row estimate.
+-- The test of the type changes no result. A row that is not in resource_cache yet is computed here,
+-- including the masking of its secrets, and the test avoids that work for all other types.
+-- "case ... end is not null" keeps a condition out of the planner's row estimate.
 where resource.reads_location is not null
     and case when resource.type = 'terraform_remote_state' then true end is not null
     and case
@@ -66,7 +73,8 @@ as $$
 $$;
 
 -- Whether kl has recorded a Kilolock URL for a data source since a version stored it.
--- kl apply -changed stores no data sources, so the old one outlives a switch.
+-- kl apply -changed stores no data sources, so the state still has the old backend's location after
+-- kl migrate switch has rewritten the block.
 create or replace function kl_internal.is_superseded_read(
     p_state_id   uuid,
     p_address    text,
@@ -80,6 +88,7 @@ begin
     return exists (
         select
         from kl_internal.root_reads as read
+        -- The slice "rest" is the part of a state that is in no other slice.
         left join kl_internal.slices as slice
             on slice.state_id = read.state_id
                 and slice.name = coalesce(nullif(read.slice, ''), 'rest')
