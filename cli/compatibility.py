@@ -56,7 +56,7 @@ class Spelling:
 
     old: str
     new: str
-    # If both commands have the same name, this recognizes a command line in the old spelling.
+    # Recognizes a command line in the old spelling, if the name alone does not.
     applies: Callable[[_Line], bool] = lambda _: True
     # The flags that the first positional arguments become.
     leading: tuple[str, ...] = ()

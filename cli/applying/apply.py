@@ -59,7 +59,7 @@ def apply_plan(
     StalePlanError if the caller `may_plan_again`, and is a failure otherwise.
     """
     root.runs.lock_directory()
-    require_saved(root)
+    require_no_errored_state(root)
     # A saved plan can be tried again, so its slice outlives an apply that did not start.
     is_saved_plan = plan != run.plan
     locks = terraform_flags.is_on(flags, "-lock", default=True)
@@ -216,7 +216,7 @@ def _clean_up(root: RootModule, run: Run, *, has_failed: bool, keep_slice: bool)
         root.runs.end(run, keep_slice=True)  # the token has expired, and so will the slice
 
 
-def require_saved(root: RootModule) -> None:
+def require_no_errored_state(root: RootModule) -> None:
     """Raise if an earlier apply left changes that are not in the state."""
     if (root.directory / ERRORED).exists():
         raise KilolockError(

@@ -4,9 +4,10 @@ The code that meets a failure notes it in the command's `Invocation`. Two contex
 those notes when they exit: `recording` stores one root module's failure in kl.apply_runs, and
 `announcing` posts all failures of the command to a webhook.
 
-An apply is *stopped* if kl has refused it or was itself interrupted, and has *failed* after any
-other error. With -recursive, a root module can also be *not run* or *incomplete* (`Status` in
-roots/outcome.py). An apply is *unattended* if it has -auto-approve or a plan file.
+An apply is *stopped* if kl has refused it or was interrupted while Terraform was not running, and
+has *failed* after any other error. With -recursive, a root module can also be *not run* or
+*incomplete* (`Status` in roots/outcome.py). An apply is *unattended* if it has -auto-approve or a
+plan file.
 
 Instance keys may be secret, so they are masked in the stored and posted reasons.
 """

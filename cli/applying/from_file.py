@@ -16,7 +16,7 @@ from pathlib import Path
 import msgspec
 
 from cli.applying import guard, saved_plan
-from cli.applying.apply import apply_plan, require_saved
+from cli.applying.apply import apply_plan, require_no_errored_state
 from cli.applying.saved_plan import Manifest
 from cli.configuration.addresses import node_of
 from cli.output import print_notice
@@ -51,8 +51,8 @@ def apply_file(
     saved_plan.require_own_label(root, name)  # kl names the state and server in the zip comment
     if manifest:
         _require_applicable(root, name, manifest)
-    require_saved(root)  # no earlier apply may have left an errored.tfstate
-    policies.require_stored(root, ignored_policies)  # each ignored policy must exist
+    require_no_errored_state(root)
+    policies.require_known_names(root, ignored_policies)  # each ignored policy must exist
 
     show = cache(lambda: root.binary.output(root.show_command(path, flags)))
     version_no = root.state.read_version_no()

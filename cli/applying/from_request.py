@@ -13,7 +13,7 @@ from functools import partial
 from typing import Final
 
 from cli.applying import apply_run, saved_plan
-from cli.applying.apply import StalePlanError, apply_plan, require_saved
+from cli.applying.apply import StalePlanError, apply_plan, require_no_errored_state
 from cli.applying.diagnosis import Diagnosis, without_keys
 from cli.applying.invocation import FAILED, NOT_RUN, STOPPED, Failure, current_invocation
 from cli.configuration.cut import find_encryption
@@ -68,7 +68,7 @@ def _plan_and_apply(
 ) -> tuple[int, Planned | None]:
     """Make one attempt. If `may_plan_again`, a stale plan raises StalePlanError."""
     root = planner.root
-    require_saved(root)
+    require_no_errored_state(root)
 
     try:
         planned = plan_request(planner, request, prompt)

@@ -115,7 +115,7 @@ def no_input(_name: str, _description: str, _is_secret: bool) -> None:
 def _check_policies(root: RootModule, request: Request, last: Round) -> Report:
     if request.is_recursive:
         return Report()
-    policies.require_stored(root, request.ignored_policies)
+    policies.require_known_names(root, request.ignored_policies)
     show = Workplace(root, last.run, request.flags).show
     return policies.check_plan(root, last.plan, show, request.ignored_policies)
 

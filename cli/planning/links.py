@@ -10,8 +10,8 @@ so `find_links` queries it once the plan is made. Each finding is a *link*.
   it. A move is *settled* once a plan shows that the block has followed.
 
 `warnings` turns links into notices, and `find_refusal` into the reason for which an apply without a
-prompt stops. Links about imports need several plans, so cli/roots/reviewing/imports.py and
-cli/policies/other_states.py make those.
+prompt stops. The relations IMPORTS and MAY_IMPORT need several plans, so
+cli/roots/reviewing/imports.py and cli/policies/other_states.py make those.
 """
 
 from collections import defaultdict

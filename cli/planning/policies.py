@@ -38,7 +38,7 @@ def prepare_plan(
     return read_plan(show(), root.state.name, root.state.slice_name, secrets=secrets)
 
 
-def require_stored(root: RootModule, ignored: Collection[str]) -> None:
+def require_known_names(root: RootModule, ignored: Collection[str]) -> None:
     """Raise `invalid_request` if the user ignores a policy that does not exist."""
     if ignored:
         require_known(ignored, stored_policies(root.settings))

@@ -1,7 +1,6 @@
 """A synchronous client for a root module's own state on its Kilolock server.
 
-Despite the name, this is unrelated to the `terraform_remote_state` data source. Most requests call
-a SQL function of the server's schema `kl`.
+Most requests call a SQL function of the server's schema `kl`.
 
 A slice is a subset of a state that Terraform uses as a separate state. The backend address may name
 a permanent slice, and a scoped plan creates a temporary one.

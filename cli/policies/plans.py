@@ -218,7 +218,7 @@ def _providers(
         yield from _providers(call.module, configs, f"{prefix}module.{name}.")
 
 
-class _StateClient(Struct):
+class _RemoteState(Struct):
     """The arguments of a `terraform_remote_state` block."""
 
     backend: str | None = None
@@ -226,14 +226,14 @@ class _StateClient(Struct):
     config: Json = None
 
 
-def _state_reads(module: PriorModule) -> Iterator[_StateClient]:
+def _state_reads(module: PriorModule) -> Iterator[_RemoteState]:
     """Yield the location that each remote state block reads, without its other arguments."""
     for resource in module.resources:
         if (resource.mode, resource.type) == ("data", "terraform_remote_state"):
             try:
-                read = msgspec.json.decode(resource.values, type=_StateClient)
+                read = msgspec.json.decode(resource.values, type=_RemoteState)
             except msgspec.ValidationError:  # a tool has redacted the values
-                read = _StateClient()
+                read = _RemoteState()
             config = read.config if isinstance(read.config, dict) else {}
             read.config = {name: config[name] for name in _LOCATION if name in config}
             yield read

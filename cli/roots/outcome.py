@@ -38,7 +38,7 @@ class Status(Enum):
     INCOMPLETE = "incomplete"
     # An upstream root is unfinished, the run was cut short, or the user declined the plan.
     NOT_RUN = "not run"
-    # Terraform planned it, and found no changes.
+    # Terraform planned it, and found no changes. With -destroy, an empty state is enough.
     UNCHANGED = "unchanged"
     # kl knew without Terraform that there is nothing to do.
     SKIPPED = "skipped"

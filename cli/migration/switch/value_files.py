@@ -243,7 +243,7 @@ class ValueFiles:
         return any(name in variables for name, _ in self._read(path).entries)
 
     def _read(self, path: Path) -> hcl.Body:
-        """Parse a file once. A file that cannot be read or parsed counts as empty."""
+        """Parse a file once. Whatever cannot be read or parsed is left out."""
         if path not in self._bodies:
             try:
                 # A .conf file with syntax errors belongs to another program.
@@ -287,7 +287,8 @@ def _is_for_environment(
     if environment in (environment_of(path), stem):
         return True
 
-    # For the root module app, app/prod/ANY.tfvars counts. Outside it, only prod/app.tfvars does.
+    # Among the remaining files, app/prod/ANY.tfvars counts for the root module app. Outside that
+    # directory, only prod/app.tfvars does.
     if path.parent.name == environment and not directory.is_relative_to(path.parent):
         return path.is_relative_to(directory) or stem == directory.name
     return False

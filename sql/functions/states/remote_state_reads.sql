@@ -23,8 +23,8 @@ the configuration reads; null if it may read any, or if kl has not recorded them
 slice of the reading root module, if kl has recorded one other than "rest". reads_origin is true if
 the data source still reads the other backend.';
 
--- A state's stored data sources do not tell all that it reads: kl apply -changed stores none, and
--- an encrypted state hides them. So kl also records the reads of the configuration
+-- A state's stored data sources do not tell all that it reads: a scoped apply does not store
+-- those that it only reads, and encryption hides all. So kl also records the configuration's reads
 -- (kl.record_state_reads), and this view combines both. In a recorded read, "stored" means that the
 -- state had the data source at that time, and "ended" that the configuration no longer has it.
 --
