@@ -264,6 +264,7 @@ def _plan_and_save(
         if summary:
             Path(summary).write_text(_summary_of(root, planned), encoding="utf-8")
         if verify and not planned.strategy.verify(planned.last):
+            _remove_earlier_plan(out)
             return EXIT_FAILED
     except PlanFailedError as exc:
         # `plan_request` prints its own errors, so only those of -verify remain.

@@ -173,7 +173,10 @@ def test_verify_drops_a_receipt_that_the_full_plan_contradicts(terraform, backen
         " where state_id = kl.state_id(%(name)s) returning 1",
         name=backend.name,
     )
-    assert "MISMATCH: terraform_data.a" in run(terraform, "plan -changed -verify", 1).err
+    run(terraform, "plan -changed -refresh=false -out=saved")
+    done = run(terraform, "plan -changed -refresh=false -out=saved -verify", 1)
+    assert "MISMATCH: terraform_data.a" in done.err
+    assert not (terraform.folder / "saved").exists()
     assert ("receipts_contradicted", {"addresses": ["terraform_data.a"]}) in backend.events()
     run(terraform, "plan -changed -verify")
 
