@@ -20,7 +20,7 @@ from tests.support.terraform import Terraform, programs
 
 pytestmark = pytest.mark.bench
 
-PLAN = ("plan", "-recursive", "-changed")
+PLAN = ("plan", "-recursive", "-changed", "-refresh")
 # As for kl, init only links the provider from an unpacked mirror, and downloads nothing.
 LOOP = 'for d in r*; do "$0" -chdir=$d init && "$0" -chdir=$d plan || exit; done'
 NO_CHANGE, EDIT = "no change / loop, CPU", "one edit with three readers / loop, CPU"
@@ -72,7 +72,7 @@ def test_roots_with_the_aws_provider(terraform, server):
     install_providers(terraform, "aws")
     with running_cloud() as url:
         terraform.variables.update(cloud_variables(url))
-        for size in sizes(5, 30):
+        for size in sizes(30):
             repository = _new_repository(terraform, server, f"aws-{size}")
             for number in range(size):
                 repository.root(f"r{number}", _aws_root(f"{size}-{number}", number))
@@ -102,10 +102,10 @@ def _beside(loop, repository, measure, planned_after_edit):
     """Measure refreshing plans of an applied repository, and leave it as it is."""
     client = repository.client()
     measure(repository, client, *PLAN, "-detailed-exitcode")  # stores receipts; must be empty
-    unchanged = measure(repository, client, *PLAN, "-refresh")
+    unchanged = measure(repository, client, *PLAN)
     assert _initialized(repository) == set()
     repository.edit("r0/main.tf", "release-1", "release-2")
-    edited = measure(repository, client, *PLAN, "-refresh")
+    edited = measure(repository, client, *PLAN)
     assert _initialized(repository) == planned_after_edit
     repository.edit("r0/main.tf", "release-2", "release-1")
     ratios = {NO_CHANGE: unchanged.cpu / loop.cpu, EDIT: edited.cpu / loop.cpu}
@@ -120,17 +120,23 @@ def test_many_roots_without_a_provider(terraform, server):
     repository.apply()
     document = json.dumps(server.backend("many/r0").get().json()).encode()
     written = 1
-    for size in sizes(10, larger=[100, 1000]):
+    for size in sizes(10, 100, larger=[1000]):
         for number in range(written, size):
             upstream = f"r{(number - 1) // 3}"
             repository.root(f"r{number}", f"READ({upstream})\n{CHEAP_ROOT % f'O.{upstream}.v'}")
             assert server.backend(f"many/r{number}").post(document).is_success
         _settle_copies(repository, {f"r{number}" for number in range(written, size)} - EDITED)
         written = size
+        loop = _terraform_loop(repository)
         runs = [_fresh(repository, repository.client(), *PLAN) for _ in range(3)]
         assert _initialized(repository) == set()
         median = sorted(runs, key=lambda run: run.wall)[1]
         table.add(size, median.named("no change") | {EACH: median.wall * 1000 / size})
+        repository.edit("r0/main.tf", 'value = "v', 'value = "vv')
+        edited = _fresh(repository, repository.client(), *PLAN)
+        assert _initialized(repository) == EDITED
+        ratios = {NO_CHANGE: median.cpu / loop.cpu, EDIT: edited.cpu / loop.cpu}
+        table.add(size, loop.named("loop") | edited.named("edit") | ratios)
         table.add(size, _both_applies(repository))
     table.show()
 
@@ -141,7 +147,7 @@ def _settle_copies(repository, copies):
     replace(repository.client(), program=script)(*copies)
     listed = repository.listed("-changed")
     assert {name for name, row in listed.items() if row["action"] == "plan"} <= EDITED
-    assert repository.plan().table == {}
+    assert repository.plan("-refresh").table == {}
 
 
 def _both_applies(repository):

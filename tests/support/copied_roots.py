@@ -41,7 +41,11 @@ def record_empty_plans(repository, names):
         calls = {
             "record_root": {"repository": repository.id, "directory": root.name},
             "record_state_reads": {"reads": reads, "complete": True},
-            "record_receipts": {"version_no": head.version_no, "receipts": receipts},
+            "record_receipts": {
+                "version_no": head.version_no,
+                "receipts": receipts,
+                "refreshed": True,
+            },
         }
         settings = repository.servers.settings(root)
         for function, arguments in calls.items():
