@@ -68,13 +68,14 @@ class Manifest(Struct, frozen=True):
     reads: Reads | None = None
     # The modules and providers that the plan used.
     inventory: Inventory | None = None
-    # The plan has no scope, so its apply accepts every flag of Terraform.
+    # The plan has no scope (blocks to which kl limits it), so its apply accepts any Terraform flag.
     is_plain: bool = False
-    # A successful apply must save a new version.
+    # A successful apply must save a new version of the state. If not, the upload may be lost.
     changes_state: bool = False
     # The plan has nothing to apply. Its apply may still store refreshed values.
     is_empty: bool = False
-    # The plan destroys or replaces an object, in either lane.
+    # The plan destroys or replaces an object, in either lane. kl then reads the apply's progress
+    # lines, since only those name an object that could not be destroyed.
     deletes_objects: bool = False
 
 
@@ -166,6 +167,8 @@ def save(
 ) -> None:
     """Add the manifest to a plan file, and move the file to `destination`."""
     plan = last.run.plan
+    # The server may withhold an output that the cut writes, because of a concurrent apply. kl then
+    # computes it afterward, like those that the cut left out, so both kinds need a digest.
     written = last.cut.writes if last.cut else ()
     names = [node.name for node in filter(is_root_output, written)]
     names += manifest.outputs

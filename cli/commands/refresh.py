@@ -169,7 +169,8 @@ def refresh(
         if every or is_named or older_than != times.parse_interval("0h"):
             raise click.UsageError("-recursive takes no state, -all or -older-than", ctx)
         return _refresh_roots(ctx, search_path, Options(**options), jobs, webhook)
-    if SELECTED in ctx.meta and (every or is_named):
+    has_root_option = SELECTED in ctx.meta
+    if has_root_option and (every or is_named):
         raise click.UsageError("-root takes no state and no -all", ctx)
     if every:
         from cli.commands.refresh_all import refresh_all
@@ -178,6 +179,7 @@ def refresh(
             raise click.UsageError("give either -all or the name of a state", ctx)
         if flags_of(ctx):
             raise click.UsageError("-all uses stored configurations, and takes no variables", ctx)
+        # Outside its root module, a local file with a relative path would look deleted.
         chosen = Options(**options, skip_relative_paths=True)
         search = SearchPath.from_environment(search_path)
         return refresh_all(ctx, chosen, search, older_than=older_than, jobs=jobs, webhook=webhook)
@@ -208,8 +210,9 @@ def _refresh_roots(
         # The result is an error message if the refresh could not run.
         summary = RefreshSummary(root.name, error=str(result))
         if root.address and root not in repository.errors:
+            # Even after an error, `summarize` queries the drift that earlier refreshes found.
             settings = repository.servers.settings(root)
-            if isinstance(result, str):  # the server may be the cause
+            if isinstance(result, str):  # the server may be unreachable, so do not wait again
                 settings = replace(settings, retry_max=0)
             state, slice_name = root.address.state, root.address.slice
             work = partial(summarize, outcome=result, state=state, slice_name=slice_name)

@@ -1,4 +1,12 @@
-"""Read the [[root]] tables of a repository, and turn their variables into Terraform's flags."""
+"""Read the [[root]] tables of a repository, and turn their variables into Terraform's flags.
+
+A [[root]] table in a .kl.toml file declares a *root*: a root module's directory with one state and
+its variables. Several tables can share a directory, such as one for each environment. `-root NAME`
+selects one of them, and `-recursive` runs all those below the directory `top`.
+
+A table with `*` in its directory is a *pattern*. It declares no root, but gives its variables to
+the root modules that it matches.
+"""
 
 import os
 import tempfile
@@ -38,14 +46,17 @@ def variable_flags(
 
     -var suits a string, and parses it if the variable has a collection type. It also makes
     Terraform refuse a variable that is not declared. Every other value needs a file.
+
+    That file is written below `scratch`. `shared` caches the parsed module directories.
     """
     flags, typed = [], {}
     for path in table.var_files:
+        # In a pattern, a leading slash stands for the directory of the .kl.toml file.
         from_file = os.path.relpath(table.file.parent / path.lstrip("/"), directory)
         flags.append(f"-var-file={from_file if table.pattern and path[0] == '/' else path}")
     declared = Checkout(directory, (), shared).module("")
     for name, value in table.typed_variables.items():
-        is_string = value.startswith(b'"')
+        is_string = value.startswith(b'"')  # the value is JSON
         kind = arguments(declared, f"var.{name}").get("type", "").strip('"() ')
         needs_var_flag = f"var.{name}" not in declared or (is_string and kind != "any")
         if needs_var_flag:
@@ -67,7 +78,7 @@ def by_directory(top: Path, every_table: Sequence[DeclaredRoot]) -> dict[Path, l
         if not table.pattern and table.directory.is_relative_to(top):
             found[table.directory].append(table)
     for directory, tables in found.items():
-        # Their data directories must differ on any file system.
+        # Each name selects a TF_DATA_DIR, and a file system may ignore case.
         names = {table.name.lower() for table in tables}
         has_distinct_names = "" not in names and len(names) == len(tables)
         if len(tables) > 1 and not has_distinct_names:

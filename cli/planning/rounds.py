@@ -1,6 +1,7 @@
 """Run one round of planning: `terraform plan`, and the reading of its plan file.
 
-`planner` calls one of three functions for each round:
+A *scope* is the set of blocks that a plan may change. If a plan shows that it needs other blocks,
+`planner` plans again. It calls one of three functions for each such round:
 
 - `plan_cut` plans a cut, which is a copy of the configuration with only some blocks. The copy is in
   a scratch directory, and its backend is a slice: the matching subset of the state.
@@ -104,7 +105,7 @@ def plan_plain(root: RootModule, flags: Sequence[str], progress: Progress) -> Ro
     in_foreground = not terraform_flags.is_on(flags, "-json")
     workplace = Workplace(root, root.runs.new(), flags, in_foreground=in_foreground)
     workplace.plan(progress)
-    return workplace.read()
+    return workplace.read()  # without `outdated`, since kl applies a plain plan even if it is empty
 
 
 def plan_cut(
@@ -116,7 +117,7 @@ def plan_cut(
     """
     with scratch_workplace(root, cut, held, flags) as (workplace, scratch):
         scratch_checks.before_plan(root.configuration, cut, scratch)
-        scratch.mirror.seal()
+        scratch.mirror.seal()  # so that kl's own files are never moved to the real directory
         _plan_until_files_agree(workplace, scratch, progress)
         last = workplace.read()
         scratch_checks.after_plan(root.configuration, cut, scratch, last.plan)
@@ -135,6 +136,7 @@ def _plan_until_files_agree(workplace: "Workplace", scratch: Scratch, progress: 
             workplace.plan(progress)
         except PlanFailedError as exc:
             has_new_files = scratch.mirror.synchronize()
+            # A cut provider block has this invalid argument, so using the block is an error.
             if CUT_PROVIDER.encode() in exc.output:
                 raise FallbackError("Terraform needs a provider block that kl left out") from exc
             was_interrupted = b"Interrupt received" in exc.output
@@ -253,7 +255,8 @@ class Workplace:
         plan = read_plan(self.run.plan, self.show, self._pull, tofu=self._root.binary.is_tofu)
         if plan.is_errored:
             raise PlanFailedError(self._output)
-        # A wrapper may change the exit code, so it counts only where kl may overlook a change.
+        # A wrapper may change the exit code, so it counts only where kl may overlook a change:
+        # in a plan that it has read through `show -json`, and not from a known file format.
         has_changes = plan.has_changes or (self._code == CHANGES and not plan.is_tested)
         if terraform_flags.is_on(self._flags, "-refresh-only"):
             has_changes = has_changes or plan.has_drift or self._code == CHANGES
@@ -294,7 +297,11 @@ class Workplace:
         return Pulled(document, {node: configuration.providers.of(node) for node in resources})
 
     def _run(self, attempt: Attempt, texts: Texts) -> None:
-        """Run a command. If it fails because of the provider relay, it runs again without it."""
+        """Run a command. If it fails because of the provider relay, it runs again without it.
+
+        `attempt` takes the environment variables that attach Terraform to the relay. It returns
+        the errors in which to look for a failure of the relay, or b"".
+        """
         if self._relayed:
             run_relayed(self._root, attempt, texts, self._directory, self._variables)
         else:

@@ -1,4 +1,9 @@
-"""The backend configuration that `terraform init` recorded, and its copy for a slice."""
+"""The backend configuration that `terraform init` recorded, and its copy for a slice.
+
+A *slice* is a subset of a state, which the server offers at the state's URL with ?slice=NAME. To
+plan against one, kl writes a copy of the record with that URL into a temporary TF_DATA_DIR.
+Terraform then uses the slice without another `init`, and the real record stays as it is.
+"""
 
 import os
 from pathlib import Path
@@ -11,7 +16,7 @@ from pyengine.module_directory import init_record
 from pyengine.state_url import with_slice
 
 RECORD: Final = "terraform.tfstate"  # in the directory `.terraform`
-# Terraform then waits for over four minutes while the server is unreachable.
+# With this `retry_max`, Terraform waits for over four minutes while the server is unreachable.
 RETRIES: Final = 12
 # The backend takes its addresses from these variables if the configuration has none.
 ADDRESSES: Final = {

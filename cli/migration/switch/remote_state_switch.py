@@ -1,7 +1,8 @@
 """Rewrite a repository's terraform_remote_state blocks, and list those that are not rewritten.
 
-This is the last step in planning a switch, after `roots` has decided which states switch to
-Kilolock. States are identified by their *origin*, the location that they were imported from.
+`kl migrate switch` edits a repository's files to use the states that were imported into Kilolock.
+This is the last step in planning those edits, after `roots` has decided which states switch. States
+are identified by their *origin*, the location that they were imported from.
 
 A block is *stale* if it reads the old copy of a state that has switched. Terraform reports no error
 for that, so a block that is not rewritten counts as stale unless kl can tell that it is not. Each
@@ -41,7 +42,9 @@ class RemoteStateSwitch:
         self._layout = roots.layout
         self._imports = roots.imports
         self._files = files
+        # By origin, the directory of each state's root module.
         self._owners = roots.owners
+        # One entry for each state that uses Kilolock after the switch, with its variables.
         self._tables = roots.tables
         # A switched state's origin is hidden by the token or by -prefix, so it may be any location.
         self._has_hidden_state = roots.has_hidden_state
@@ -53,7 +56,7 @@ class RemoteStateSwitch:
         earlier = roots.switched_earlier.keys() & self._imports.states_by_origin.keys()
         now = origins_of(roots.switching)
         self._staying = origins_of(roots.old) - now
-        # A root module in another repository has switched if its state was written here.
+        # A root module in another repository has switched if its state was written in Kilolock.
         self._switched = earlier | now | (self._imports.written_in_kilolock - self._staying)
 
         self._rewrite_blocks()
@@ -61,6 +64,7 @@ class RemoteStateSwitch:
 
     def _rewrite_blocks(self) -> None:
         for block in self._find_blocks():
+            # A backend that kl can rewrite fills `constants`. Any other old one sets `problem`.
             already_reads_kilolock = not block.constants and not block.problem
             if already_reads_kilolock:
                 continue

@@ -1,4 +1,8 @@
-"""Why `-changed` plans a block."""
+"""Why `-changed` plans a block.
+
+`kl plan -changed` skips a block if an earlier plan found nothing to do for it, with the same inputs
+and the same state (receipts.py). Every block that it does plan has one of these reasons.
+"""
 
 from enum import Enum
 
@@ -12,19 +16,26 @@ class Reason(Enum):
     STATE = "its state changed"
     READS = "a resource that it reads changed in the state"
     UNREAD = "no refresh has read it since it was last written"
+    # A review is the saved result of `kl plan -recursive`, which its apply plans again.
     REVIEWED = "the review has a change for it"
     DATA = "a data source that it reads has new values"
     WRITTEN_FILE = "a file that it reads was written during the plan"
+    # A plan has shown a change that affects it. A detail is "reads NAME, which changes".
     AFFECTED = "it {}"
     REPLACE = "-replace names it"
     DELETED = "its block was deleted"
+    # Its result can differ with the same inputs. A detail is "it is a data source".
     VOLATILE = "always planned: {}"
+    # Added as a precaution, before any plan has shown that the value changes.
     DOWNSTREAM = "it reads a value that may change"
     NEEDED = "a planned block depends on it"
 
     @property
     def is_routine(self) -> bool:
-        """Return whether a block with this reason may well be unchanged."""
+        """Return whether a block with this reason may well be unchanged.
+
+        `-explain` groups such blocks by reason and module. Any other block gets its own line.
+        """
         return self in (Reason.VOLATILE, Reason.DOWNSTREAM, Reason.NEEDED)
 
 

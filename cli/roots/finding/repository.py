@@ -5,6 +5,9 @@ before anything runs. The rest of the run uses it to get from a state's address 
 the roots that own that state. There are several if the state is divided into slices.
 
 A state's *head* is its current version number, with a digest of its contents or of each output.
+
+`after` is a key of a [[root]] table in .kl.toml. It lists the roots that must run before that root.
+An *uncovered* directory is one that -recursive cannot run, such as one with another backend.
 """
 
 import os
@@ -69,7 +72,8 @@ class Repository:
         # Why a root cannot run. Later steps, such as `Order`, add to their own copies of this.
         self.errors: Final = MappingProxyType(self._errors)
 
-        # A state can have several names. This maps a server and a name to the server's own name.
+        # A state in the default environment has a name with the prefix ws_.../env_.../ and one
+        # without. This maps a server and a name to the shortest name.
         self._names: dict[tuple[str, str], str] = {}
         # For each server, a root that has credentials for it.
         self._on_server: dict[str, DiscoveredRoot] = {}
@@ -168,8 +172,8 @@ class Repository:
     def looked_up_by(self, root: DiscoveredRoot) -> list[StateUrl]:
         """Return the upstream states whose objects a root's data sources could look up.
 
-        A write to one of them must end the root's skipping. The list is empty unless a setting
-        allows kl to skip roots that have data sources.
+        kl can skip the plan of a root whose inputs are unchanged, and these states' versions count
+        as inputs. The list is empty unless a setting allows kl to skip roots with data sources.
         """
         settings = self.servers.settings(root)
         if not (settings.skip_unedited or settings.assume_unchanged):

@@ -1,8 +1,11 @@
 """Check the outcomes of root modules that read each other, once all of them have ended.
 
-No order is right for such a *cycle*, so each root is planned on the stored outputs of the others.
+No order is right for such a *cycle*, so a root is usually planned on the others' stored outputs.
 That is exact unless those outputs change. A plan then marks the whole cycle as *incomplete*: its
 apply may do more than the plans show. An apply runs the roots again that came too early.
+
+The exception is a root that `after` in .kl.toml puts behind another root of its cycle. It waits for
+that root, and so sees its planned or applied outputs.
 
 A *writer* is a root whose state another root, the *reader*, reads.
 """
@@ -55,7 +58,8 @@ class Cycles:
             if writer not in outcomes:
                 continue  # a root with an error ends without waiting for its writers
             outcome = outcomes[writer]
-            if self.is_apply:  # a root that runs again ends after those that follow it
+            if self.is_apply:
+                # Use the actual order: a writer that ran again may have ended after its reader.
                 is_seen = ended.index(writer) < ended.index(root)
             else:
                 is_seen = self.order.comes_first(writer, root)

@@ -1,4 +1,11 @@
-"""The relay for one run of Terraform. It works in a thread, while the main thread waits."""
+"""The provider relay for one run of Terraform. It works in a thread, while the main thread waits.
+
+Loading a large provider's schema slows every plan. With TF_REATTACH_PROVIDERS, Terraform connects
+to kl's socket instead of starting the plugin. There, a `Router` passes schema calls to a server
+with a cached schema that omits the unused types, and all other calls to the real plugin.
+
+Terraform itself starts each provider that the relay does not serve.
+"""
 
 import asyncio
 import logging
@@ -70,6 +77,7 @@ class RelaySession:
         """Serve the plugins until the `with` block ends.
 
         The schemas keep only the types that occur in `texts`, or every type if `texts` is None.
+        Those are the contents of the files that the run reads, such as the configuration.
         """
         loop, stack = asyncio.new_event_loop(), AsyncExitStack()
         with ThreadPoolExecutor(1) as thread:
@@ -95,7 +103,8 @@ class RelaySession:
         with suppress(OSError, ValueError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(_OPEN_FILES, hard)), hard))
         sockets = socket_directory()  # mode 0700: a configured provider holds credentials
-        # It removes the sockets even if kl is killed, and is the process that Terraform may kill.
+        # This process removes the sockets even if kl is killed. Terraform also needs a process ID
+        # for each provider, and gets this one so that it can never kill kl.
         cleaner = await asyncio.create_subprocess_exec(
             *("/bin/sh", "-c", 'read -r _; rm -rf -- "$0"', sockets),
             stdin=PIPE,
@@ -104,6 +113,7 @@ class RelaySession:
         stack.push_async_callback(cleaner.communicate, b"\n")
         for number, plugin in enumerate(plugins):
             served = await self._find_schemas(plugin, texts)
+            # The real plugin never gets the schema call, so it must work without one.
             if served is None or not served.is_call_optional:
                 continue
             if texts is not None:
