@@ -123,6 +123,8 @@ def push(
     async def work(client: ServerClient) -> Any:  # noqa: ANN401 - any JSON
         return decode(await client.write_state(state, document, options))
 
+    # `admin` and `create` concern only the embedded database, which kl uses without a server: they
+    # connect as its owner, and create it if it is missing.
     written = use(ctx, work, admin=source == "apply", create=True)
     if format_of(ctx) == "json":
         print_json({"state": state} | written)

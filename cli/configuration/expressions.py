@@ -1,4 +1,10 @@
-"""Find the inputs in an expression's text: other items, files, the clock."""
+"""Find the inputs in an expression's text: other items, files, the clock.
+
+An *item* is a block, a local value or an argument of a module call. kl scans each one when it reads
+the configuration. The inputs decide whether `-changed` may skip a block (fingerprints.py), and what
+a scoped plan needs in its reduced copy of the configuration. A missed input can hide a change,
+whereas a false one costs planning time, so the regular expressions prefer to match too much.
+"""
 
 import re
 from collections.abc import Iterator
@@ -8,6 +14,7 @@ from cli.configuration.items import Reference
 from pyengine import module_directory
 from pyengine.quoting import interpolations
 
+# The suffixes of configuration files, such as ".tf" and ".tf.json".
 CONFIGURATION: Final = module_directory.CONFIGURATION
 # A path pattern is a path with two placeholders. ANY stands for computed text, and MODULE for
 # `path.module`. So "${path.module}/${var.name}.json" has the pattern f"{MODULE}/{ANY}.json".
@@ -15,13 +22,15 @@ ANY: Final = "\0"
 MODULE: Final = "\1"
 
 FILE_CALL: Final = re.compile(rb"\b(file(?:exists|set|md5|base64\w*|sha\d+)?|templatefile)\s*\(\s*")
-# Functions whose result may differ for the same arguments.
+# Functions whose result may differ for the same arguments. `templatestring` counts because its
+# template may call `file`.
 IMPURE_CALL: Final = re.compile(
     rb"\b(timestamp|plantimestamp|uuid|bcrypt|templatestring|provider\s*::[\w\s:-]+?)\s*\("
 )
 # Expressions whose result depends on where the checkout or the home directory is.
 LOCATION: Final = re.compile(rb"\b(?:abspath|pathexpand)\s*\(|\bpath\s*\.\s*cwd\b")
-# Without one of these words, none of the three matches. Most blocks have none.
+# A quick test with which blocks.py skips the three searches above, and its own search for
+# preconditions and postconditions. It must match whenever one of those would.
 NOTABLE: Final = re.compile(rb"file|path|time|uuid|bcrypt|template|::|condition")
 # A quoted template whose interpolations have no braces, or a path variable.
 PATH: Final = rb'"(?:[^"\\$%\n]|\$\{[^{}]*\})*"|path\.(?:module|root)\b'
@@ -45,7 +54,8 @@ _REFERENCE: Final = re.compile(
 # Names that mean something only where they stand.
 _BOUND: Final = frozenset({b"each", b"count", b"self", b"path", b"terraform", b"tofu"})
 _PATH_ARGUMENT: Final = re.compile(rb"(?:(%s)|[\w.-]+)\s*[,)]\s*" % PATH)
-# The name of an argument, or a string. Any quote may open one, so a miscount loses none.
+# The name of an argument, or a string. The lookahead tries every quote as an opening one, so a
+# stray quote cannot hide the strings after it.
 _NAME_OR_STRING: Final = re.compile(
     rb'(?<![\w-])([\w-]++)"?\s*([=:])'
     rb'|(?=("(?:[^"\\$\n]|\$(?!\{)|\$\{\s*path\.\w+\s*\}){1,1024}+"|path\.(?:module|root)\b(?!\s*\})))'
@@ -101,7 +111,8 @@ def path_pattern(expression: bytes) -> str:
 def literal_paths(text: bytes, name: str) -> tuple[str, ...]:
     """Return the patterns of the constant strings in the text of the item called `name`.
 
-    A pattern that may mean the content of a directory ends with a slash.
+    Any string may name a file that a provider reads; named_files.py checks which ones do. A pattern
+    that may mean the content of a directory ends with a slash.
     """
     found: dict[str, None] = {}
     # The latest name before each sign. Both count, since a colon may belong to a conditional.
@@ -122,7 +133,10 @@ def literal_paths(text: bytes, name: str) -> tuple[str, ...]:
 
 
 def may_name_configuration(pattern: str) -> bool:
-    """Return whether a computed path can end as the name of a configuration file does."""
+    """Return whether a computed path can end as the name of a configuration file does.
+
+    "${var.name}.json" can be main.tf.json, of which a scoped plan would read the reduced copy.
+    """
     tail = pattern.rpartition(ANY)[2]
     return ANY in pattern and any(ending.endswith(tail) for ending in CONFIGURATION)
 

@@ -1,7 +1,10 @@
-"""Check where Terraform will send the user's token, and what it will see with its own password.
+"""Two checks of Terraform's credentials, which run before a root module's first plan or apply.
 
-Terraform uses TF_HTTP_PASSWORD for every `http` backend without a password, including those of
-`terraform_remote_state`. Readers of our own states need that, so the variable cannot be avoided.
+1. The token must not reach an untrusted server. kl passes it in TF_HTTP_PASSWORD, which Terraform
+   uses for every `http` backend without a password, including those of `terraform_remote_state`.
+   Readers of our own states need that, so the variable cannot be avoided.
+2. Terraform must have `state:read`. With only `outputs:read`, it would get a state without
+   resources, and plan to create them all again.
 """
 
 from collections.abc import Iterator, Sequence
@@ -29,7 +32,7 @@ _ARGUMENTS: Final = ("backend", "config")
 
 
 class CheckedRoot(Protocol):
-    """The parts of a `RootModule` that the check reads. Each root module installs the check."""
+    """The parts of a `RootModule` that the checks read. Importing it would be circular."""
 
     binary: TerraformBinary
     settings: Settings
@@ -42,6 +45,7 @@ class CheckedRoot(Protocol):
 
 def check_credentials(root: CheckedRoot, args: Sequence[str]) -> None:
     """Raise if a plan or apply would leak the user's token, or see a state without resources."""
+    # `variables` has only what kl sets, so check 1 omits a password that the user has exported.
     if root.binary.variables.get("TF_HTTP_PASSWORD"):
         _check_remote_states(root, Values(root.configuration, _variables(root, args)))
     _require_resources(root)
@@ -58,6 +62,7 @@ def _require_resources(root: CheckedRoot) -> None:
     if backend.get("token") != settings.token:
         state = StateClient(replace(settings, token=backend.get("token")))
     try:
+        # Only its permission check matters. It also accepts a token that is limited to a slice.
         state.call("slice_access", slice=state.slice_name)
     except KilolockError as exc:
         if exc.details.get("permission") == "state:read":  # Terraform reports other problems
@@ -70,7 +75,8 @@ def _variables(root: CheckedRoot, args: Sequence[str]) -> Variables:
     for name, value in root.binary.variables.items():
         if name.startswith("TF_VAR_") and value is not None:  # kl has prompted for it
             variables.assign(name.removeprefix("TF_VAR_"), value)
-    if len(args) > 1 and not args[-1].startswith("-"):  # a saved plan has its own values
+    # A saved plan has its own values. As an unreadable file, it makes the variables unknown.
+    if len(args) > 1 and not args[-1].startswith("-"):
         variables.unreadable[Path(args[-1])] = args[-1]
     return variables
 

@@ -2,7 +2,8 @@
 
 The main process does this at the end of `kl apply -recursive`, so that the history also shows the
 roots that failed, were stopped, are incomplete or were not run. An applied or unchanged root has
-recorded its own run. A skipped root has no record, and costs no request.
+recorded its own run. A *skipped* root, for which kl knew without Terraform that there is nothing to
+do, has no record and costs no request.
 """
 
 from dataclasses import replace
@@ -24,7 +25,7 @@ _SERVER_ERRORS: Final = ("server_unavailable", "server_too_old")
 def record_unfinished(
     repository: Repository, outcomes: Outcomes, review: Review | None, missing: list[str]
 ) -> None:
-    """Record each unfinished root, and add it to the failures that the command will announce.
+    """Record each unfinished root, and add it to the failures that kl may post to KL_WEBHOOK.
 
     `missing` describes the roots that are in the review file, but not in the checkout. If a result
     cannot be recorded, the user only gets a notice.
@@ -56,6 +57,7 @@ def record_unfinished(
             if exc.code in _SERVER_ERRORS:
                 unusable_servers[root.address.server] = exc.message
         else:
+            # The server may already have a more exact reason from the failed run, and returns that.
             invocation.to_announce[root.name] = replace(failure, reason=reason)
 
     for error, names in unrecorded.items():

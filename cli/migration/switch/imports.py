@@ -7,6 +7,11 @@ backend's arguments spell.
 A gcs or azurerm state is imported from a *bucket copy*, a directory into which the user has
 downloaded the bucket. Its origin is a path such as /tmp/acme/app/default.tfstate. That path ends
 with the object's name, and only the directories above it hint at the bucket.
+`SourceState.is_copied` refers to such a directory. `Imports.copies` does not: those are duplicate
+states, as `terraform init -migrate-state` leaves behind.
+
+A backend argument is *unknown*, with the value None, if kl cannot read it, for example because it
+is left to -backend-config. The search then tries to infer it from the origins.
 """
 
 import re
@@ -56,7 +61,7 @@ class Match:
         return self.bucket_path.split("/")[-depth:]
 
     def splits(self, argument: str, pattern: str, known: Mapping[str, str]) -> list[dict[str, str]]:
-        """Return the ways in which a pattern fits an argument, as `patterns.splits` does."""
+        """Return each way to fill a pattern such as {app}-{env} so that it spells an argument."""
         value = self.source.values[argument]
         # The bucket of a copy shows only in its path.
         texts = self.bucket_names(argument) if value is None else [value]
@@ -85,7 +90,7 @@ class Imports:
         # The rows of kl.external_state_reads: the terraform_remote_state blocks in the states that
         # read another backend.
         self.reads = reads
-        # The buckets that the repository's backend blocks name, by backend.
+        # The buckets that the repository's backend blocks name, by backend. roots.py adds them.
         self.buckets: dict[str, set[tuple[str, ...]]] = defaultdict(set)
         # Reads the imports again without -prefix, if that option was given.
         self.read_all: Callable[[], Imports] | None = None
@@ -151,7 +156,8 @@ class Imports:
     def written_in_kilolock(self) -> set[str]:
         """Return the origins of the states that were written since their import.
 
-        Some root module already uses such a state in Kilolock. A refresh does not show that.
+        Some root module already uses such a state in Kilolock. A write by a refresh does not count,
+        because it is no evidence of that.
         """
         origins = set()
         for status in self.statuses.values():
@@ -187,7 +193,8 @@ class Imports:
         """Return whether a match in a bucket copy may be only the end of a longer key.
 
         A state's name has the directories below the one that was imported. If more of them precede
-        the key than the bucket accounts for, the real key probably begins higher up.
+        the key than the bucket accounts for, the real key probably begins higher up. For example,
+        the gcs prefix "app" matches the state acme/team/app, whose prefix is probably "team/app".
         """
         depth = len(BUCKETS[match.source.backend]) + 1
         directories = "/".join(match.bucket_path.split("/")[-depth:])

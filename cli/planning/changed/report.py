@@ -4,7 +4,9 @@ Notices are the lines that kl prints after Terraform's plan. An objection is a r
 apply the plan. `-verify` compares the plan with a full one, to detect a block that was wrongly
 skipped because of its receipt (the cached result of an earlier plan).
 
-`last` is always the final run of `terraform plan`. If it has no `cut`, all blocks were planned.
+`last` is always the final run of `terraform plan`. Its *cut* is the reduced configuration that
+Terraform saw. Without a cut, all blocks were planned in the real directory. Its *lane* is the name
+that -explain prints for these two cases: native-slice or full-trunk-fallback.
 """
 
 from collections.abc import Iterator
@@ -29,7 +31,9 @@ class ChangedResult(Protocol):
     """The results of the strategy `ChangedScope` after its last round."""
 
     root: RootModule
+    # The blocks that are in the state, but not in the configuration.
     orphans: Orphans
+    # The server's summary of the state, and whether the token may write it.
     outline: Outline
     # The flags for Terraform.
     flags: list[str]
@@ -157,11 +161,13 @@ def _warn_of_reverts(changed: ChangedResult, last: Round) -> Iterator[str]:
     """Warn about changing blocks that were last applied from a commit which this checkout lacks."""
     directory = changed.root.directory
     blocks = addresses({change.node for change in last.plan.changes})
+    # `last_applies` needs an existing state, and a token that may read all of it.
     if not blocks or not changed.outline.version_no or changed.root.state.has_slice_token:
         return
     for run in changed.root.state.call("last_applies", blocks=blocks):
         if git.contains(directory, run["git_commit"]):
             continue
+        # After a squash or a rebase, the checkout has the commit's edits under another hash.
         if not git.contains_edits(directory, run.get("git_branch")):  # an older server has none
             yield (
                 f"warning: {run['actor']} last applied {shorten(run['blocks'])} from commit"

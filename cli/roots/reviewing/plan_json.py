@@ -31,8 +31,9 @@ def write_plan(directory: Path, root: DiscoveredRoot, shown: bytes) -> None:
 def write_index(directory: Path, outcomes: Outcomes, *, changed: bool, refresh: bool) -> None:
     """Write index.json, with each root's result, kind of plan and file.
 
-    The kind is "full", "partial" or "preview", or null for a root without a plan. `changed` and
-    `refresh` record the options of the run.
+    The kind is "full" for a plan of all blocks, "partial" for a plan of only some, "preview" for a
+    plan against the outputs that other roots will have after their applies, or null for a root
+    without a plan. `changed` and `refresh` record the options of the run.
     """
     roots = [
         {

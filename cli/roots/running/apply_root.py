@@ -11,6 +11,10 @@ Between the plan and the apply, `RootApply._approve` checks in this order that:
 6. the user confirms it, if the apply is *attended*, that is, has a prompt.
 
 An attended apply omits check 3, and only warns of 2 and 4, because the user decides.
+
+The *review file* is the saved plan of a whole recursive run. A *link* is a finding that the plan
+affects another state. A root's *receipts* record that its plan was empty. They are dropped after a
+refusal or a failure, or the next run could skip the root.
 """
 
 from dataclasses import replace
@@ -64,11 +68,14 @@ class RootApply:
             module, task.request, no_input, self._approve, is_attended=self._is_attended
         )
         failure = invocation.failure
-        if failure and failure.addresses:  # the main process records the rest, from the outcome
+        # The main process records every failure from its outcome, which lacks the addresses.
+        if failure and failure.addresses:
             record_in(module, failure)
         if planned is None:
             return conclude_failure(task, module, "the plan failed")
-        if not self._is_checked:  # a plan that stores nothing is not offered for approval
+        # `apply_request` does not call `_approve` if there is nothing to apply. Such a plan can
+        # still fail a check: it may be empty only because it read another root too early.
+        if not self._is_checked:
             self._approve(planned)
 
         if self._refusal:
@@ -86,7 +93,7 @@ class RootApply:
         """Return whether the plan may be applied. If not, `_refusal` is the root's outcome."""
         task, module = self._task, self._module
         self._is_checked = True
-        task.check_reads(module, planned.last)
+        task.check_reads(module, planned.last)  # check 1: raises, and the root runs again later
 
         wrong_account = planned.find_wrong_account()
         self._refusal = _find_refusal(task, module, planned, wrong_account)
