@@ -166,9 +166,10 @@ def _attributes(body: bytes) -> bytes:
 
 
 def _read_encrypted(output: bytes) -> Iterator[FoundObject]:
-    """Yield the drifted objects that an encrypted plan leaves alone.
+    """Yield the drifted objects of an encrypted plan that are gone, or have no planned change.
 
-    `show -json` encodes values differently, so the server could not recognize those of the others.
+    `show -json` encodes values differently than a state, so no digest can be computed. Without one,
+    the server could not tell an object's refreshed values from those that the apply gives it.
     """
     shown = msgspec.json.decode(shown_json(output))
     changed = {

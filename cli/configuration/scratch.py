@@ -1,6 +1,12 @@
 """Write a cut configuration into a scratch directory where Terraform can plan it.
 
-Each module call gets its own copy of the module, since two calls may need different parts of it.
+A *cut* (cut.py) has only the *items* that a plan needs: blocks, local values and module arguments.
+That makes the plan fast. FallbackError means that the copy might plan differently than the real
+directory, and must not be used.
+
+The root module's copy is in a *mirror*, a tree of symbolic links in which relative paths still lead
+to the real files. Each module call gets its own copy of the module, since two calls may need
+different parts of it.
 """
 
 import os
@@ -39,7 +45,8 @@ class Scratch:
     ) -> None:
         """Write the cut below a temporary directory. Raises FallbackError.
 
-        The resources in `held` get `ignore_changes = all`, so that the plan does not update them.
+        `held` has the dependencies with pending changes that the user did not ask for. They get
+        `ignore_changes = all`, so that the plan does not update them.
         """
         self._configuration, self._keep = configuration, cut.keep
         self.data, self._modules = directory / "data", directory / "modules"
@@ -55,7 +62,8 @@ class Scratch:
         }
         # The keys of the items to write, for each module that gets a copy.
         self._kept: dict[str, set[str]] = {"": set()}
-        # The provider blocks that are replaced by one that fails if Terraform uses it.
+        # A provider block that seems unused is replaced by one that fails if Terraform uses it.
+        # Without any block, Terraform would silently configure the provider from the environment.
         self._stubs = {
             node
             for node in cut.unused_providers
@@ -114,7 +122,12 @@ class Scratch:
         return edited(source, edits + [blank(source, *gap) for gap in gaps]).rstrip() + b"\n"
 
     def _path_edits(self, module: str, file: File) -> Iterator[Edit]:
-        """Yield the edits that give paths the same meaning as in the real directory."""
+        """Yield the edits that give paths the same meaning as in the real directory.
+
+        - The result of `abspath` loses the mirror's prefix.
+        - A file function whose computed path names a configuration file reads the uncut original.
+        - `path.module` in a child module becomes a literal with the real path.
+        """
         real = quoted(str(self._configuration.directory).replace("$", "$$") + "/$0").encode()
         # In file(abspath(x)) both end at the same byte, and abspath closes first.
         for kind, start, end in sorted(file.path_uses):

@@ -1,6 +1,8 @@
 """Record the modules and providers that `init` installed, and where the root module is.
 
-A state has none of these. Failing to record them never fails a plan or an apply.
+A state has none of these. Users query them in the views kl.module_calls, kl.provider_versions and
+kl.root_modules. The views show what is deployed, so kl records an inventory only after an empty
+plan or a successful apply. Failing to record it never fails the plan or the apply.
 """
 
 import re
@@ -54,8 +56,8 @@ def take(
 ) -> Inventory | None:
     """Return the inventory, or print a notice and return None if it cannot be read.
 
-    If other blocks may have pending changes, pass the planned ones as `scope`. Only the modules
-    around those blocks then get a version.
+    For a scoped plan, pass the planned blocks as `scope`. Only the modules that contain them then
+    get a version, because the installed version of another module may not have been applied yet.
     """
     try:
         top, origin = repository_of(root.directory), git.origin_url(root.directory)

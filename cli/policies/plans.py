@@ -69,6 +69,7 @@ class _Object(Struct, omit_defaults=True):
     actions: tuple[str, ...] = ()
     is_import: bool | None = None
     # The attributes in a policy's first and second run. Null if the state lacks the object then.
+    # An object without actions has no `after`: both runs see `before`.
     before: Raw = _NULL
     after: Raw = _NULL
     unknown: list[Path] = []
@@ -110,8 +111,11 @@ def reduce_plan(
 def removal_plan(addresses: Iterable[str], state: str, slice_name: str = "") -> StatePlan:
     """Return a plan in which some stored objects are already gone.
 
-    Both runs of a policy lack them. So a removal that violates a policy stops only the root module
-    that makes it, when its real plan is checked.
+    It stands in for another root module whose reviewed removals are not applied yet. Otherwise a
+    policy would see an object twice while it moves between two root modules.
+
+    Both runs of a policy lack the objects. So a removal that violates a policy stops only the root
+    module that makes it, when its real plan is checked.
     """
     objects = _raw(_Object(address, type="") for address in addresses)
     return StatePlan(state, encode_json(EncodedPlan(state, slice_name, objects=objects)))

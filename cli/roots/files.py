@@ -2,6 +2,9 @@
 
 The digest tells whether a root was edited since its last empty plan (skipping/inputs.py), or since
 its review (reviewing/review_file.py). Paths are relative, so checkouts in different places agree.
+
+It leaves out the lock file, downloaded modules, and the files that functions such as `templatefile`
+read. skipping/inputs.py accounts for those separately.
 """
 
 import hashlib

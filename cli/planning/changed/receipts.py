@@ -40,10 +40,10 @@ _ENVIRONMENT: Final = re.compile(
 )
 # The keys are the reasons that kl.unmatched_receipts returns.
 _CAUSES: Final = {
-    "input": PlanCause(Reason.INPUT),
-    "state": PlanCause(Reason.STATE),
-    "reads": PlanCause(Reason.READS),
-    "unread": PlanCause(Reason.UNREAD),
+    "input": PlanCause(Reason.INPUT),  # no usable receipt has this digest
+    "state": PlanCause(Reason.STATE),  # the block's own objects have changed
+    "reads": PlanCause(Reason.READS),  # an attribute that it reads has changed
+    "unread": PlanCause(Reason.UNREAD),  # its objects were not refreshed since their last write
 }
 
 
@@ -181,6 +181,8 @@ def surroundings_of(
     )
     return Surroundings(
         common=(_RULES_VERSION, binary.release, slice_name, environment),
+        # Hashed only for blocks that use `abspath`, `pathexpand` or `path.cwd`, so checkouts in
+        # different directories share the other receipts.
         location=(
             str(binary.directory),
             str(binary.started_in),

@@ -1,4 +1,10 @@
-"""Find the blocks that read a file which a plan writes, such as the hash of an archive."""
+"""Find the blocks that read a file which a plan writes.
+
+For example, `data.archive_file` writes a ZIP file during the plan, and a resource hashes that path
+with `filebase64sha256`. No reference links the two, so a plan with `-f` or `-target` would overlook
+the resource. strategy.py treats such readers as dependents: it reports them, or plans them too with
+-with-dependents.
+"""
 
 from pathlib import Path
 
@@ -11,7 +17,7 @@ from cli.terraform.prior_state import PriorState
 
 
 class WrittenFiles:
-    """The files that file functions read, with their content before the first round."""
+    """The files that file functions read, with their digests from before Terraform's first plan."""
 
     def __init__(self, configuration: Configuration) -> None:
         self._configuration = configuration
@@ -37,6 +43,7 @@ class WrittenFiles:
         # An earlier plan may have written the archive already. The state still has its old hash.
         configuration = self._configuration
         for source in planned:
+            # `refreshed` is empty unless the new values differ from the stored ones.
             if source.key.startswith("data.archive_file.") and state.refreshed(source):
                 for values in state.values(source):
                     path = literal_path(configuration, "", values["output_path"])

@@ -119,7 +119,7 @@ class RootTask:
         outcome.has_lookups = has_lookups(module.configuration)
         if not (self.request.will_apply or self.request.is_destroy):
             # The data sources were read before any upstream root is applied, and may find other
-            # objects afterwards.
+            # objects afterwards. If such a *lookup* is affected, the plan is marked as incomplete.
             upstream = find_changing(self.root, self.order, self.outcomes)
             if outcome.plan == "preview":  # its plan no longer shows which of these it reads
                 upstream += self.writers
@@ -145,5 +145,7 @@ class RootTask:
         has_matching_receipt = self.comparison.reasons[self.root] is None
         if self.root.address and (self.options.verify or has_matching_receipt):
             settings = self.repository.servers.settings(self.root)
+            # Without addresses, the receipts of single blocks stay. Those of all root modules of
+            # this state are dropped.
             with bookkeeping("drop the cached result of this root module"):
                 call_server(settings, "drop_receipts", state=self.root.address.state, addresses=[])

@@ -54,7 +54,9 @@ def _has_fixed_ref(configuration: Configuration, source: str) -> bool:
     ref = found[1].replace("%2F", "/") if found else ""
     if not (_COMMIT.fullmatch(ref) or _RELEASE_TAG.fullmatch(ref)):
         return False
-    if isinstance(configuration, Checkout):  # the clone was checked when the receipt was stored
+    # A Checkout is read without `init`, so it has no clone. But a root is skipped only if an
+    # earlier empty plan has left a receipt, and the clone was checked then.
+    if isinstance(configuration, Checkout):
         return True
 
     # A branch can have such a name too, which only the clone shows. Any clone of the package will

@@ -1,5 +1,9 @@
 """Pass Terraform's connections to one provider on, without decoding any request or response.
 
+The *relay* shortens a plan by serving a large provider's schema from a cache. Terraform *attaches*
+to kl's socket (TF_REATTACH_PROVIDERS), and opens a connection wherever it would have started a
+plugin process. If the relay fails, kl repeats the command without it.
+
 The first provider call on a connection chooses its destination, so the order of the connections
 does not matter:
 
@@ -33,7 +37,10 @@ from pyengine.provider.process import MAGIC_COOKIE, ProviderProcess
 
 
 class _Need(IntEnum):
-    """The kind of server that a call needs. A destination also serves the lower needs."""
+    """The kind of server that a call needs.
+
+    A destination also serves the lower needs, but a configured process only for its own connection.
+    """
 
     SCHEMA = 0
     PROCESS = 1
@@ -222,6 +229,7 @@ async def _pass_calls(
     async for frame, need in frames:
         stream = http2.stream_of(frame)
         if is_open and need is not None:
+            # `serves` becomes OWN_PROCESS when another connection takes the shared process.
             is_open = need <= destination.serves < _Need.OWN_PROCESS
             if is_open:
                 destination.calls.add((client, stream))
