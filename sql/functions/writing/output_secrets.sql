@@ -1,7 +1,11 @@
 -- Step 2 of the rule in upstream_secrets.sql: learn the secrets of a state. Other strings of marked
 -- outputs are stored as candidates, since the mark that makes one a secret may come later.
+--
+-- terraform_remote_state drops an output's sensitivity, so these strings are how its readers get
+-- masked. A mark is the record that a value is sensitive.
 
 -- Learn from these objects. Returns the strings that are new or have become secrets, as one text.
+-- mark_secrets starts another round only if some state returns any.
 create or replace function kl_internal.learn_secrets(p_state_id uuid, p_ids bigint[])
 returns text
 language plpgsql volatile

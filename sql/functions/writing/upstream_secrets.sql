@@ -6,6 +6,9 @@
 --    is the whole value, is named like a secret, or contains a value that its state masks.
 -- 3. Repeat in the readers of each state that has learned something.
 --
+-- A mark is a path that the views mask; the stored state stays as it is. The rule runs when a state
+-- is written, or its recorded reads change.
+--
 -- This ends even if states read each other: each round needs a string that is new or has become a
 -- secret, and the stored outputs have only finitely many.
 --
@@ -88,7 +91,8 @@ begin
         )
     ),
     -- A match is a coincidence only if no used output contains the secret, and all objects that
-    -- match are known (known_objects.sql). Every other match leads to marks.
+    -- match come from a configuration that kl has read (known_objects.sql). Every other match leads
+    -- to marks.
     used as materialized (
         select hit.upstream, hit.output
         from hits as hit

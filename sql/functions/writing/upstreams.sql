@@ -4,8 +4,8 @@
 -- A reader names its upstream by its name, or by the location that it was imported from. Only a
 -- location has an empty path segment: it starts with a slash, or has two in a row.
 
--- Record the states that these objects and the staged ones read, if they are terraform_remote_state
--- data sources.
+-- Record the states that terraform_remote_state data sources read. This looks at the stored objects
+-- p_ids, and at the objects that this transaction has put into the staging tables.
 create or replace function kl_internal.find_upstreams(p_state_id uuid, p_ids bigint[])
 returns void
 language plpgsql volatile
@@ -45,6 +45,7 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 begin
+    -- place is the name's prefix WORKSPACE/ENVIRONMENT/, or '' if it has none.
     insert into kl_internal.upstreams (state_id, place, name)
     select p_state_id, left(qualified.name, -length(unqualified.name)), unqualified.name
     from unnest(p_names) as qualified (name)
@@ -59,7 +60,8 @@ begin
 end;
 $$;
 
--- Which state of this database reads which other one, deleted states included.
+-- Which state of this database reads which other one, deleted states included. outputs has the
+-- names that kl has seen the reader use, where '*' stands for any.
 create or replace view kl_internal.readers as
 select
     upstream.state_id as reader_id, state.id as upstream_id, state.environment_id,
