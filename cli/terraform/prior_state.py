@@ -104,7 +104,7 @@ class PriorState:
 
         `pulled` only tells which objects were found or lost. A resource block without drift counts
         as stored with its fresh values. A data source or a drifted block that has fresh objects
-        counts as not stored: `is_new` is true, `refreshed` returns ALL, and `resources` omits it.
+        counts as not stored: `is_new` is true, and `refreshed` returns ALL.
         """
         fresh: _Blocks = {}
         modules = [shown.get("prior_state", {}).get("values", {}).get("root_module", {})]
@@ -152,11 +152,11 @@ class PriorState:
         }
 
     def resources(self) -> set[Node]:
-        """Return the resource blocks that had objects before the refresh.
-
-        With `show -json`, this omits the drifted blocks that still have objects.
-        """
-        return {node for node in self._stored if node.kind == "resource"}
+        """Return the resource blocks that had objects before the refresh."""
+        blocks = set(self._stored)
+        if not self.has_stored_values:
+            blocks.update(self._fresh)  # `from_shown` has the drifted blocks only there
+        return {node for node in blocks if node.kind == "resource"}
 
     def has(self, node: Node) -> bool:
         """Return whether a block has objects after the refresh."""

@@ -7,7 +7,7 @@ import pytest
 
 from tests.provider_stub.disk import SOURCE
 from tests.provider_stub.install import install_program
-from tests.support.scoped_plans import install_providers
+from tests.support.scoped_plans import install_providers, is_native
 from tests.support.terraform import programs
 
 pytestmark = pytest.mark.slow
@@ -179,3 +179,35 @@ def test_an_expired_rotation_is_planned_after_a_refresh(repository, service):
     done = repository.kl("refresh -recursive")
     assert "not confirmed" not in done.out
     assert repository.plan().table == {"app": ("changes", "1 to replace, 1 to create")}
+
+
+ENCRYPTED_PLANS = """
+terraform {
+  encryption {
+    key_provider "pbkdf2" "k" {
+      passphrase = "a-passphrase-for-this-test"
+      iterations = 200000
+    }
+    method "aes_gcm" "m" { keys = key_provider.pbkdf2.k }
+    plan { method = method.aes_gcm.m }
+  }
+}
+"""
+
+
+@pytest.mark.parametrize("repository", ["tofu"] if "tofu" in programs() else [], indirect=True)
+def test_drift_in_an_encrypted_plan_reaches_its_dependents(app):
+    app.create(
+        ENCRYPTED_PLANS,
+        item("a", "lifecycle { ignore_changes = [size] }"),
+        'R "edited" { input = [disk_item.a.size, "old"] }',
+        'R "unedited" { input = disk_item.a.size }',
+        *(f'R "idle{number}" {{}}' for number in range(20)),
+    )
+    app.kl("plan -changed -refresh")
+    app.change("a", size=2)
+    app.repository.edit("app/main.tf", '"old"', '"new"')
+    done = app.kl("apply -changed -auto-approve")
+    assert is_native(done.err)
+    assert "terraform_data.unedited: Modifications complete" in done.out
+    app.repository.plain("app", "plan", "-refresh=false", "-detailed-exitcode")
