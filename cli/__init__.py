@@ -14,6 +14,16 @@ files in this directory serve those commands:
 Larger jobs have a package: `configuration` reads Terraform files, `terraform` runs the binary,
 `planning` and `applying` work on one root module and `roots` on many, `policies` checks plans, and
 `migration` moves states from and to other backends.
+
+Besides the terms of docs/glossary.md, the code has these:
+
+- A *receipt* is the server's record that Terraform found nothing to do in a block or a root module.
+  Messages call it a cached result.
+- A *cut* is a temporary copy of a configuration, reduced to a scope and its dependencies.
+- The *lane* is how a scoped plan runs: *native*, on a cut and a temporary slice of the state, or as
+  a *fallback* in the real directory.
+- A dependency is *held* if a scoped plan leaves out its pending update.
+- The *relay* sits between Terraform and a provider, and serves only the schemas that a plan needs.
 """
 
 import sys
