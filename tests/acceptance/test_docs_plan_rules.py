@@ -1,0 +1,55 @@
+"""Run the examples of the rules for scoped plans and for root modules.
+
+Each page has its own configuration. The tests add only the backend blocks, which the pages assume.
+"""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.support.clusters import Cluster
+from tests.support.reader import Reader, reading
+from tests.support.service import running_server
+from tests.support.terraform import programs
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif("terraform" not in programs(), reason="terraform is not on PATH"),
+]
+
+BACKEND = """
+terraform {
+  backend "http" {
+    address        = "http://127.0.0.1:8080/v1/states/NAME"
+    lock_address   = "http://127.0.0.1:8080/v1/states/NAME"
+    unlock_address = "http://127.0.0.1:8080/v1/states/NAME"
+  }
+}
+"""
+
+
+@pytest.fixture
+def reader(tmp_path: Path, newest_cluster: Cluster) -> Iterator[Reader]:
+    """A user in an empty git repository, with a server that has no states yet."""
+    with (
+        newest_cluster.clone() as database,
+        running_server(database) as server,
+        reading(tmp_path, database, KL_ACTOR="ann@ci") as started,
+    ):
+        started.here["http://127.0.0.1:8080"] = server.url
+        started.run("git init ~/infrastructure; cd ~/infrastructure", must_succeed=True)
+        yield started
+
+
+def test_plan_rules(reader: Reader) -> None:
+    reader.write("backend.tf", BACKEND.replace("NAME", "prod"))
+    reader.read("docs/plan-rules.md")
+
+
+def test_root_rules(reader: Reader) -> None:
+    reader.run("export KL_STATE_URL=http://127.0.0.1:8080")
+    for root in ("network", "app"):
+        reader.run(f"mkdir {root}")
+        reader.write(f"{root}/backend.tf", BACKEND.replace("NAME", root))
+    reader.read("docs/root-rules.md")
