@@ -69,13 +69,13 @@ def _replacing(path: Path) -> Iterator[BinaryIO]:
     from tempfile import NamedTemporaryFile
 
     try:
-        target = path.resolve()
-        mode = target.stat().st_mode if target.exists() else stat.S_IFREG | 0o600
+        mode = path.stat().st_mode if path.exists() else stat.S_IFREG | 0o600
         # A device or a pipe, such as /dev/null, must be written to instead of being replaced.
         if not stat.S_ISREG(mode):
-            with target.open("wb") as device:
+            with path.open("wb") as device:
                 yield device
             return
+        target = path.resolve()  # only now, because /dev/stdout can link to a pipe without a path
         with NamedTemporaryFile(dir=target.parent, delete=False) as file:
             try:
                 yield file  # type: ignore[misc]  # it is a BinaryIO, but not by its type

@@ -2,6 +2,7 @@
 
 import io
 import json
+import os
 import sys
 from pathlib import Path
 
@@ -29,6 +30,15 @@ def test_pull_returns_what_was_pushed(
     assert (tmp_path / "file").stat().st_mode & 0o777 == 0o600
     again = at("state", "push", "file", "-state", name)
     assert again.out.decode() == f"{name}: unchanged, version v1, serial {2**64 - 1}\n"
+
+
+def test_a_pull_can_write_to_a_pipe_without_a_path(at, name, put):
+    put(ENCRYPTED)
+    read_end, write_end = os.pipe()
+    done = at("state", "pull", name, "-o", f"/dev/fd/{write_end}")
+    os.close(write_end)
+    with os.fdopen(read_end, "rb") as pipe:
+        assert pipe.read() == ENCRYPTED, done.err
 
 
 def test_a_failed_pull_leaves_the_file_alone(at: Kl, name: str, tmp_path: Path) -> None:
