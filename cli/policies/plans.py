@@ -138,14 +138,14 @@ def _touched_objects(plan: PlanJson) -> Iterable[_Object]:
             refreshed = _identify(resource)
             refreshed.before = resource.change.after
             objects[resource.address, resource.deposed] = refreshed
-            stored_values[resource.address] = resource.change.before
+            stored_values[resource.address, resource.deposed] = resource.change.before
 
     for resource in filter(_is_change, plan.resource_changes):
         planned = _planned_object(resource, providers)
         if drifted := objects.get((resource.address, resource.deposed)):
             planned.previous_address = planned.previous_address or drifted.previous_address
             if planned.actions == ("create",):  # restoring a deleted object adds no violation
-                planned.before = stored_values[resource.address]
+                planned.before = stored_values[resource.address, resource.deposed]
                 planned.marks = planned.marks + drifted.marks
         objects[resource.address, resource.deposed] = planned
     return objects.values()

@@ -160,6 +160,14 @@ def test_restoring_an_object_that_was_deleted_by_hand_adds_no_violation(server, 
     assert found(TAKEN, app=restoring) == []
 
 
+def test_a_lost_deposed_object_does_not_excuse_a_new_name(server, found):
+    server.backend("app").post(queues(a="jobs", b="mail"))
+    deposed = change("queue.b", "delete", "jobs") | {"deposed": "0000abcd"}
+    drift = [change("queue.b", "delete", "mail"), deposed]
+    renaming = plan(change("queue.b", "create", None, "jobs"), resource_drift=drift)
+    assert "queue.b" in [address for _, address, _ in found(TAKEN, app=renaming)]
+
+
 def test_the_masks_of_an_old_release_are_explained(check):
     old = plan(change("queue.b", "create", None, "jobs"), terraform_version="1.5.7")
     assert "until kl refresh" in check({"app": old}, policy=TAKEN).out.decode()
