@@ -1,0 +1,290 @@
+"""Run the examples of the rules for migrations, states and refreshes.
+
+Each test creates the states and files that its page describes. What the page says has happened
+elsewhere, such as a change in the cloud, happens when that section begins.
+"""
+
+import json
+import sys
+from pathlib import PurePath
+from uuid import uuid4
+
+import pytest
+
+from tests.provider_stub.install import install_program
+from tests.support import sample
+from tests.support.buckets import Bucket, aws_variables, use_cloud
+from tests.support.cloud import running_cloud
+from tests.support.documents import instance, lock_info, output, remote_state, resource, state
+from tests.support.reader import reading
+from tests.support.service import running_server
+from tests.support.switching import block, having_read
+
+pytestmark = pytest.mark.slow
+
+SERVER = "https://kilolock.example.com"
+BUCKET = "acme-states"
+
+
+@pytest.fixture
+def server(newest_cluster):
+    with newest_cluster.clone() as database, running_server(database) as running:
+        yield running
+
+
+@pytest.fixture
+def reader(tmp_path, server):
+    with reading(tmp_path, server.database, KL_STATE_URL=server.url, KL_ACTOR="ann@ci") as started:
+        started.here[SERVER] = server.url
+        started.run("mkdir ~/work; cd ~/work")
+        yield started
+
+
+@pytest.fixture
+def bucket(reader, monkeypatch):
+    with running_cloud() as url:
+        use_cloud(monkeypatch, url)
+        for name, value in aws_variables(url).items():
+            reader.run(f"export {name}={value}")
+        yield Bucket(url, name=BUCKET)
+
+
+def test_migration_rules(reader, bucket):
+    dns = _state_with("dns")
+    documents = {
+        "env:/prod/live/app/terraform.tfstate": _state_with(
+            "database", reads={"bucket": BUCKET, "key": "live/network.tfstate"}
+        ),
+        "live/api/shop-prod.tfstate": _state_with("api"),
+        "live/dns.tfstate": dns,
+        "live/mail.tfstate": _state_with(
+            "mail", reads={"bucket": "acme-finance", "key": "billing.tfstate"}
+        ),
+        "live/network.tfstate": _state_with("vpc"),
+        "live/retired.tfstate": _state_with("retired"),
+        "live/web/dev.tfstate": _state_with("web"),
+        "live/web/prod.tfstate": _state_with("web"),
+    }
+    for key, document in documents.items():
+        bucket.put(key, document)
+    _write_repository_on_s3(reader)
+
+    before = {
+        "states-that-have-left-the-source": lambda: bucket.delete("live/retired.tfstate"),
+        "copies-of-a-state": lambda: bucket.put("live/core/dns.tfstate", dns),
+    }
+    reader.read("docs/migration-rules.md", before)
+
+
+def _state_with(name, reads=None):
+    """Return a state with one resource, which may have read another state from S3."""
+    resources = [resource(name, instance({"id": str(uuid4())}))]
+    if reads:
+        [remote_state_block] = having_read(reads)["resources"]
+        resources.append(remote_state_block | {"name": PurePath(reads["key"]).stem})
+    return state(1, *resources, lineage=str(uuid4()))
+
+
+def _write_repository_on_s3(reader):
+    reader.run("git init -q; mkdir api app billing envs network web")
+    files = {
+        "api/backend.tf": block(bucket=BUCKET),
+        "api/main.tf": _declare("api"),
+        "api/shop-prod.tfbackend": 'key = "live/api/shop-prod.tfstate"',
+        "api/variables.tf": 'variable "app" {}\nvariable "replicas" {}\nvariable "state_bucket" {}',
+        "app/backend.tf": block(bucket=BUCKET, key="live/app/terraform.tfstate"),
+        "app/main.tf": _declare("database", 'input = "db-${terraform.workspace}"'),
+        "app/network.tf": _read_from_s3("network", "live/network.tfstate"),
+        "app/variables.tf": 'variable "env" { default = "prod" }',
+        "app/web.tf": _read_from_s3("web", "live/web/${var.env}.tfstate"),
+        "envs/prod.tfvars": "replicas = 3",
+        "network/backend.tf": block(bucket=BUCKET, key="live/network.tfstate"),
+        "network/main.tf": _declare("vpc"),
+        "web/backend.tf": block(bucket=BUCKET, key="live/web/dev.tfstate"),
+        "web/main.tf": _declare("web") + 'variable "size" { default = 1 }',
+        "web/prod.tfvars": "size = 2",
+    }
+    for name, text in files.items():
+        reader.write(name, text)
+
+
+def _read_from_s3(name, key):
+    return (
+        f'data "terraform_remote_state" "{name}" {{\n'
+        '  backend = "s3"\n'
+        f'  config  = {{ bucket = "{BUCKET}", key = "{key}" }}\n'
+        "}"
+    )
+
+
+def test_state_rules(reader, server, tmp_path):
+    SimulatedAws(tmp_path).install()
+    _add_related_states(server)
+
+    server.backend("prod").post(state(1, resource()))
+    for who, lock_id in (
+        ("alice@ci", "0a9d7c9e-1111-2222-3333-444444444444"),
+        ("bob@laptop", "5be1f3a2-5555-6666-7777-888888888888"),
+    ):
+        server.backend("prod").lock(lock_info(lock_id, "OperationTypePlan", Who=who))
+
+    marks = [[{"type": "get_attr", "value": "password"}]]
+    for serial, password in enumerate(("password", "battery staple"), start=1):
+        database = _aws("aws_db_instance.main", {"password": password}, sensitive_attributes=marks)
+        server.backend("orders").post(state(serial, database))
+
+    def write_site(directory, slice_name, url):
+        text = _declare("cdn") + f'output "url" {{ value = "{url}" }}'
+        _initialize(reader, directory, f"site?slice={slice_name}", text)
+
+    outputs = {"url": output("www.example.com")}
+    server.backend("site").post(state(1, resource("cdn"), outputs=outputs))
+    # The slice `rest` exists only beside another slice.
+    reader.run("kl slice create -state site -name db module.db", must_succeed=True)
+    write_site("site", "rest", "www.example.com")
+    server.backend("shop").post(state(1, resource("queue")))
+    _initialize(reader, "shop", "shop", _declare("queue"))
+    _initialize(reader, "legacy", "legacy", 'provider "aws" {}')
+
+    before = {"new-resources-and-outputs": lambda: write_site("cdn", "cdn", "cdn.example.com")}
+    reader.read("docs/state-rules.md", before)
+
+
+def _add_related_states(server):
+    """Write `network`, and the states that use its VPC, manage its bucket and read its outputs."""
+    vpc_id = "vpc-0a1b2c3d4e5f60718"
+    logs = _aws("aws_s3_bucket.logs", {"id": "acme-logs", "arn": "arn:aws:s3:::acme-logs"})
+    server.backend("network").post(state(1, _aws("aws_vpc.main", {"id": vpc_id}), logs))
+    server.backend("legacy").post(state(1, logs))
+    server.backend("dns").post(state(1, remote_state("network")))
+    for serial, ports in enumerate(([443], [22, 443]), start=1):
+        group = {"vpc_id": vpc_id, "ingress": [{"from_port": port} for port in ports]}
+        server.backend("app").post(state(serial, _aws("aws_security_group.api", group)))
+
+
+HTTPS = {"from_port": 443, "to_port": 443}
+GROUP = "aws_security_group.web"
+RULE = "aws_vpc_security_group_ingress_rule.https"
+# The objects of `prod` before any drift.
+PROD = {
+    "aws_db_instance.main": {"id": "db-1", "publicly_accessible": False},
+    "aws_instance.web": {"id": "i-1", "public_ip": "192.0.2.1"},
+    "aws_s3_bucket.assets": {"id": "assets", "arn": None, "tags": {"team": "web"}},
+    "aws_s3_bucket.logs": {"id": "logs", "arn": None, "tags": None},
+    "aws_sqs_queue.orders": {"id": "orders"},
+    GROUP: {"id": "sg-1", "ingress": []},
+    RULE: {"id": "sgr-1", "security_group_id": "sg-1", **HTTPS},
+}
+
+
+def test_refresh_rules(reader, server, tmp_path):
+    aws = SimulatedAws(tmp_path)
+    aws.install()
+    _enter_prod(reader, server)
+    server.backend("staging").post(state(1, _aws("aws_sqs_queue.jobs", {"id": "jobs"})))
+
+    aws.change("aws_db_instance.main", publicly_accessible=True)
+    aws.change("aws_instance.web", public_ip="192.0.2.2")
+    aws.delete("aws_s3_bucket.logs")
+    tags = {"team": "web", "owner": "finance"}
+    before = {
+        "settled-drift": lambda: aws.change("aws_db_instance.main", publicly_accessible=False),
+        "drift-that-an-apply-stores": lambda: aws.change("aws_s3_bucket.assets", tags=tags),
+        "unconfirmed-deletions": lambda: aws.delete("aws_sqs_queue.orders"),
+        "changes-that-other-resources-explain": lambda: aws.change(GROUP, ingress=[HTTPS]),
+        "failures": lambda: aws.deny("aws_db_instance.main"),
+    }
+    reader.read("docs/refresh-rules.md", before)
+
+
+def _enter_prod(reader, server):
+    """Write the state `prod` and its root module, and go there."""
+    text = 'variable "region" { default = "eu-west-1" }\nprovider "aws" { region = var.region }\n'
+    resources = []
+    for address, attributes in PROD.items():
+        dependencies = [GROUP] if address == RULE else []
+        resources.append(_aws(address, attributes, dependencies=dependencies))
+        kind, name = address.split(".")
+        text += f'resource "{kind}" "{name}" {{ depends_on = [{", ".join(dependencies)}] }}\n'
+    server.backend("prod").post(state(1, *resources))
+    _initialize(reader, "prod", "prod", text + _declare("release"))
+    reader.run("cd prod; unset KL_STATE_URL")
+
+
+class SimulatedAws:
+    """A stub for hashicorp/aws, which returns each object as stored until a test changes it."""
+
+    def __init__(self, home):
+        self._mirror = home / "mirror"
+        # The scenario is outside the provider's directory, whose hash is in the lock file.
+        self._scenario = home / "aws.json"
+        self._responses = {}
+
+    def install(self):
+        command = [sys.executable, "-m", "tests.provider_stub", str(self._scenario)]
+        install_program(self._mirror, command, source="registry.terraform.io/hashicorp/aws")
+        self._save()
+
+    def change(self, address, **attributes):
+        self._respond(address, {"new_state_json": PROD[address] | attributes})
+
+    def delete(self, address):
+        self._respond(address, {"new_state_json": None})
+
+    def deny(self, address):
+        self._respond(address, {"diagnostics": [{"severity": "ERROR", "summary": "AccessDenied"}]})
+
+    def _respond(self, address, response):
+        self._responses[PROD[address]["id"]] = response
+        self._save()
+
+    def _save(self):
+        ports = {"from_port": "number", "to_port": "number"}
+        schemas = {
+            "aws_db_instance": _schema(id="string", publicly_accessible="bool"),
+            "aws_instance": _schema(id="string", public_ip="string"),
+            "aws_s3_bucket": _schema(id="string", arn="string", tags=["map", "string"]),
+            "aws_security_group": _schema(id="string", ingress=["set", ["object", ports]]),
+            "aws_sqs_queue": _schema(id="string"),
+            "aws_vpc_security_group_ingress_rule": _schema(
+                id="string", security_group_id="string", **ports
+            ),
+        }
+        scenario = {
+            "tls": True,
+            "provider_schema": _schema(region="string", profile="string"),
+            "schemas": schemas,
+            "reads_by_id": self._responses,
+        }
+        self._scenario.write_text(json.dumps(scenario))
+
+
+def _schema(**types):
+    attributes = [
+        {
+            "name": name,
+            "type": kind,
+            "optional": name not in ("arn", "public_ip"),
+            "computed": name in ("id", "arn", "public_ip", "ingress"),
+        }
+        for name, kind in types.items()
+    ]
+    return {"block": {"attributes": attributes}}
+
+
+def _aws(address, attributes, **fields):
+    kind, name = address.split(".")
+    return resource(name, instance(attributes, **fields), type=kind, provider=sample.AWS)
+
+
+def _declare(name, argument=""):
+    return f'resource "terraform_data" "{name}" {{\n  {argument}\n}}\n'
+
+
+def _initialize(reader, directory, state_name, text):
+    """Create a root module whose backend is Kilolock."""
+    url = f"{SERVER}/v1/states/{state_name}"
+    backend = block("http", address=url, lock_address=url, unlock_address=url)
+    reader.run(f"mkdir {directory}")
+    reader.write(f"{directory}/main.tf", backend + text)
+    reader.run(f"terraform -chdir={directory} init", must_succeed=True)
