@@ -62,7 +62,9 @@ jobs:
       - &uv
         uses: astral-sh/setup-uv@v10.0.1
         with:
-          enable-cache: true
+          version: 0.13.15
+          # Other workflows can write to caches, so no review or apply may run code from one.
+          enable-cache: ${{ github.event_name == 'pull_request' }}
           cache-dependency-glob: ""
           cache-suffix: ${{ vars.KILOLOCK_PACKAGE }}
       - &install
@@ -70,7 +72,7 @@ jobs:
         env:
           KILOLOCK_PACKAGE: ${{ vars.KILOLOCK_PACKAGE }}
           KILOLOCK_CONSTRAINTS: ${{ vars.KILOLOCK_CONSTRAINTS }}
-        run: uv tool install "${KILOLOCK_PACKAGE:?see docs/ci.md}" --constraints "${KILOLOCK_CONSTRAINTS:?see docs/ci.md}"
+        run: uv tool install "${KILOLOCK_PACKAGE:?see docs/ci.md}" --constraints "${KILOLOCK_CONSTRAINTS:-${KILOLOCK_PACKAGE%/*}/constraints.txt}"
       - &sign-in
         name: Sign in to Kilolock
         run: |

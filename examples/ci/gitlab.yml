@@ -45,20 +45,16 @@ variables:
     GIT_CONFIG_COUNT: "1"
     GIT_CONFIG_KEY_0: safe.directory
     GIT_CONFIG_VALUE_0: $CI_PROJECT_DIR
-    # GitLab caches only paths in the checkout. kl looks for no input files in .terraform.
-    UV_CACHE_DIR: $CI_PROJECT_DIR/.terraform/uv/cache
-    UV_TOOL_DIR: $CI_PROJECT_DIR/.terraform/uv/tools
-    UV_TOOL_BIN_DIR: $CI_PROJECT_DIR/.terraform/uv/bin
-  cache:
-    key: kilolock-$CI_COMMIT_REF_PROTECTED # an apply must not run files that a merge request cached
-    paths: [.terraform/uv/cache]
   id_tokens:
     KL_ID_TOKEN:
       aud: https://kilolock.example.com
   before_script:
     - &home test -w "$HOME" || export HOME="$(mktemp -d)"
-    - &path export PATH="$UV_TOOL_BIN_DIR:$PATH"
-    - uv tool install "${KILOLOCK_PACKAGE:?see docs/ci.md}" --constraints "${KILOLOCK_CONSTRAINTS:?see docs/ci.md}"
+    # GitLab caches only paths in the checkout. kl looks for no input files in .terraform.
+    - &uv |
+      uv_dir=$CI_PROJECT_DIR/.terraform/uv
+      export UV_CACHE_DIR="$uv_dir/cache" UV_TOOL_DIR="$uv_dir/tools" UV_TOOL_BIN_DIR="$uv_dir/bin" PATH="$uv_dir/bin:$PATH"
+    - uv tool install "${KILOLOCK_PACKAGE:?see docs/ci.md}" --constraints "${KILOLOCK_CONSTRAINTS:-${KILOLOCK_PACKAGE%/*}/constraints.txt}"
     - TF_HTTP_PASSWORD=$(kl token "$KL_STATE_URL" "$KILOLOCK_RULE")
     - export TF_HTTP_PASSWORD
 
@@ -67,6 +63,9 @@ terraform-plan:
   extends: .terraform-kl
   rules:
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"
+  cache: # only here: a branch can write to caches, so no review or apply may run code from one
+    key: kilolock
+    paths: [.terraform/uv/cache]
   script:
     # Plan the result of the merge. The branch alone would seem to undo the merges that it lacks.
     - git fetch origin "$CI_MERGE_REQUEST_TARGET_BRANCH_NAME"
@@ -200,6 +199,7 @@ terraform-deploy:
   variables:
     KILOLOCK_RULE: gitlab-apply
     RUNNER_SCRIPT_TIMEOUT: 170m # leaves time for after_script
+    RUNNER_AFTER_SCRIPT_TIMEOUT: 9m
     # Any later commit outdates the approval, except in these paths. List only files that Terraform does not read.
     KILOLOCK_HARMLESS: ":!*.md :!LICENSE"
   script:
@@ -214,7 +214,7 @@ terraform-deploy:
   # A state that Terraform could not save would be deleted with the job's directory.
   after_script:
     - *home
-    - *path
+    - *uv
     - |
       unfinished() { test -n "$(find "$1" -name errored.tfstate -o -path '*/kl/run-*/apply_id')"; }
       for pause in 0 30 60 120; do

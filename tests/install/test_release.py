@@ -8,7 +8,6 @@ import tarfile
 import tomllib
 from hashlib import sha256
 from pathlib import Path
-from string import Template
 
 import pytest
 import yaml
@@ -58,40 +57,39 @@ def test_only_the_tag_of_this_version_is_released(dist):
     assert run_step("Compare the tag with the version", dist.parent, tag="v0.0.1") == 1
 
 
-def installation(platform, checkout):
-    """Return the commands with which an example workflow installs kl, and their variables."""
+def installation(platform):
+    """Return the commands with which an example workflow installs kl."""
     workflow = yaml.safe_load((ROOT / f"examples/ci/{platform}.yml").read_text())
     if platform == "github":
         steps = workflow["jobs"]["plan"]["steps"]
-        return [step["run"] for step in steps if step.get("name") == "Install kl"], {}
-    job = workflow[".terraform-kl"]
-    variables = {
-        name: Template(value).substitute(CI_PROJECT_DIR=checkout)
-        for name, value in job["variables"].items()
-    }
-    return [line for line in job["before_script"] if "TF_HTTP_PASSWORD" not in line], variables
+        return [step["run"] for step in steps if step.get("name") == "Install kl"]
+    lines = workflow[".terraform-kl"]["before_script"]
+    return [line for line in lines if "TF_HTTP_PASSWORD" not in line]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("platform", ["github", "gitlab"])
 def test_an_example_workflow_installs_the_release_from_its_cache(dist, tmp_path, platform):
-    commands, variables = installation(platform, tmp_path)
+    uv = tmp_path / ".terraform/uv"
     env = os.environ | {
-        "PATH": f"{tmp_path}/bin:{Path(sys.executable).parent}:{os.defpath}",
-        "UV_CACHE_DIR": f"{tmp_path}/cache",
-        "UV_TOOL_DIR": f"{tmp_path}/tools",
-        "UV_TOOL_BIN_DIR": f"{tmp_path}/bin",
+        "PATH": f"{Path(sys.executable).parent}:{os.defpath}",
+        "CI_PROJECT_DIR": str(tmp_path),
         "KILOLOCK_PACKAGE": f"{dist}/{NAME}-py3-none-any.whl",
-        "KILOLOCK_CONSTRAINTS": f"{dist}/constraints.txt",
-        **variables,
     }
-    job = ["/bin/sh", "-ec", "\n".join([*commands, "command -v kl", "kl -version"])]
+    if platform == "github":  # the action setup-uv chooses the directories
+        env |= {
+            "PATH": f"{uv}/bin:{env['PATH']}",
+            "UV_CACHE_DIR": f"{uv}/cache",
+            "UV_TOOL_DIR": f"{uv}/tools",
+            "UV_TOOL_BIN_DIR": f"{uv}/bin",
+        }
+    job = ["/bin/sh", "-ec", "\n".join([*installation(platform), "command -v kl", "kl -version"])]
     subprocess.run(job, cwd=tmp_path, env=env, check=True)
-    shutil.rmtree(env["UV_TOOL_DIR"])
-    shutil.rmtree(env["UV_TOOL_BIN_DIR"])
+    shutil.rmtree(uv / "tools")
+    shutil.rmtree(uv / "bin")
 
     printed = subprocess.check_output(job, cwd=tmp_path, env=env | {"UV_OFFLINE": "1"}, text=True)
-    assert printed.startswith(f"{env['UV_TOOL_BIN_DIR']}/kl\n")
+    assert printed.startswith(f"{uv}/bin/kl\n")
     assert PROJECT["version"] in printed
 
 
