@@ -109,8 +109,12 @@ class _Run:
                 shutil.copy(self._artifacts[inputs["name"]], inputs["path"])
 
     def _expand(self, values):
+        def as_text(found):
+            value = self._evaluate(found[1])
+            return str(value).lower() if isinstance(value, bool) else value
+
         return {
-            name: re.sub(r"\$\{\{ (.+?) \}\}", lambda found: self._evaluate(found[1]), str(value))
+            name: re.sub(r"\$\{\{ (.+?) \}\}", as_text, str(value))
             for name, value in values.items()
         }
 
