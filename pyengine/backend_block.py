@@ -70,7 +70,7 @@ def written_backend(cwd: Path) -> dict[str, Any] | None:
 def read_backend(sources: Mapping[str, bytes]) -> tuple[str, hcl.Body] | None:
     """Return the type and the body of a module's backend. A `cloud` block has the type "cloud".
 
-    sources: the module's files by name, in Terraform's order.
+    `sources` has the module's files by name, in Terraform's order.
     """
     for name, source in reversed([*sources.items()]):  # the last override wins
         text = decode_leniently(source)

@@ -43,8 +43,10 @@ async def call(
     """Call a function, and return its result in JSON. Raises `invalid_request`.
 
     The server offers this at /v1/call/FUNCTION. `kl` uses it directly on a database.
-    arguments: a JSON object, encoded or not. kl.call checks the names and types.
-    seconds: the statement timeout. Raises `query_failed` after it, which clients do not retry.
+
+    `arguments` is a JSON object, encoded or not, whose names and types kl.call checks. `seconds`
+    sets the statement timeout. A call that exceeds it raises `query_failed`, which clients do not
+    retry.
     """
     encoded = arguments if isinstance(arguments, bytes) else msgspec.json.encode(arguments)
     if function in TAKE_RESOURCES:

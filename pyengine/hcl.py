@@ -31,12 +31,10 @@ _HCL1_TOKEN: Final = re.compile(
 
 @dataclass(frozen=True)
 class Body:
-    """Names with their values, in order. Names may repeat. A computed value is None.
-
-    expressions: the source text of each argument, in native syntax only.
-    """
+    """Names with their values, in order. Names may repeat. A computed value is None."""
 
     entries: list[tuple[str, Any]]
+    # The source text of each argument. Only a body in native syntax has it.
     expressions: dict[str, str] = field(default_factory=dict, compare=False)
 
     def values(self, name: str) -> list[Any]:
@@ -65,7 +63,7 @@ class Body:
 def parse(text: str, name: str, *, recover: bool = False) -> Body:
     """Parse the file `name`, in native or JSON syntax. Raises `invalid_configuration`.
 
-    recover: leave out the top-level blocks that have syntax errors.
+    With `recover`, top-level blocks that have syntax errors are left out.
     """
     try:
         if text.lstrip().startswith("{"):

@@ -22,8 +22,8 @@ def configuration_files(
 ) -> list[Path]:
     """Return the files that a binary reads, in its order. For OpenTofu, a.tofu hides a.tf.
 
-    tofu: None lists every file that either binary could read. tests: also list the files of
-    `terraform test` and `terraform query`.
+    If `tofu` is None, the list has every file that either binary could read. With `tests`, it also
+    has the files of `terraform test` and `terraform query`.
     """
     endings: tuple[str, ...] = CONFIGURATION[:2] if tofu is False else CONFIGURATION
     if tests:
@@ -40,7 +40,10 @@ def configuration_files(
 
 
 def init_record(data: Path) -> dict[str, Any] | None:
-    """Return what `init` recorded, if the backend is `http`. data: the directory `.terraform`."""
+    """Return what `init` recorded, if the backend is `http`.
+
+    `data` is the path of the `.terraform` directory.
+    """
     try:
         record = json.loads((data / "terraform.tfstate").read_bytes(), parse_float=str)
         is_http = record["backend"]["type"] == "http"

@@ -16,10 +16,12 @@ _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 @dataclass(frozen=True, slots=True)
 class StateUrl:
-    """A state on a server. server: as `server_of` returns it. slice: "" for the whole state."""
+    """A state on a server."""
 
+    # The server, as `server_of` returns it.
     server: str
     state: str
+    # The name of a slice, or "" for the whole state.
     slice: str = ""
 
     @classmethod

@@ -58,7 +58,7 @@ async def write_state(
 ) -> Written:
     """Store a document as the next version of a state, or of a slice of it.
 
-    origin: for a version from another backend, an `Origin` as JSON.
+    For a version that comes from another backend, `origin` is an `Origin` as JSON.
     """
     head = document.head
     function = "write_state"
@@ -222,7 +222,7 @@ async def stage_objects(
 ) -> None:
     """Copy objects, and their shared blocks and lists, to the staging tables.
 
-    wanted: the digests of the objects to copy. None: all.
+    `wanted` lists the digests of the objects to copy. If it is None, all are copied.
     """
     if wanted is not None:
         objects = _select_objects(objects, wanted)

@@ -32,16 +32,14 @@ _MAX_ROWS: Final = 10_000
 
 @dataclass(frozen=True, eq=False)
 class _Route:
-    """A route that calls one function with its query parameters; ?name= is the argument `state`.
-
-    reshape: turns the result and the arguments into the response.
-    position: the sort key of a row, if the response is paginated.
-    """
+    """A route that calls one function with its query parameters; ?name= is the argument `state`."""
 
     function: str
     required: tuple[str, ...] = ("name",)
     optional: tuple[str, ...] = ()
+    # Turns the result and the arguments into the response.
     reshape: Callable[[Any, _Row], object] = lambda result, _: result
+    # Returns the sort key of a row. Only a route with a paginated response has it.
     position: Callable[[_Row], _Position] | None = None
     defaults: _Row | None = None
 

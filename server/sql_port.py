@@ -23,7 +23,10 @@ _WRONG_PASSWORD: Final = b"SFATAL\0VFATAL\0C28P01\0Mwrong password\0\0"
 
 
 async def open_sql_port(port: int, password: str, conninfo: str) -> asyncio.Server:
-    """Listen on this machine only. conninfo: a role on a local socket that needs no password."""
+    """Listen on this machine only.
+
+    `conninfo` must name a role on a local socket that needs no password.
+    """
     target = {name: str(value) for name, value in conninfo_to_dict(conninfo).items()}
 
     async def connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

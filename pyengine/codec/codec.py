@@ -83,9 +83,11 @@ class Codec:
         """Return the `sensitive_attributes` of a new value.
 
         These are the stored paths, those of the schema, and those that the provider sent, if they
-        exist in the value. earlier: the value that `stored` belongs to. The schema's paths then
-        count only if `stored` shows that its writer records them. Terraform before 1.8 does not,
-        and plans an update for each mark that the configuration lacks.
+        exist in the value.
+
+        `earlier` is the value that `stored` belongs to. If it is given, the schema's paths count
+        only if `stored` shows that its writer records them. Terraform before 1.8 does not, and
+        plans an update for each mark that the configuration lacks.
         """
         paths = [_read_path(form) for form in read_json(stored or "[]") or []]
         with_schema = self.type.has_sensitive

@@ -41,20 +41,21 @@ _RECONNECT_SECONDS = 1
 
 
 class Caller(Struct, frozen=True):
-    """The identity of a transaction. `token` gives permissions, `actor` is the name in the history.
+    """The identity of a transaction."""
 
-    checked: the result of the token check in another database (pyengine/places.py).
-    """
-
+    # The token gives the transaction its permissions.
     token: str | None = None
+    # The name that the history shows.
     actor: str | None = None
+    # The result of the token check in another database (pyengine/places.py).
     checked: str | None = None
 
 
 async def call(conn: Connection, function: str, /, *, cast: str = "", **arguments: object) -> Any:  # noqa: ANN401
     """Call a function of schema kl with named arguments, without their `p_`, and return its value.
 
-    cast: a SQL type for the result. With "text", JSON is returned undecoded.
+    `cast` names a SQL type for the result. With "text", JSON is returned undecoded.
+
     Names become part of the statement. If they come from a request, use `pyengine.calls.call`.
     """
     query = f"select {_invocation(function, arguments)}" + (f"::{cast}" if cast else "")
@@ -97,11 +98,9 @@ async def fetch_row(conn: Connection, kind: type[T], query: str, values: Sequenc
 
 
 class Database:
-    """A pool of autocommit sessions; open it with `async with`.
+    """A pool of autocommit sessions; open it with `async with`."""
 
-    max_waiting: the number of sessions in which `run` may wait for locks. None: all.
-    """
-
+    # The number of sessions in which `run` may wait for locks. With None, it may in all of them.
     max_waiting: int | None = None
     _lock_waits: LockWaits | None = None
 

@@ -32,8 +32,8 @@ async def retried(
 ) -> T:
     """Try a whole transaction for 30 seconds, and at least five times. Raises the last error.
 
-    when: selects the errors to retry. It must accept only errors that imply a rollback.
-    seconds: retry for this long instead, however few attempts that allows.
+    `when` selects the errors to retry. It must accept only errors that imply a rollback. If
+    `seconds` is given, the retries last that long instead, however few attempts that allows.
     """
     started, attempts = time.monotonic(), 0
     while True:

@@ -51,8 +51,8 @@ async def connect(
 ) -> Connection:
     """Open one autocommit session for a command that needs no pool.
 
-    stateless: the caller keeps no role, lock or setting between transactions, and calls
-    `apply_settings` in each. Only such a session may pass through a transaction pooler.
+    With `stateless`, the caller promises to keep no role, lock or setting between transactions, and
+    to call `apply_settings` in each. Only such a session may pass through a transaction pooler.
     """
     with naming_host(conninfo):
         arguments = connect_arguments(conninfo, application_name)
@@ -100,7 +100,10 @@ async def configure(conn: Connection) -> None:
 async def apply_settings(
     conn: Connection, more: Mapping[str, str] | None = None, *, local: bool = True
 ) -> None:
-    """Set our settings and `more` in one round trip. local: until the transaction ends."""
+    """Set our settings and `more` in one round trip.
+
+    With `local`, they last only until the transaction ends.
+    """
     await conn.execute(
         _APPLY, (local, json.dumps({**_SETTINGS, **(more or {})}, ensure_ascii=False))
     )

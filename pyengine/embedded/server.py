@@ -61,8 +61,8 @@ SETTINGS: Final[Mapping[str, str]] = MappingProxyType(
 class EmbeddedServer:
     """The server of one data directory. Every `start` needs a `stop`.
 
-    version: the PostgreSQL version for a new directory, by default the newest installed one.
-    temporary: the directory is removed when the server stops.
+    A new directory gets the PostgreSQL version `version`, by default the newest installed one. With
+    `temporary`, the directory is removed when the server stops.
     """
 
     def __init__(

@@ -21,15 +21,15 @@ _RACES: Final = ("concurrently updated", "pg_namespace_nspname_index")
 
 
 class Outcome(msgspec.Struct, frozen=True):
-    """The result of an installation: the new migrations, and the number of functions and views.
+    """The result of an installation."""
 
-    advice: optional statements that this role lacked the privileges to run.
-    warnings: environments in other databases that queries do not see.
-    """
-
+    # The migrations that were new.
     applied: tuple[str, ...]
+    # The number of functions and views.
     functions: int
+    # Optional statements that this role lacked the privileges to run.
     advice: tuple[str, ...]
+    # Warnings about environments in other databases that queries do not see.
     warnings: tuple[str, ...]
 
 

@@ -59,7 +59,10 @@ def _caches(config: hcl.Body, environ: Mapping[str, str]) -> list[str]:
 
 
 def _read_files(environ: Mapping[str, str], home: str, *, tofu: bool | None) -> hcl.Body:
-    """Read the files of Terraform or of OpenTofu. tofu: None reads all that either could use."""
+    """Read the files of Terraform or of OpenTofu.
+
+    If `tofu` is None, read every file that either could use.
+    """
     if named := environ.get("TF_CLI_CONFIG_FILE") or environ.get("TERRAFORM_CONFIG"):
         return _read(Path(named))
     paths, directories = [Path(home, ".terraformrc")], [Path(home, ".terraform.d")]

@@ -46,15 +46,13 @@ class _Package(Struct, frozen=True):
 
 
 class SearchPath(Struct, frozen=True):
-    """Where to look for providers, and what the lock file allows.
-
-    cache: for unpacked plugins and their hashes. overrides: the directories of `dev_overrides`,
-    whose plugins Terraform runs regardless of the lock file.
-    """
+    """Where to look for providers, and what the lock file allows."""
 
     folders: tuple[Path, ...]  # the earlier name of `directories`
     locked: Mapping[str, LockedProvider] | None
+    # The directory for unpacked plugins and their hashes.
     cache: Path
+    # The directories of `dev_overrides`, whose plugins Terraform runs regardless of the lock file.
     overrides: Mapping[str, Path] = {}
 
     @property

@@ -81,7 +81,7 @@ class ProviderProcess:
     ) -> "ProviderProcess":
         """Start a plugin in a working directory, without waiting for its handshake.
 
-        environ: start the plugin with this environment, as Terraform would.
+        If `environ` is given, the plugin starts with that environment, as it would under Terraform.
 
         On a terminal, the plugin stays in our process group, so that a credential program can
         prompt. Otherwise its own group also identifies the children of a plugin that has crashed.

@@ -87,18 +87,18 @@ class RequiredProvider(Struct, frozen=True):
 
 
 class ReadyProvider(Struct, frozen=True):
-    """A running, configured provider. `types` omits resource types that the provider lacks.
-
-    guess: why the configuration may be wrong, with the next step. notices: kl's warnings, by code.
-    is_local: the provider takes no arguments, so it calls no remote API.
-    """
+    """A running, configured provider."""
 
     found: FoundProvider
     client: Provider
+    # Resource types that the provider lacks are omitted.
     types: Mapping[str, ResourceType]
     warnings: tuple[Diagnostic, ...]
+    # Why the configuration may be wrong, and what to do next.
     guess: str = ""
+    # kl's own warnings, by code.
     notices: Mapping[str, str] = {}
+    # Whether the provider takes no arguments, and so calls no remote API.
     is_local: bool = False
 
 
@@ -119,8 +119,8 @@ class StoredConfig(Struct, frozen=True):
 class Providers:
     """Starts the providers of one command.
 
-    state: where schemas are cached if the caller may not write to the shared cache. root: the
-    root module that the providers run in.
+    The providers run in the root module `root`. If the caller may not write to the shared cache,
+    their schemas are cached with the state that `state` names.
     """
 
     def __init__(

@@ -33,14 +33,13 @@ class StoredObject(Struct, frozen=True):
 
 
 class CurrentObject(Struct, frozen=True):
-    """The current object, as its provider returned it. `resource` is None if nothing changed.
-
-    is_upgraded: the only change is a schema upgrade.
-    """
+    """The current object, as its provider returned it."""
 
     warnings: tuple[Diagnostic, ...]
     is_gone: bool = False
+    # Whether a schema upgrade is the only change.
     is_upgraded: bool = False
+    # This is None if nothing changed.
     resource: Raw | None = None
 
 
@@ -72,8 +71,8 @@ async def read_object(
 ) -> CurrentObject:
     """Read the current object from its provider. Raises ProviderError and CodecError.
 
-    may_upgrade: the object may get a newer schema version, which older providers reject.
-    keep_identity: raise `provider_unconfigured` if the ID, ARN or identity has changed.
+    With `may_upgrade`, the object may get a newer schema version, which older providers reject.
+    With `keep_identity`, a changed ID, ARN or identity raises `provider_unconfigured`.
     """
     name = msgspec.json.decode(stored.resource["type"], type=str)
     [instance] = msgspec.json.decode(stored.resource["instances"], type=list[dict[str, Raw]])

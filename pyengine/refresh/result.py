@@ -14,32 +14,30 @@ Status = Literal["succeeded", "failed", "cancelled"]
 
 
 class Options(Struct, frozen=True):
-    """How to refresh. `timeout` and `lock_timeout` are seconds; no `timeout` means no limit.
-
-    upgrade: write objects with the provider's schema version, even if it is newer than theirs.
-    skip_relative_paths: outside the root module, skip a missing file that has a relative path.
-    """
+    """How to refresh."""
 
     concurrency: int
     parallelism: int = 10
     fail_fast: bool = False
     dry_run: bool = False
     accept_deletions: bool = False
+    # Write objects with the provider's schema version, even if it is newer than theirs.
     upgrade: bool = False
+    # The time limit in seconds, or None for no limit.
     timeout: int | None = None
+    # How many seconds to wait for a lock.
     lock_timeout: int = 60
     slice: str = ""
+    # Outside the root module, skip a missing file that has a relative path.
     skip_relative_paths: bool = False
 
 
 class ProviderBlock(Struct, frozen=True):
-    """The arguments of a provider block as JSON, or the reason why they are unknown.
-
-    defaults: the variables that the block reads and that took their default values.
-    """
+    """The arguments of a provider block as JSON, or the reason why they are unknown."""
 
     config: bytes | None = None
     problem: str = ""
+    # The variables that the block reads and that took their default values.
     defaults: Sequence[str] = ()
 
 
@@ -48,26 +46,24 @@ Block = ProviderBlock
 
 
 class Root(Struct, frozen=True):
-    """The inputs that a refresh takes from the root module of its state.
-
-    blocks: by provider address. ignore_changes: attribute paths by the address of their resource
-    block, or None if the configuration cannot be read.
-    """
+    """The inputs that a refresh takes from the root module of its state."""
 
     directory: Path
+    # The provider blocks, by provider address.
     blocks: Mapping[str, ProviderBlock]
+    # The ignored attribute paths by the address of their resource block, or None if the
+    # configuration cannot be read.
     ignore_changes: Mapping[str, Sequence[str]] | None
 
 
 class Change(Struct, frozen=True):
-    """An object that changed. `kind`: changed, deleted, ignored, computed, normalized or settled.
-
-    is_kept: the object is gone, but stays in the state, because nothing confirms the deletion.
-    """
+    """An object that changed."""
 
     address: str
     deposed: str | None
+    # One of changed, deleted, ignored, computed, normalized or settled.
     kind: str
+    # Whether the object is gone but stays in the state, because nothing confirms the deletion.
     is_kept: bool
 
     @property
@@ -99,22 +95,22 @@ class Crash(Struct, frozen=True):
 
 
 class Result(Struct):
-    """The result of a refresh. `from_...` is the version read, and `to_...` the one written.
-
-    providers: the versions that ran.
-    """
+    """The result of a refresh."""
 
     state: str
     refresh_run_id: UUID
+    # The number and serial of the version that was read.
     from_version_no: int
     from_serial: int
     dry_run: bool
     status: Status = "succeeded"
+    # The number and serial of the version that was written.
     to_version_no: int | None = None
     to_serial: int | None = None
     resources_checked: int = 0
     resources_skipped: int = 0
     resources_superseded: int = 0
+    # The versions of the providers that ran.
     providers: dict[str, str] = field(default_factory=dict)
     changes: list[Change] = field(default_factory=list)
     failures: list[Message] = field(default_factory=list)

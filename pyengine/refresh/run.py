@@ -56,10 +56,13 @@ async def refresh(
     *,
     on_stall: Callable[[str], None] = lambda _message: None,
 ) -> Result:
-    """Refresh the current version of a state. root: its root module, if the refresh has one.
+    """Refresh the current version of a state.
+
+    `root` is the state's root module, if the refresh has one. `on_stall` is called with a message
+    for each minute without progress.
 
     Failed objects are in the result. Errors of the whole refresh and cancellations are raised, and
-    the database keeps the reason. on_stall: gets a message for each minute without progress.
+    the database keeps the reason.
     """
     directory = str(root.directory if root else Path.cwd())
     begun = await session.call(

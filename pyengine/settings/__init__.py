@@ -179,8 +179,8 @@ def load(
 ) -> Settings:
     """Return the settings. A flag that is None was not given. Raises `invalid_configuration`.
 
-    backend_only: use the state that `terraform init` recorded in `cwd`, and no other.
-    recorded: the backend's arguments, in place of that record.
+    With `backend_only`, the state is the one that `terraform init` recorded in `cwd`, and no other.
+    If `recorded` is given, it supplies the backend's arguments in place of that record.
     """
     backend_only = backend_only or of_folder
     env = os.environ if env is None else env

@@ -29,22 +29,22 @@ _encode: Final = msgspec.json.Encoder(decimal_format="number").encode
 
 @dataclass(frozen=True)
 class DeclaredRoot:
-    """A [[root]] table.
-
-    variables: as -var takes them. after: relative to the file. typed_variables: each as JSON.
-    pattern: `directory` as it is written, if it has a `*`. Such a table declares no root module,
-    but gives its variables to those that it matches.
-    """
+    """A [[root]] table."""
 
     file: Path
     directory: Path
     name: str
     address: str | None
     var_files: tuple[str, ...]
+    # The values of the variables, as -var takes them.
     variables: Mapping[str, str]
+    # These entries are relative to `file`.
     after: tuple[str, ...]
+    # The value of each variable as JSON.
     typed_variables: Mapping[str, bytes] = field(default_factory=dict)
     data_dir: str | None = None
+    # `directory` as it is written, if it has a `*`. Such a table declares no root module, but gives
+    # its variables to those that it matches.
     pattern: str | None = None
 
     def matches(self, directory: Path) -> bool:

@@ -89,7 +89,7 @@ class ConfigNode(Struct):
 
 
 class ModuleCall(Struct):
-    """A module call. self_contained: no input of it needs one of its own outputs."""
+    """A module call. It is `self_contained` if none of its inputs needs one of its outputs."""
 
     address: Text
     self_contained: bool | None = None
@@ -107,7 +107,7 @@ class ClientContext(Struct, omit_defaults=True):
 
 
 class Expand(StateBody, kw_only=True):
-    """Find the scope of a change. require_safe: a scope that is not safe is an error."""
+    """Find the scope of a change. With `require_safe`, a scope that is not safe is an error."""
 
     selectors: list[Selector] | None = None
     client_context: ClientContext | None = None
@@ -150,7 +150,7 @@ class Abort(RequestBody, kw_only=True):
 
 
 class ListRuns(StateBody, kw_only=True):
-    """List apply runs. before: the id of the last run on the previous page."""
+    """List apply runs. `before` is the id of the last run on the previous page."""
 
     limit: Annotated[int, Meta(ge=1, le=1000)] | None = None
     before: UUID | None = None
@@ -164,7 +164,7 @@ class Wanted(Struct):
 
 
 class Acquire(StateBody, kw_only=True):
-    """Reserve parts of a state. wait_seconds: how long to wait for a conflict to end."""
+    """Reserve parts of a state. `wait_seconds` is how long to wait for a conflict to end."""
 
     apply_id: UUID
     want: list[Wanted]
@@ -224,7 +224,7 @@ class OneMove(Struct):
 
 
 class Move(StateBody, kw_only=True):
-    """Move resources: one move, or a list. to_state: move them to this other state."""
+    """Move resources: one move, or a list. With `to_state`, they move to that other state."""
 
     address: Text | None = None
     to: Text | None = None
@@ -241,7 +241,7 @@ class Move(StateBody, kw_only=True):
 
 
 class Rollback(Remove, kw_only=True):
-    """Restore resources from an earlier version. to: a version, such as "previous" or "v3"."""
+    """Restore resources from the earlier version that `to` names, such as "previous" or "v3"."""
 
     to: Text
 
@@ -260,7 +260,7 @@ class Delta(Struct, kw_only=True):
 
 
 class Commit(StateBody, kw_only=True):
-    """Commit the changes of a run. raw_state: a state document, as JSON or as a string."""
+    """Commit the changes of a run. `raw_state` is a state document, as JSON or as a string."""
 
     apply_id: UUID
     mode: Literal["delta", "snapshot"] = "delta"

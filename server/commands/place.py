@@ -55,17 +55,16 @@ _SCHEMAS: Final = """
 
 
 class _Environment(Struct):
-    """The main database's record of an environment.
-
-    database: the other database that has the states. caller: the grant with which views read them.
-    """
+    """The main database's record of an environment."""
 
     id: UUID
     public_id: str
+    # The other database that has the environment's states.
     database: str | None
     is_guest: bool
     is_connected: bool
     rows: str
+    # The grant with which views read those states.
     caller: str
 
 

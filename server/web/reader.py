@@ -51,8 +51,8 @@ class Reader:
     async def rows(self, query: str, share: float = 1, /, **values: object) -> list[Any]:
         """Return the rows of a query. Each has its columns as attributes. Raises `query_busy`.
 
-        share: the fraction of KL_QUERY_SECONDS that the query may take. It is positional, so that
-        a value of the query can have any name.
+        `share` is the fraction of KL_QUERY_SECONDS that the query may take. It is positional, so
+        that a value of the query can have any name.
         """
         seconds = share * self._request.app.ctx.settings.query_seconds
         if seconds != self._seconds:
@@ -74,7 +74,8 @@ class Reader:
     ) -> list[Any]:
         """Run a query about other states. Only the main database's views include all databases.
 
-        complete: fail if a database is unreachable, instead of reading only this state's.
+        If a database is unreachable, the query reads only this state's database. With `complete`,
+        it fails instead.
         """
         if self._is_placed:
             try:

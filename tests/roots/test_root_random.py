@@ -24,9 +24,10 @@ MODULE = 'variable "v" {}\nR "inner" { input = [var.v, "%s"] }\noutput "v" { val
 
 @dataclass
 class Model:
-    """A root. reads: pairs of an earlier root and its output, each with a way to use it."""
+    """A root as the model knows it."""
 
     name: str
+    # Each entry names an earlier root, one of its outputs, and a way to use that output.
     reads: list[tuple[str, str, str]]
     uses_module: bool
     values: dict[str, int] = field(default_factory=lambda: dict.fromkeys(EDITS, 1))

@@ -48,10 +48,11 @@ Thing = tuple[int, tuple[str, ...]]  # a value that no other has, and what it de
 
 @dataclass
 class World:
-    """A state as the model knows it. writers: the run behind each version; None: a plain client."""
+    """A state as the model knows it."""
 
     backend: Backend
     things: list[dict[str, Thing]] = field(default_factory=lambda: [{}])
+    # The run that wrote each version, or None if a plain client did.
     writers: list[str | None] = field(default_factory=lambda: [None])
     plain: Json | None = None
 
@@ -132,9 +133,10 @@ class Clients(RuleBasedStateMachine):
         needs=st.sampled_from([None, (), *((node,) for node in NODES)]),
     )
     def set_out(self, wanted: dict[str, bool], age: int, needs: tuple[str, ...] | None) -> None:
-        """Begin a run that works on a recent version, and reserve; True: for writing.
+        """Begin a run that works on a recent version, and reserve the scopes in `wanted`.
 
-        needs: commit at once objects that depend on this.
+        A scope that maps to True is reserved for writing, any other for reading. If `needs` is
+        given, the run at once commits objects that depend on those addresses.
         """
         writer = Writer(begin(self.one.backend), max(len(self.one.things) - age, 1))
         writes, reads = (
@@ -235,7 +237,10 @@ class Clients(RuleBasedStateMachine):
         keep=st.sampled_from([False, False, True]),
     )
     def plain_apply(self, address: str, gone: str | None, locked: bool, keep: bool) -> None:
-        """Lock, write and unlock as Terraform does, or write without a lock. keep: unlock later."""
+        """Lock, write and unlock as Terraform does, or write without a lock.
+
+        With `keep`, the lock is left for a later step to release.
+        """
         world, info = self.one, lock_info(f"plain{self.next_value}")
         taken = any(writer.writes for writer in self.runs) or world.plain is not None
         if locked and world.plain is None:

@@ -36,7 +36,11 @@ class Receipts:
             )
 
     def refresh(self, slice_name="", **results):
-        """Commit a refresh that changes nothing. results: lists that name t.a."""
+        """Commit a refresh that changes nothing.
+
+        Each keyword in `results` names a list that will hold t.a, except `dry_run`, which is set to
+        true.
+        """
         ids = self.backend.server.rows(
             "select id from kl_internal.objects"
             " where state_id = kl.state_id(%(name)s) and address = 't.a' and closed_no is null",

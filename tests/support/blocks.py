@@ -40,17 +40,16 @@ REPEATS = {
 
 @dataclass(eq=False)
 class Module:
-    """A directory with configuration, which other modules may call.
-
-    local_name: its name for the built-in provider. aliases: the provider configurations that it
-    can pass on, where "" is the default one. provider_blocks: the aliases that have an empty block.
-    """
+    """A directory with configuration, which other modules may call."""
 
     folder: str
     blocks: list["Block"] = field(default_factory=list)
     statements: list[str] = field(default_factory=list)  # moved and removed
+    # The module's name for the built-in provider.
     local_name: str = "terraform"
+    # The provider configurations that it can pass on, where "" is the default one.
     aliases: list[str] = field(default_factory=list)
+    # The aliases that have an empty provider block.
     provider_blocks: list[str] = field(default_factory=list)
     requires_provider: bool = False
 

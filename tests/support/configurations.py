@@ -30,9 +30,10 @@ class Configuration:
     """Modules whose blocks use each other at random. The same seed gives the same files."""
 
     def __init__(self, seed: int, *, opentofu: bool = False, sparse: bool = False) -> None:
-        """Make it, if wanted with what only the language of OpenTofu has.
+        """Make a configuration. With `opentofu`, it may use what only OpenTofu's language has.
 
-        sparse: with few references, so that a block that is wrongly left out is no dependency.
+        With `sparse`, it has few references, so that a block that is wrongly left out is not also a
+        dependency.
         """
         self._random = random.Random(seed)
         self._opentofu = opentofu

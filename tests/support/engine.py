@@ -62,7 +62,10 @@ def begin(backend: Backend, *scopes: str, actor: str = "ann@kl") -> Run:
 
 
 def delta(*resources: Json, write: list[str] | None = None, **members: Any) -> Json:  # noqa: ANN401
-    """Return a delta that writes resources. `write`: the write_set, if it is another one."""
+    """Return a delta that writes resources.
+
+    Its write_set is their addresses, unless `write` gives another one.
+    """
     names = [".".join(filter(None, (r.get("module"), r["type"], r["name"]))) for r in resources]
     written = {"write_set": names if write is None else write, "resources": list(resources)}
     return {"lineage": LINEAGE} | written | members

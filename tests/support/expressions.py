@@ -18,10 +18,11 @@ _PRIMITIVE = ("string", "string", "number", "bool")
 
 
 class Expressions:
-    """Most expressions are valid. names: the references that may occur, by kind."""
+    """Generates random expressions, most of which are valid."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
+        # The references that may occur, by kind.
         self.names: dict[str, list[str]] = {"primitive": [], "list": [], "map": []}
 
     def any(self, depth: int) -> str:

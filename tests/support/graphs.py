@@ -16,22 +16,21 @@ _PROVIDER = re.compile(r'(?:(\S+)\.)?provider\[\\"(\S+)\\"\](?:\.(\S+))?')
 
 @dataclass(frozen=True)
 class Comparison:
-    """The result of comparing two graphs.
+    """The result of comparing two graphs."""
 
-    blocks: the number of resources and data sources. dependencies: the number of their direct and
-    indirect dependencies according to Terraform. missing: those that our graph lacks, by block.
-    """
-
+    # The number of resources and data sources.
     blocks: int
+    # The number of their direct and indirect dependencies according to Terraform.
     dependencies: int
+    # The dependencies that our graph lacks, by block.
     missing: dict[str, list[str]]
 
 
 def compare_graphs(dot: str, configuration: Configuration) -> Comparison:
     """Check that each resource and data source has all dependencies that Terraform gives it.
 
-    Dependencies are resources, data sources and provider blocks. Our graph may have more.
-    dot: the output of `terraform graph -type=plan` for an empty state.
+    Dependencies are resources, data sources and provider blocks. Our graph may have more. `dot` is
+    the output of `terraform graph -type=plan` for an empty state.
     """
     edges = defaultdict[str, list[str]](list)
     for dependent, dependency in _EDGE.findall(dot):

@@ -79,7 +79,7 @@ def with_checksums(terraform):
 
 
 def parameter(prefix, name, value, more=""):
-    """Return the block of the parameter /prefix/name. value: an expression."""
+    """Return the block of the parameter /prefix/name. `value` is an HCL expression."""
     return (
         f'resource "aws_ssm_parameter" "{name}" {{\n'
         f'name = "/{prefix}/{name}"\ntype = "String"\nvalue = {value}\n{more}\n}}\n'

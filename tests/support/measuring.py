@@ -183,7 +183,7 @@ def write_file(path: Path, content: bytes) -> None:
 class Writer:
     """A client of the protocol. Its methods return how long the server took, in milliseconds.
 
-    block: which resource it changes.
+    `block` selects the resource that it changes.
     """
 
     def __init__(self, server: Server, state: str, block: int = 0) -> None:

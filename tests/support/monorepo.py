@@ -17,8 +17,9 @@ _READ = re.compile(r"\bREAD\(([\w/-]+)\)")
 
 @dataclass(frozen=True)
 class Result(Done):
-    """runs: the commands of Terraform, such as "plan", by the directory that kl ran them in."""
+    """A finished `kl` command, with the Terraform commands that it ran."""
 
+    # The commands of Terraform, such as "plan", by the directory that kl ran them in.
     runs: dict[str, list[str]]
 
     @property

@@ -63,7 +63,7 @@ class Node:
             self._processes.pop().wait()
 
     def has_role(self, role):
-        """role: primary, replica or synchronous."""
+        """Return whether the node has a role, which is "primary", "replica" or "synchronous"."""
         url = f"http://{self._env['PATRONI_RESTAPI_LISTEN']}/{role}"
         try:
             return httpx.get(url, trust_env=False, verify=False).is_success  # noqa: S501 - no TLS

@@ -48,7 +48,10 @@ CLOUDS = {
 
 
 def relaying(terraform, fault="", **variables):
-    """Return `kl` for a directory. It logs what it relays. fault: code that breaks `kl`."""
+    """Return `kl` for a directory. It logs what it relays.
+
+    `fault` is Python code that runs first, to break `kl`.
+    """
     script = f"{_SMALL}{fault}\nfrom cli.main import main\nmain()"
     if not fault:
         script = Forkable(script)

@@ -136,7 +136,10 @@ def with_receipts(terraform, text):
 
 
 def run(terraform, line, code=0, fault=None):
-    """Run `kl` with the words of a line, and check its exit code. fault: code that breaks `kl`."""
+    """Run `kl` with the words of a line, and check its exit code.
+
+    `fault` is Python code that runs first, to break `kl`.
+    """
     program = kl(terraform)
     if fault:
         script = f"{fault}\nfrom cli.main import main\nmain()"
