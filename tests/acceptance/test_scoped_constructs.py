@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.choosing import some
-from tests.support.constructs import TERRAFORM, Construct
+from tests.support.construct import Construct
+from tests.support.constructs import TERRAFORM
 from tests.support.constructs_opentofu import ENCRYPTION, OPENTOFU, OPENTOFU_1_12
 from tests.support.scoped_plans import differences, edited, kl, plan_scope
 from tests.support.service import Backend

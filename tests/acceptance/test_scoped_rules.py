@@ -6,7 +6,7 @@ test_scoped_constructs.py covers the constructs of the language.
 import pytest
 
 from tests.support.choosing import some
-from tests.support.constructs import Construct
+from tests.support.construct import Construct
 from tests.support.scoped_plans import (
     CHAIN,
     apply_scope,

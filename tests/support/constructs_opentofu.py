@@ -1,6 +1,6 @@
 """What only OpenTofu's language has, one construct at a time."""
 
-from tests.support.constructs import Construct
+from tests.support.construct import Construct
 
 _BY_REGION = """
 terraform {
