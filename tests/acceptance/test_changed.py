@@ -160,7 +160,7 @@ def test_a_file_that_changes_during_the_plan_gives_no_receipts(terraform):
     editor = 'data "external" "editor" { program = ["sh", "-c", "echo >> main.tf; echo {}"] }'
     with_receipts(terraform, editor)
     done = run(terraform, "plan -changed")
-    assert "this is the first plan" in done.err
+    assert "no results of earlier plans" in done.err
     assert "a file changed during the plan" in done.err
 
 

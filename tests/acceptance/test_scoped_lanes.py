@@ -205,7 +205,7 @@ def test_an_outage_after_the_apply_is_no_failure(folder, backend):
 def test_a_full_plan_is_announced_unless_it_was_requested(terraform, backend):
     applied(terraform, 'R "a" {}')
     notices = run(terraform, "plan -changed").err
-    assert "kl: planning all blocks, because this is the first plan" in notices
+    assert "kl: planning all blocks, because no results of earlier plans" in notices
     assert "planned 1 of 1 blocks (unscoped plan)" in notices
     terraform.write(f'[[root]]\naddress = "{backend.address}"\n', ".kl.toml")
     done = run(terraform, "plan -recursive")

@@ -130,7 +130,8 @@ def with_receipts(terraform, text):
     write_version(terraform, text, 1)
     terraform.apply()
     assert (
-        "planning all blocks, because this is the first plan" in run(terraform, "plan -changed").err
+        "planning all blocks, because no results of earlier plans"
+        in run(terraform, "plan -changed").err
     )
     write_version(terraform, text, 2)
 

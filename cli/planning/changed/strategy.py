@@ -88,7 +88,7 @@ class ChangedScope:
         """Fill `causes` for the first round, or set the reason for a full plan."""
         missing = self._without_applying(receipts.missing()) if self.outline.version_no else None
         if missing is None or (missing and not self.outline.has_receipts):
-            self._full_plan_reason = "this is the first plan, or all cached results have expired"
+            self._full_plan_reason = "no results of earlier plans are cached"
             return
 
         self.causes = dict(missing)
