@@ -72,7 +72,7 @@ jobs:
         env:
           KILOLOCK_PACKAGE: ${{ vars.KILOLOCK_PACKAGE }}
           KILOLOCK_CONSTRAINTS: ${{ vars.KILOLOCK_CONSTRAINTS }}
-        run: uv tool install "${KILOLOCK_PACKAGE:?see docs/ci.md}" --constraints "${KILOLOCK_CONSTRAINTS:-${KILOLOCK_PACKAGE%/*}/constraints.txt}"
+        run: uv tool install "${KILOLOCK_PACKAGE:?see docs/ci.md}" --constraints "${KILOLOCK_CONSTRAINTS:-$(dirname "$KILOLOCK_PACKAGE")/constraints.txt}"
       - &sign-in
         name: Sign in to Kilolock
         run: |

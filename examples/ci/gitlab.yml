@@ -54,7 +54,7 @@ variables:
     - &uv |
       uv_dir=$CI_PROJECT_DIR/.terraform/uv
       export UV_CACHE_DIR="$uv_dir/cache" UV_TOOL_DIR="$uv_dir/tools" UV_TOOL_BIN_DIR="$uv_dir/bin" PATH="$uv_dir/bin:$PATH"
-    - uv tool install "${KILOLOCK_PACKAGE:?see docs/ci.md}" --constraints "${KILOLOCK_CONSTRAINTS:-${KILOLOCK_PACKAGE%/*}/constraints.txt}"
+    - uv tool install "${KILOLOCK_PACKAGE:?see docs/ci.md}" --constraints "${KILOLOCK_CONSTRAINTS:-$(dirname "$KILOLOCK_PACKAGE")/constraints.txt}"
     - TF_HTTP_PASSWORD=$(kl token "$KL_STATE_URL" "$KILOLOCK_RULE")
     - export TF_HTTP_PASSWORD
 
