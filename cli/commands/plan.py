@@ -216,7 +216,7 @@ def plan(
       kl plan -target=module.app -with-dependents
       kl plan -root prod                         # one [[root]] of .kl.toml
       kl plan -recursive -changed                # all root modules below here
-      kl plan -recursive -out=review.json        # a review file for kl apply -recursive
+      kl plan -recursive -out=review.json        # save a review file for kl apply
       kl plan -recursive -list                   # only list them, in order
     """
     if more_files and not scope["files"]:

@@ -66,7 +66,7 @@ def _print_result(result: Result) -> None:
             ("resources changed", len(result.changes)),
             ("resources deleted", len(deleted)),
             ("resources failed", len(result.failures)),
-            ("written concurrently", result.resources_superseded),
+            ("resources superseded", result.resources_superseded),
             ("resources skipped", result.resources_skipped),
             ("error", result.error_summary and _one_line(result.error_summary)),
         )

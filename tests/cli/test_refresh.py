@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 
 KEYS = [
     "state", "run", "status", "dry run", "from version", "to version", "resources checked",
-    "resources changed", "resources deleted", "resources failed", "written concurrently",
+    "resources changed", "resources deleted", "resources failed", "resources superseded",
     "resources skipped", "error",
 ]  # fmt: skip
 
