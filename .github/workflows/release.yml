@@ -8,6 +8,11 @@ on:
 permissions: {}
 
 jobs:
+  test:
+    uses: ./.github/workflows/ci.yml
+    permissions:
+      contents: read
+
   # This job installs third-party tools, so it has no permission to publish.
   build:
     runs-on: ubuntu-24.04
@@ -32,7 +37,7 @@ jobs:
           path: dist
 
   publish:
-    needs: build
+    needs: [test, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -101,6 +101,6 @@ def test_the_constraints_pin_every_dependency():
         assert pins[requirement.name] in requirement.specifier, "run: make constraints"
 
 
-def test_actionlint_accepts_the_workflow():
+def test_actionlint_accepts_the_workflows():
     actionlint = shutil.which("actionlint") or pytest.skip("actionlint is not installed")
-    subprocess.run([actionlint, WORKFLOW], check=True)
+    subprocess.run([actionlint, *WORKFLOW.parent.glob("*.yml")], check=True)
