@@ -71,6 +71,22 @@ as $$
     select pg_catalog.translate(p_path, E'\x01\x02', '[.');
 $$;
 
+-- The set of every path: the whole state. Inlined.
+create or replace function kl_internal.all_paths()
+returns kl_internal.paths
+language sql immutable parallel safe
+as $$
+    select '{(,)}'::kl_internal.paths;
+$$;
+
+-- A string that sorts after every path, to end an index scan of a range without an end. Inlined.
+create or replace function kl_internal.after_all_paths()
+returns text
+language sql immutable parallel safe
+as $$
+    select pg_catalog.chr(1114111);  -- the last code point
+$$;
+
 -- The paths that a path covers: itself and all below it. Inlined.
 create or replace function kl_internal.range_below(p_path text)
 returns kl_internal.path_range

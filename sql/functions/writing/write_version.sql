@@ -1,7 +1,27 @@
--- Every write ends here: close some objects, open the staged ones, write the version. The caller
--- holds the row lock of the state. An object that is closed and staged with the same digest stays
--- as it is, so callers may close and stage unchanged objects too.
--- p_scopes: where the client could write. Drift that it left unchanged there counts as older drift.
+-- The rule: a version of a state is a set of objects, and every write closes some and opens others.
+--
+-- An object is a resource instance, a deposed instance or an output. Its row belongs to the
+-- versions from opened_no up to, but not including, closed_no. A changed object is a new row, so a
+-- write costs only as much as it changes. An upload, a delta, a refresh, a move and a rollback all
+-- end here, and differ only in how they choose the two sets.
+--
+-- Example: version 7 has a, b and c. The caller closes all three, and stages a as it was and a
+-- changed b. Version 8 then has a and the new b:
+--
+--     object  opened_no  closed_no
+--     a       3                     closed and staged with the same digest, so the row stays
+--     b       5          8
+--     b       8
+--     c       5          8          closed and not staged, so it is deleted
+--
+-- To stage an object is to insert it into staged_objects, where only the same transaction sees it.
+-- The caller holds the row lock of the state, and has checked that the write is allowed.
+
+-- p_origin: the kind of write (its source), and the run that makes it.
+-- p_closed: the IDs of the objects to close. All staged objects are opened.
+-- p_scopes: the paths that the client's document or apply covers, whether they changed or not. It
+--     is empty for an operation on single objects: a refresh, move, removal, rollback or edit.
+-- p_head: the document's other fields. A null field keeps its value, but the serial rises by one.
 create or replace function kl_internal.write_version(
     p_state_id uuid,
     p_origin   kl_internal.origin,
@@ -15,146 +35,87 @@ set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- a cached plan may date from when the table was small
 as $$
 declare
-    v_base    kl_internal.state_versions%rowtype := kl_internal.current_version(p_state_id);
-    v_version kl_internal.state_versions%rowtype;
-    v_closed  record;
-    v_opened  record;
-    v_unknown bigint[];
+    v_base       kl_internal.state_versions%rowtype := kl_internal.current_version(p_state_id);
+    v_version_no constant bigint := coalesce(v_base.version_no, 0) + 1;
+    v_version    kl_internal.state_versions%rowtype;
+    v_closed     record;
+    v_opened     record;
 begin
     perform kl_internal.require_release();
-    v_version.version_no := coalesce(v_base.version_no, 0) + 1;
 
-    with same as (
-        delete from kl_internal.staged_objects as s
-        where s.xact = pg_current_xact_id() and (
-            s.digest in (
-                select o.digest
-                from kl_internal.objects as o
-                where o.state_id = p_state_id and o.id = any (p_closed)
-            )
-        ) is true  -- keeps the lookup hashed; a join may become a nested loop
-        returning s.digest
-    ),
-    closed as (
-        update kl_internal.objects as o
-        set closed_no = v_version.version_no
-        where o.state_id = p_state_id and o.id = any (p_closed) and o.closed_no is null
-            and o.digest not in (select s.digest from same as s)
-        returning o.id, o.digest, starts_with(o.address, 'output.') as is_output
-    )
-    select
-        count(*) filter (where not c.is_output) as objects,
-        count(*) filter (where c.is_output) as outputs,
-        coalesce(bit_xor(kl_internal.digest_bits(c.digest)), 0) as bits, array_agg(c.id) as ids
-    into v_closed
-    from closed as c;
-
+    -- Exchange the objects, and make the result the current version.
+    v_closed := kl_internal.close_objects(p_state_id, v_version_no, p_closed);
     perform kl_internal.keep_shared(p_state_id);
+    v_opened := kl_internal.open_staged_objects(p_state_id, v_version_no);
+    v_version := kl_internal.insert_version(
+        p_state_id, v_version_no, v_base, p_origin, p_head,
+        p_added_instances => v_opened.instances - v_closed.instances,
+        p_added_outputs => v_opened.outputs - v_closed.outputs,
+        p_changed_bits => v_opened.digest_bits # v_closed.digest_bits
+    );
+    perform kl_internal.keep_encrypted(p_state_id, v_version_no);
+    update kl_internal.states as state set version_no = v_version_no where state.id = p_state_id;
 
-    with opened as (
-        insert into kl_internal.objects (
-            state_id, opened_no, digest, block, dependencies, path, address, index_key, deposed,
-            provider, body, unmarked, abbreviated
-        )
-        select
-            p_state_id, v_version.version_no, s.digest, s.block, s.dependencies,
-            kl_internal.object_path(s.address, s.deposed), s.address, s.index_key, s.deposed,
-            s.provider, s.body, s.unmarked, kl_internal.abbreviated(s.body)
-        from kl_internal.staged_objects as s
-        where s.xact = pg_current_xact_id()
-        returning id, digest, address, starts_with(address, 'output.') as is_output
-    )
-    select
-        count(*) filter (where not o.is_output) as objects,
-        count(*) filter (where o.is_output) as outputs,
-        coalesce(bit_xor(kl_internal.digest_bits(o.digest)), 0) as bits, array_agg(o.id) as ids,
-        array_agg(o.id) filter (where strpos(o.address, 'terraform_remote_state') > 0) as read_ids
-    into v_opened
-    from opened as o;
-    delete from kl_internal.staged_objects as s where s.xact = pg_current_xact_id();
-
-    insert into kl_internal.state_versions (
-        state_id, version_no, serial, lineage, terraform_version, source, operation, run_id, actor,
-        principal, identity, rest, rest_no, object_count, output_count, digest, encrypted, request
-    )
-    select
-        p_state_id, v_version.version_no,
-        coalesce(p_head.serial, v_base.serial + 1, 0), coalesce(p_head.lineage, v_base.lineage, ''),
-        coalesce(p_head.terraform_version, v_base.terraform_version),
-        p_origin.source, p_origin.operation, p_origin.run_id, kl_internal.actor(),
-        (kl_internal.caller()).principal, (kl_internal.caller()).identity,
-        r.rest, case when r.rest is null then v_base.rest_no else v_version.version_no end,
-        coalesce(v_base.object_count, 0) - v_closed.objects + v_opened.objects,
-        coalesce(v_base.output_count, 0) - v_closed.outputs + v_opened.outputs,
-        coalesce(v_base.digest, 0) # v_closed.bits # v_opened.bits,
-        exists (select from kl_internal.staged_chunks as c where c.xact = pg_current_xact_id()),
-        p_origin.request
-    from (
-        -- rest may be large: keep it only when it changes.
-        select case
-            when v_base.version_no is null then coalesce(p_head.rest, '{}')
-            when p_head.rest::text <> v_base.rest::text then p_head.rest
-        end as rest
-    ) as r
-    returning * into v_version;
-
-    perform kl_internal.keep_encrypted(p_state_id, v_version.version_no);
-    update kl_internal.states as s set version_no = v_version.version_no where s.id = p_state_id;
+    -- Update all that derives from the objects: statistics, masks, drift and the cache of queries.
     perform kl_internal.refresh_statistics(
-        p_state_id, v_version.version_no, v_opened.objects, coalesce(v_base.object_count, 0),
+        p_state_id, v_version_no, v_opened.instances, coalesce(v_base.object_count, 0),
         v_version.object_count
     );
-    if p_closed <> '{}' and (
-        p_origin.source in ('http_backend', 'import', 'apply')
-        or p_scopes <> '{}'  -- a document that was pushed with the source refresh
-    ) then
-        perform kl_internal.carry_masks(v_version);
-    end if;
-    if v_opened.ids is not null then
-        if p_origin.source in ('http_backend', 'import') or p_scopes = '{(,)}' then  -- a document
-            perform kl_internal.flag_unmarked(
-                p_state_id, v_version.version_no, v_version.version_no
-            );
-        end if;
-        if v_opened.read_ids is not null then
-            perform kl_internal.find_upstreams(p_state_id, v_opened.read_ids);
-        end if;
-        perform kl_internal.record_known_objects(v_version, v_opened.ids, p_scopes = '{}');
-    end if;
-    v_unknown := kl_internal.forget_known_objects(v_version, p_scopes);
-    if v_opened.ids || v_unknown is not null then
-        perform kl_internal.mark_secrets(p_state_id, v_opened.ids || v_unknown);
-    end if;
-    perform kl_internal.settle_drift(p_state_id, v_version.version_no, p_origin.source, p_scopes);
+    perform kl_internal.mask_version(
+        v_version, p_scopes, p_closed, v_opened.ids, v_opened.remote_state_ids
+    );
+    perform kl_internal.settle_drift(p_state_id, v_version_no, p_origin.source, p_scopes);
     perform kl_internal.invalidate_objects(p_state_id, v_closed.ids || v_opened.ids);
     perform kl_internal.fill_if_small(p_state_id);
     return v_version;
 end;
 $$;
 
--- The current version with its rest, which an older version may hold. Null: there is none.
-create or replace function kl_internal.current_version(p_state_id uuid)
-returns kl_internal.state_versions
-language plpgsql stable
+-- Close objects. One that is also staged with the same digest stays open, and is no longer staged.
+-- Returns the IDs of the closed objects or null, their counts, and the XOR of their digests.
+create or replace function kl_internal.close_objects(
+    p_state_id      uuid,
+    p_version_no    bigint,
+    p_ids           bigint[],
+    out ids         bigint[],
+    out instances   bigint,
+    out outputs     bigint,
+    out digest_bits bigint
+)
+language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
-declare
-    v_version kl_internal.state_versions%rowtype;
 begin
-    select v.* into v_version
-    from kl_internal.states as s
-    join kl_internal.state_versions as v on v.state_id = s.id and v.version_no = s.version_no
-    where s.id = p_state_id;
-    if v_version.rest is null then
-        select v.rest into v_version.rest
-        from kl_internal.state_versions as v
-        where v.state_id = p_state_id and v.version_no = v_version.rest_no;
-    end if;
-    return v_version;
+    with unchanged as (
+        delete from kl_internal.staged_objects as staged
+        where staged.xact = pg_current_xact_id() and (
+            staged.digest in (
+                select object.digest
+                from kl_internal.objects as object
+                where object.state_id = p_state_id and object.id = any (p_ids)
+            )
+        ) is true  -- keeps the lookup hashed; a join may become a nested loop
+        returning staged.digest
+    ),
+    closed as (
+        update kl_internal.objects as object
+        set closed_no = p_version_no
+        where object.state_id = p_state_id and object.id = any (p_ids) and object.closed_no is null
+            and object.digest not in (select unchanged.digest from unchanged)
+        returning object.id, object.digest, starts_with(object.address, 'output.') as is_output
+    )
+    select
+        array_agg(closed.id),
+        count(*) filter (where not closed.is_output),
+        count(*) filter (where closed.is_output),
+        coalesce(bit_xor(kl_internal.digest_bits(closed.digest)), 0)
+    into ids, instances, outputs, digest_bits
+    from closed;
 end;
 $$;
 
--- Store the rows that the staged objects share: blocks, dependency lists, sensitive marks.
+-- Store the rows that the staged objects share: sensitive marks, resource blocks and dependency
+-- lists. Each is stored once, under its digest.
 create or replace function kl_internal.keep_shared(p_state_id uuid)
 returns void
 language plpgsql volatile
@@ -168,30 +129,121 @@ begin
         state_id, digest, mode, type, name, module, provider, extra, config_path
     )
     select
-        p_state_id, b.digest, b.mode, b.type, b.name, b.module, b.provider, b.extra,
-        kl_internal.address_path(b.config_address)
-    from kl_internal.staged_blocks as b
-    where b.xact = pg_current_xact_id()
+        p_state_id, staged.digest, staged.mode, staged.type, staged.name, staged.module,
+        staged.provider, staged.extra, kl_internal.address_path(staged.config_address)
+    from kl_internal.staged_blocks as staged
+    where staged.xact = pg_current_xact_id()
     on conflict (state_id, digest) do nothing;
 
     insert into kl_internal.dependency_sets (
         state_id, digest, dependencies, depends_on, config_paths
     )
     select
-        p_state_id, l.digest, l.list, l.depends_on,
+        p_state_id, staged.digest, staged.list, staged.depends_on,
         array(
-            select kl_internal.config_path(a.address)
-            from json_array_elements_text(l.list) as a (address)
+            select kl_internal.config_path(dependency.address)
+            from json_array_elements_text(staged.list) as dependency (address)
             union
-            select kl_internal.config_path(a.address)
-            from json_array_elements_text(l.depends_on) as a (address)
+            select kl_internal.config_path(dependency.address)
+            from json_array_elements_text(staged.depends_on) as dependency (address)
         )
-    from kl_internal.staged_lists as l
-    where l.xact = pg_current_xact_id() and l.config_address is null
+    from kl_internal.staged_lists as staged
+    where staged.xact = pg_current_xact_id()
+        and staged.config_address is null  -- the other lists are marks
     on conflict (state_id, digest) do nothing;
 
-    delete from kl_internal.staged_blocks as b where b.xact = pg_current_xact_id();
-    delete from kl_internal.staged_lists as l where l.xact = pg_current_xact_id();
+    delete from kl_internal.staged_blocks as staged where staged.xact = pg_current_xact_id();
+    delete from kl_internal.staged_lists as staged where staged.xact = pg_current_xact_id();
+end;
+$$;
+
+-- Move the staged objects into the state. Returns the same as close_objects, and the IDs of those
+-- that may be terraform_remote_state data sources.
+create or replace function kl_internal.open_staged_objects(
+    p_state_id           uuid,
+    p_version_no         bigint,
+    out ids              bigint[],
+    out instances        bigint,
+    out outputs          bigint,
+    out digest_bits      bigint,
+    out remote_state_ids bigint[]
+)
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    with opened as (
+        insert into kl_internal.objects (
+            state_id, opened_no, digest, block, dependencies, path, address, index_key, deposed,
+            provider, body, unmarked, abbreviated
+        )
+        select
+            p_state_id, p_version_no, staged.digest, staged.block, staged.dependencies,
+            kl_internal.object_path(staged.address, staged.deposed), staged.address,
+            staged.index_key, staged.deposed, staged.provider, staged.body, staged.unmarked,
+            kl_internal.abbreviated(staged.body)
+        from kl_internal.staged_objects as staged
+        where staged.xact = pg_current_xact_id()
+        returning id, digest, address, starts_with(address, 'output.') as is_output
+    )
+    select
+        array_agg(opened.id),
+        count(*) filter (where not opened.is_output),
+        count(*) filter (where opened.is_output),
+        coalesce(bit_xor(kl_internal.digest_bits(opened.digest)), 0),
+        array_agg(opened.id) filter (where strpos(opened.address, 'terraform_remote_state') > 0)
+    into ids, instances, outputs, digest_bits, remote_state_ids
+    from opened;
+    delete from kl_internal.staged_objects as staged where staged.xact = pg_current_xact_id();
+end;
+$$;
+
+-- Insert the row of a version. Its counts and its digest, which is the XOR of its objects' digests,
+-- follow from the previous version and the change. p_base is null for the first version.
+create or replace function kl_internal.insert_version(
+    p_state_id        uuid,
+    p_version_no      bigint,
+    p_base            kl_internal.state_versions,
+    p_origin          kl_internal.origin,
+    p_head            kl_internal.document_head,
+    p_added_instances bigint,
+    p_added_outputs   bigint,
+    p_changed_bits    bigint
+)
+returns kl_internal.state_versions
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    -- rest has the document's remaining fields, such as check_results. It may be large, so it is
+    -- stored only when it changes, and rest_no names the version that has it.
+    v_new_rest constant json := case
+        when p_base.version_no is null then coalesce(p_head.rest, '{}')
+        when p_head.rest::text <> p_base.rest::text then p_head.rest
+    end;
+    v_version  kl_internal.state_versions%rowtype;
+begin
+    insert into kl_internal.state_versions (
+        state_id, version_no, serial, lineage, terraform_version, source, operation, run_id,
+        request, actor, principal, identity, rest, rest_no, object_count, output_count, digest,
+        encrypted
+    )
+    select
+        p_state_id, p_version_no,
+        coalesce(p_head.serial, p_base.serial + 1, 0),
+        coalesce(p_head.lineage, p_base.lineage, ''),
+        coalesce(p_head.terraform_version, p_base.terraform_version),
+        p_origin.source, p_origin.operation, p_origin.run_id, p_origin.request,
+        kl_internal.actor(), (kl_internal.caller()).principal, (kl_internal.caller()).identity,
+        v_new_rest, case when v_new_rest is null then p_base.rest_no else p_version_no end,
+        coalesce(p_base.object_count, 0) + p_added_instances,
+        coalesce(p_base.output_count, 0) + p_added_outputs,
+        coalesce(p_base.digest, 0) # p_changed_bits,
+        exists (
+            select from kl_internal.staged_chunks as chunk where chunk.xact = pg_current_xact_id()
+        )
+    returning * into v_version;
+    return v_version;
 end;
 $$;
 
@@ -202,11 +254,79 @@ language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
     with chunks as (
-        delete from kl_internal.staged_chunks as c
-        where c.xact = pg_current_xact_id()
-        returning c.chunk_no, c.bytes
+        delete from kl_internal.staged_chunks as staged
+        where staged.xact = pg_current_xact_id()
+        returning staged.chunk_no, staged.bytes
     )
     insert into kl_internal.encrypted_chunks (state_id, version_no, chunk_no, bytes)
-    select p_state_id, p_version_no, c.chunk_no, c.bytes
-    from chunks as c;
+    select p_state_id, p_version_no, chunk.chunk_no, chunk.bytes
+    from chunks as chunk;
+$$;
+
+-- Record what the views must mask in a new version, beyond the marks that came with its objects.
+-- p_opened and p_remote_state_ids are null if there are none.
+create or replace function kl_internal.mask_version(
+    p_version          kl_internal.state_versions,
+    p_scopes           kl_internal.paths,
+    p_closed           bigint[],
+    p_opened           bigint[],
+    p_remote_state_ids bigint[]
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state_id       constant uuid := p_version.state_id;
+    -- The source alone does not tell, because a client may push a document as a "refresh".
+    v_is_from_client constant boolean :=
+        p_version.source in ('http_backend', 'import', 'apply') or p_scopes <> '{}';
+    v_is_document    constant boolean :=
+        p_version.source in ('http_backend', 'import') or p_scopes = kl_internal.all_paths();
+    v_to_search      bigint[];
+begin
+    -- An object that the client has renamed or copied keeps its masks (sensitive_marks.sql).
+    if v_is_from_client and p_closed <> '{}' then
+        perform kl_internal.carry_masks(p_version);
+    end if;
+    -- A document may lack the marks that its Terraform version promises (likely_secrets.sql).
+    if v_is_document and p_opened is not null then
+        perform kl_internal.flag_unmarked(v_state_id, p_version.version_no, p_version.version_no);
+    end if;
+
+    -- Objects may hold the secrets of other states that this one reads (upstream_secrets.sql).
+    if p_remote_state_ids is not null then
+        perform kl_internal.find_upstreams(v_state_id, p_remote_state_ids);
+    end if;
+    if p_opened is not null then
+        perform kl_internal.record_known_objects(p_version, p_opened, p_scopes = '{}');
+    end if;
+    v_to_search := p_opened || kl_internal.forget_known_objects(p_version, p_scopes);
+    if v_to_search is not null then
+        perform kl_internal.mark_secrets(v_state_id, v_to_search);
+    end if;
+end;
+$$;
+
+-- The current version with its rest, which an older version may hold. Null: there is none.
+create or replace function kl_internal.current_version(p_state_id uuid)
+returns kl_internal.state_versions
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_version kl_internal.state_versions%rowtype;
+begin
+    select version.* into v_version
+    from kl_internal.states as state
+    join kl_internal.state_versions as version
+        on version.state_id = state.id and version.version_no = state.version_no
+    where state.id = p_state_id;
+    if v_version.rest is null then
+        select version.rest into v_version.rest
+        from kl_internal.state_versions as version
+        where version.state_id = p_state_id and version.version_no = v_version.rest_no;
+    end if;
+    return v_version;
+end;
 $$;
