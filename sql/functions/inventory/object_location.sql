@@ -1,0 +1,237 @@
+-- The account and the region that an object itself names, for AWS, Azure and Google. The attributes
+-- must be masked. docs/inventory.md has the rules for users.
+--
+-- A wrong result costs more than a missing one: it also ends the agreement from which the other
+-- objects of the provider configuration get theirs. So a data source, which can describe anybody's
+-- object, names nothing unless it is the caller's identity.
+--
+-- Every upload runs these functions for each new object, so the usual paths avoid queries and
+-- regular expressions.
+
+-- The AWS account, Azure subscription or Google project, or null.
+create or replace function kl_internal.object_account(p_mode text, p_type text, p_attributes jsonb)
+returns text
+language plpgsql immutable parallel safe
+security definer  -- analysts call it through views, and may not call its helpers
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_account text;
+    v_name    text;
+begin
+    if p_mode <> 'managed' then
+        v_account := case
+            when p_type = 'aws_caller_identity' then p_attributes ->> 'account_id'
+            when p_type in ('azurerm_client_config', 'azapi_client_config')
+                then lower(p_attributes ->> 'subscription_id')
+            when p_type = 'google_client_config'
+                then kl_internal.google_project(p_attributes ->> 'project')
+        end;
+    elsif p_type ^@ any ('{aws_,awscc_}') then
+        v_account := case p_type
+            when 'aws_s3_account_public_access_block' then p_attributes ->> 'account_id'
+            when 'aws_sns_topic_subscription' then null  -- its ARN has the account of the topic
+            else split_part(kl_internal.own_arn(p_type, p_attributes), ':', 5)
+        end;
+        -- The ARN of an image or a snapshot has no account.
+        v_account := coalesce(nullif(v_account, ''), p_attributes ->> 'owner_id');
+        if ltrim(v_account, '0123456789') <> '' then  -- such as "aws"
+            return null;
+        end if;
+    elsif p_type = 'azurerm_subscription' then
+        v_account := lower(p_attributes ->> 'subscription_id');
+    elsif p_type ^@ any ('{azurerm_,azapi_}') then
+        -- The contents of a vault or a storage account have a URL as their ID.
+        foreach v_name in array case
+            when p_attributes ->> 'id' ^@ 'https://'
+            then array['resource_manager_id', 'key_vault_id', 'storage_account_id']
+            else array['id']
+        end loop
+            if lower(left(p_attributes ->> v_name, 15)) = '/subscriptions/' then
+                v_account := lower(split_part(split_part(p_attributes ->> v_name, '/', 3), '|', 1));
+                exit;
+            end if;
+        end loop;
+    elsif p_type ^@ 'google_' then
+        v_name := case p_type when 'google_project' then 'project_id' else 'project' end;
+        v_account := kl_internal.google_project(p_attributes ->> v_name);
+        if v_account is null and p_attributes ->> 'id' ^@ 'projects/' then
+            v_account := kl_internal.google_project(p_attributes ->> 'id');
+        end if;
+    end if;
+    return kl_internal.plain_name(v_account);
+end;
+$$;
+
+-- The region or location in the cloud's short spelling, "global", or null.
+create or replace function kl_internal.object_region(p_mode text, p_type text, p_attributes jsonb)
+returns text
+language plpgsql immutable parallel safe
+security definer  -- analysts call it through views, and may not call its helpers
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_region text;
+begin
+    if p_mode <> 'managed' and p_type <> 'google_client_config' then
+        return null;
+    elsif p_type ^@ any ('{aws_,awscc_}') then
+        p_type := replace(p_type, 'awscc_', 'aws_');
+        if kl_internal.is_global_in_aws(p_type, p_attributes) then
+            return 'global';
+        end if;
+        v_region := split_part(kl_internal.own_arn(p_type, p_attributes), ':', 4);
+        if coalesce(v_region, '') = '' and p_type not in (  -- these name the region of a target
+            'aws_cloudformation_stack_set_instance', 'aws_config_aggregate_authorization',
+            'aws_servicequotas_template'
+        ) then
+            v_region := coalesce(
+                kl_internal.plain_name(p_attributes ->> 'region'),
+                -- Also a Local Zone, such as us-west-2-lax-1a.
+                substring(p_attributes ->> 'availability_zone' from '^[a-z]+-[a-z-]+-[0-9]+')
+            );
+        end if;
+    elsif p_type ^@ any ('{azurerm_,azapi_,azuread_}') then
+        if kl_internal.is_global_in_azure(p_type) then
+            return 'global';
+        end if;
+        v_region := lower(replace(p_attributes ->> 'location', ' ', ''));  -- "West Europe"
+    elsif p_type ^@ 'google_' then
+        v_region := kl_internal.google_region(p_type, p_attributes);
+    end if;
+    return kl_internal.plain_name(v_region);
+end;
+$$;
+
+-- Null for an empty string, a mask, a nested block, or whatever else no cloud would use as the name
+-- of an account or a region. Inlined.
+create or replace function kl_internal.plain_name(p_text text)
+returns text
+language sql immutable parallel safe
+as $$
+    select case
+        when octet_length(p_text) between 1 and 100
+            and ltrim(p_text, '-0123456789abcdefghijklmnopqrstuvwxyz.:') = ''
+        then p_text
+    end;
+$$;
+
+-- Inlined.
+create or replace function kl_internal.own_arn(p_type text, p_attributes jsonb)
+returns text
+language sql immutable parallel safe
+as $$
+    select case
+        when p_type in (  -- arn is an argument, which can point to another account
+            'aws_cloudwatch_event_target', 'aws_lakeformation_resource',
+            'aws_notifications_channel_association'
+        ) then null
+        when p_attributes ->> 'arn' ^@ 'arn:' then p_attributes ->> 'arn'
+        when p_type = 'aws_ecs_service' then p_attributes ->> 'id'  -- no arn before provider 6
+    end;
+$$;
+
+-- Mostly the types that have no argument "region" in version 6 of the provider. An ARN does not
+-- tell: that of a bucket has no region either. Inlined.
+create or replace function kl_internal.is_global_in_aws(p_type text, p_attributes jsonb)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select p_type ^@ any ('{
+        aws_iam_, aws_route53_, aws_account_, aws_bcmdataexports_, aws_billing_, aws_budgets_,
+        aws_ce_, aws_cloudfront, aws_costoptimizationhub_, aws_cur_, aws_globalaccelerator_,
+        aws_networkmanager_, aws_notifications, aws_organizations_, aws_route53domains_,
+        aws_route53recovery, aws_savingsplans_, aws_shield_, aws_uxc_, aws_waf_
+    }') and not p_type ^@ 'aws_route53_resolver_'
+    or p_type in (
+        'aws_backup_global_settings', 'aws_chimesdkvoice_global_settings',
+        'aws_cloudtrail_organization_delegated_admin_account', 'aws_dx_gateway',
+        'aws_fms_admin_account', 'aws_ram_sharing_with_organization',
+        'aws_s3_account_public_access_block', 'aws_servicecatalog_organizations_access',
+        'aws_vpc_ipam_organization_admin_account'
+    )
+    or p_type ^@ 'aws_wafv2_' and p_attributes @> '{"scope": "CLOUDFRONT"}';
+$$;
+
+-- Inlined.
+create or replace function kl_internal.is_global_in_azure(p_type text)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select p_type ^@ any ('{
+        azuread_, azurerm_cdn_frontdoor_, azurerm_consumption_budget_, azurerm_dns_,
+        azurerm_frontdoor, azurerm_management_group, azurerm_monitor_metric_alert, azurerm_pim_,
+        azurerm_policy_definition, azurerm_policy_set_definition, azurerm_private_dns_,
+        azurerm_role_, azurerm_subscription, azurerm_traffic_manager_
+    }') and not p_type ^@ 'azurerm_private_dns_resolver' and p_type not like '%template_deployment';
+$$;
+
+-- The ID in "ID" or "projects/ID/...". Null for a project's number, which would count as a second
+-- project, and for the wildcards "-" and "_". Inlined.
+create or replace function kl_internal.google_project(p_text text)
+returns text
+language sql immutable parallel safe
+as $$
+    select substring(
+        split_part(p_text, '/', case when p_text ^@ 'projects/' then 2 else 1 end) collate "C"
+        from '^[a-z].*'
+    );
+$$;
+
+create or replace function kl_internal.google_region(p_type text, p_attributes jsonb)
+returns text
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_id    constant text := p_attributes ->> 'id';
+    v_scope constant text := case when v_id ^@ 'projects/' then split_part(v_id, '/', 3) end;
+    v_place text;
+begin
+    -- A snapshot has the zone of its disk, and a template the region of its subnetwork.
+    if v_scope = 'global'
+        or p_type in ('google_compute_snapshot', 'google_compute_instance_template')
+    then
+        return 'global';
+    end if;
+    v_place := coalesce(
+        case when v_scope in ('regions', 'zones', 'locations') and p_type <> 'google_client_config'
+            then nullif(split_part(v_id, '/', 4), '')
+        end,
+        nullif(p_attributes ->> 'region', ''), nullif(p_attributes ->> 'location', ''),
+        nullif(p_attributes ->> 'zone', ''), nullif(p_attributes ->> 'location_id', ''),
+        case when p_type = 'google_spanner_instance'
+            then replace(p_attributes ->> 'config', 'regional-', '')
+        end
+    );
+    if v_place is null then
+        return case when kl_internal.is_global_in_google(p_type) then 'global' end;
+    end if;
+    v_place := lower(split_part(v_place, '/', -1));  -- it can be a link, or in capitals
+    if v_place in ('us-central', 'europe-west') then  -- as App Engine spells them
+        return v_place || '1';
+    end if;
+    return coalesce(substring(v_place from '^[a-z]+-[a-z]+[0-9]+'), v_place);
+end;
+$$;
+
+-- For an object that names no place. The types of Compute Engine are listed for plans, in which
+-- the ID is unknown. Inlined.
+create or replace function kl_internal.is_global_in_google(p_type text)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select p_type ^@ any ('{
+        google_access_context_manager_, google_billing_, google_cloud_identity_, google_dns_,
+        google_folder, google_iam_, google_logging_, google_monitoring_, google_org_policy_,
+        google_organization_, google_project, google_pubsub_schema, google_pubsub_subscription,
+        google_pubsub_topic, google_secret_manager_secret, google_service_account,
+        google_service_networking_, google_tags_tag_,
+        google_compute_backend_, google_compute_firewall, google_compute_global_,
+        google_compute_health_check, google_compute_http, google_compute_image,
+        google_compute_managed_ssl_, google_compute_network_firewall_,
+        google_compute_network_peering, google_compute_project_, google_compute_security_policy,
+        google_compute_shared_vpc_, google_compute_ssl_, google_compute_target_http,
+        google_compute_url_map
+    }') or p_type in ('google_compute_network', 'google_compute_route');
+$$;

@@ -1,0 +1,115 @@
+-- The effective tags or labels of an object. The attributes must be masked. docs/inventory.md has
+-- the rules for users.
+
+-- A JSON object, or null unless kl_internal.tags_status is "known".
+create or replace function kl_internal.object_tags(p_type text, p_attributes jsonb)
+returns jsonb
+language plpgsql immutable parallel safe
+security definer  -- analysts call it through views, and may not call its helpers
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_tags constant jsonb := kl_internal.tags_or_reason(p_type, p_attributes);
+begin
+    return case when jsonb_typeof(v_tags) = 'object' then v_tags end;
+end;
+$$;
+
+-- known, untaggable, masked or unknown.
+create or replace function kl_internal.tags_status(p_type text, p_attributes jsonb)
+returns text
+language plpgsql immutable parallel safe
+security definer  -- analysts call it through views, and may not call its helpers
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_tags constant jsonb := kl_internal.tags_or_reason(p_type, p_attributes);
+begin
+    return case when jsonb_typeof(v_tags) = 'object' then 'known' else v_tags #>> '{}' end;
+end;
+$$;
+
+-- The tags as a JSON object, or a JSON string that says why there is none.
+create or replace function kl_internal.tags_or_reason(p_type text, p_attributes jsonb)
+returns jsonb
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_result jsonb := '"untaggable"';
+    v_path   text;
+    v_value  jsonb;
+begin
+    if jsonb_typeof(p_attributes) is distinct from 'object' then
+        return '"unknown"';
+    end if;
+    foreach v_path in array kl_internal.tag_paths(p_type) loop
+        v_value := p_attributes -> split_part(v_path, '.', 1);
+        continue when v_value is null;
+        if strpos(v_path, '.') > 0 and jsonb_typeof(v_value) <> 'string' then
+            v_value := p_attributes #> string_to_array(v_path, '.');
+        end if;
+        if jsonb_typeof(v_value) = 'array' and (
+            p_type in ('aws_autoscaling_group', 'google_deployment_manager_deployment')
+            or p_type ^@ 'awscc_'
+        ) then
+            v_value := kl_internal.tags_of_blocks(v_value);
+        end if;
+        -- A provider's upgrade adds tags_all as null, and only the next refresh fills it.
+        if v_value in ('null', '{}') then
+            v_result := '{}';
+        elsif jsonb_typeof(v_value) = 'object' then
+            return v_value;
+        elsif v_value = '"(sensitive value)"' then
+            return '"masked"';
+        elsif v_value #>> '{}' ^@ '(abbreviated ' then
+            return '"unknown"';
+        end if;
+    end loop;
+    return v_result;
+end;
+$$;
+
+-- Where a type may keep its tags, with the most complete attribute first. Inlined.
+create or replace function kl_internal.tag_paths(p_type text)
+returns text[]
+language sql immutable parallel safe
+as $$
+    select case
+        when p_type in (  -- these have something else under such a name
+            'aws_inspector_resource_group', 'azurerm_api_management_named_value',
+            'azurerm_api_management_workspace_named_value',
+            'azurerm_sentinel_threat_intelligence_indicator', 'google_cloud_identity_group'
+        ) then '{}'::text[]
+        when p_type = 'aws_autoscaling_group' then '{tag, tags}'
+        when p_type ^@ 'aws_' then '{tags_all, tags}'
+        when p_type ^@ 'azurerm_' then '{tags}'
+        when p_type = 'google_sql_database_instance' then '{settings.0.user_labels}'
+        when p_type in ('google_cloud_run_service', 'google_cloud_run_domain_mapping')
+            then '{metadata.0.effective_labels, metadata.0.terraform_labels, metadata.0.labels}'
+        when p_type ^@ 'google_monitoring_' then '{user_labels}'
+        -- Google's "tags" are firewall targets or bindings of the Resource Manager.
+        when p_type ^@ 'google_'
+            then '{effective_labels, terraform_labels, resource_labels, labels}'
+        when p_type ^@ 'kubernetes_' then '{metadata.0.labels}'
+        else '{tags_all, tags, labels}'
+    end;
+$$;
+
+-- A list of blocks with "key" and "value" as one object. A mask if it hides any key.
+create or replace function kl_internal.tags_of_blocks(p_blocks jsonb)
+returns jsonb
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if p_blocks @> '["(sensitive value)"]' or p_blocks @> '[{"key": "(sensitive value)"}]' then
+        return '"(sensitive value)"';
+    end if;
+    return (
+        select coalesce(jsonb_object_agg(tag.block ->> 'key', tag.block -> 'value'), '{}')
+        from jsonb_array_elements(p_blocks) as tag (block)
+        where tag.block ->> 'key' is not null
+    );
+end;
+$$;
