@@ -1,6 +1,8 @@
-"""Prepare the SQL that a user wrote, as a query or a policy, and explain its errors."""
+"""Prepare the SQL that a user wrote, as a query or a policy, and explain its errors and gaps."""
 
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, Final
 
 import pglast
@@ -13,6 +15,8 @@ from pyengine.errors import BY_SQLSTATE, KilolockError
 EXPLAIN: Final = re.compile(r"(\s|--[^\n]*\n|/\*.*?\*/)*explain\b", re.IGNORECASE | re.DOTALL)
 _LONGEST_PARSED: Final = 10_000  # characters; the parser could run out of stack on longer input
 _START: Final = "select * from ("
+_INCOMPLETE: Final = "01KL1"  # the SQLSTATE of a warning that a result leaves something out
+_MOST_WARNINGS: Final = 10
 
 
 def require_storable(text: str) -> None:
@@ -55,6 +59,39 @@ def _rescans_view(plan: dict[str, Any]) -> bool:
             for child in node.get("Plans", ())
         ]
     return False
+
+
+@contextmanager
+def collecting_warnings(conn: db.Connection) -> Iterator[list[str]]:
+    """Yield a list that receives the warnings of functions that leave something out."""
+    warnings: list[str] = []
+
+    def collect(notice: psycopg.errors.Diagnostic) -> None:
+        message = notice.message_primary or ""
+        is_wanted = notice.sqlstate == _INCOMPLETE and len(warnings) < _MOST_WARNINGS
+        if is_wanted and message not in warnings:
+            warnings.append(message)
+
+    conn.add_notice_handler(collect)
+    try:
+        yield warnings
+    finally:
+        conn.remove_notice_handler(collect)
+
+
+async def find_gaps(conn: db.Connection, environment: str | None = None) -> list[str]:
+    """Return a warning if the transaction has read views from which something is hidden.
+
+    This must be its last statement. A failure is a warning, too, because the result is still good.
+    """
+    try:
+        cursor = await conn.execute("select kl.query_notice(%s)", (environment,))
+    except psycopg.errors.UndefinedFunction:  # the database has an earlier release
+        return []
+    except psycopg.Error as exc:
+        reason = exc.diag.message_primary or "the connection was lost"
+        return [f"could not check whether the result is complete: {reason}"]
+    return [notice for (notice,) in await cursor.fetchall() if notice]
 
 
 def cut_end(text: str) -> str:

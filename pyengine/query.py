@@ -37,8 +37,6 @@ _MAY_DO_MORE: Final = """
     from pg_catalog.pg_roles as r
     where r.rolname = session_user
 """
-_INCOMPLETE: Final = "01KL1"  # the SQLSTATE of a warning that a result leaves something out
-_MOST_WARNINGS: Final = 10
 _TYPES: Final = """
     select pg_catalog.array_agg(pg_catalog.format_type(t.code::pg_catalog.oid, null) order by t.no)
     from pg_catalog.unnest(%s::pg_catalog.int8[]) with ordinality as t (code, no)
@@ -85,7 +83,7 @@ class Answer(Struct, frozen=True, omit_defaults=True):
     rows: list[msgspec.Raw]
     row_count: int
     truncated: bool
-    # What the functions of schema kl have left out of the result.
+    # Why the result may be partial: hidden states, and what functions of schema kl have left out.
     warnings: list[str] = []
 
 
@@ -103,20 +101,15 @@ class QueryDoor:
         Raises `query_refused`, `query_failed`, `query_busy`, `query_door_closed`.
         """
         _statements.require_storable(text)
-        warnings: list[str] = []
-
-        def collect(notice: psycopg.errors.Diagnostic) -> None:
-            message = notice.message_primary or ""
-            is_wanted = notice.sqlstate == _INCOMPLETE and len(warnings) < _MOST_WARNINGS
-            if is_wanted and message not in warnings:
-                warnings.append(message)
-
         async with self.session() as conn:
-            conn.add_notice_handler(collect)
             try:
-                return msgspec.structs.replace(await self._run(conn, text), warnings=warnings)
+                with _statements.collecting_warnings(conn) as warnings:
+                    answer = await self._run(conn, text)
             except psycopg.Error as exc:
                 raise _statements.describe_error(exc, text) from exc
+            if not _statements.EXPLAIN.match(text):
+                warnings += await _statements.find_gaps(conn)
+        return msgspec.structs.replace(answer, warnings=warnings)
 
     @asynccontextmanager
     async def session(self) -> AsyncIterator[db.Connection]:

@@ -12,7 +12,7 @@ import click
 from cli.client import call
 from cli.configuration.addresses import node_of
 from cli.options import TEXT, Command, format_of, shared_options
-from cli.output import print_json, print_notice, print_table
+from cli.output import escaped, print_json, print_notice, print_table
 from pyengine.errors import KilolockError
 
 
@@ -37,10 +37,10 @@ def find(ctx: click.Context, text: str, *, partial: bool) -> None:
         raise click.UsageError("TEXT is empty", ctx)
     found = call(ctx, "locate_resources", text=text, partial=partial)
     if not found:
+        notice = _find_notice(ctx)
         raise click.ClickException(
             "no resource matches; check the spelling, or try a part of the ID. Masked values are"
-            " not searched, nor the IDs in states from before Terraform 1.8 until kl refresh has"
-            " cached their provider schemas"
+            " not searched" + (f", and {escaped(notice)}" if notice else "")
         )
 
     found.sort(key=lambda row: (row["state"], row["path"]))
@@ -59,6 +59,17 @@ def find(ctx: click.Context, text: str, *, partial: bool) -> None:
     if users:
         click.echo()
         print_table(("used in state", "address", "attribute"), sorted(users), optional=())
+
+
+def _find_notice(ctx: click.Context) -> str | None:
+    """Return the line about the states that the search cannot fully see."""
+    try:
+        notice: str | None = call(ctx, "incomplete_notice")
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+        return None
+    return notice
 
 
 def _add_users(ctx: click.Context, found: list[dict[str, Any]]) -> None:

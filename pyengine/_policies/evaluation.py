@@ -65,6 +65,17 @@ async def check(
     return CheckResponse(results, notices)
 
 
+async def find_gaps(door: QueryDoor, statement: str, environment: str) -> list[str]:
+    """Return a warning if a valid policy reads states that queries cannot fully see."""
+    async with door.session() as conn:
+        # This locks the policy's views, but reads no row, and needs no other database.
+        with db.translated():
+            await conn.execute(
+                f"prepare policy as {_statements.cut_end(statement)}".encode(), prepare=True
+            )
+        return await _statements.find_gaps(conn, environment)
+
+
 async def _find_scope(conn: db.Connection, request: CheckRequest) -> _Scope:
     names = {environment_prefix(plan.state).rstrip("/") for plan in request.plans}
     query = "select * from kl.check_scope(%s, %s)"

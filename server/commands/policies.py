@@ -77,16 +77,20 @@ def add_policy(
     """
     settings = settings_of(context, query_url=query_url)
     given = Policy(name, textfile.read_stream(file, code="query_refused"), advisory)
-    result, replaces = asyncio.run(_add(settings, given, environment))
+    result, replaces, warnings = asyncio.run(_add(settings, given, environment))
     print_line(
         f"{'Replaced' if replaces else 'Added'} the {_level(is_advisory=advisory)} policy {name}."
         f" It finds {count(result.violation_count, 'existing violation')}."
     )
+    for warning in warnings:
+        print_line(f"Warning: {warning}.")
 
 
-async def _add(settings: Settings, given: Policy, environment: str) -> tuple[PolicyResult, bool]:
-    """Try a policy and store it. Return its outcome, and whether it replaces another."""
-    from pyengine._policies.evaluation import check
+async def _add(
+    settings: Settings, given: Policy, environment: str
+) -> tuple[PolicyResult, bool, list[str]]:
+    """Try a policy and store it. Return its outcome, whether it replaces one, and warnings."""
+    from pyengine._policies.evaluation import check, find_gaps
     from pyengine.query import Limits, QueryDoor
 
     if not (settings.embedded or settings.query_url):
@@ -110,6 +114,7 @@ async def _add(settings: Settings, given: Policy, environment: str) -> tuple[Pol
         (result,) = (await check(places, caller, door, request)).policies
         if result.error:
             raise KilolockError("query_refused", f"the policy was not stored: {result.error}")
+        warnings = await find_gaps(door, given.statement, environment)
         async with database.transaction(caller) as conn:
             replaces = await db.call(
                 conn,
@@ -119,7 +124,7 @@ async def _add(settings: Settings, given: Policy, environment: str) -> tuple[Pol
                 advisory=given.is_advisory,
                 environment=environment,
             )
-    return result, replaces
+    return result, replaces, warnings
 
 
 @policy.command("list")

@@ -31,7 +31,7 @@ VIEW = {
     "list_deleted_states", "list_resources", "list_states", "list_tags", "raw_state",
     "require_query", "resource_at", "resource_timeline", "resources_at", "state_history",
     "state_id", "state_status", "version_author", "version_no", "blast_radius_across_states",
-    "locate_resources", "object_users", "unsearched_states", "list_policies",
+    "locate_resources", "object_users", "unsearched_states", "list_policies", "incomplete_notice",
 }  # fmt: skip
 SLICE = {
     "begin_scoped_apply", "force_unlock", "list_resources", "list_slices", "lock_state",

@@ -55,6 +55,18 @@ def state(serial: int = 1, *resources: Json, **top: Any) -> Json:  # noqa: ANN40
     } | top
 
 
+def without_schema(*names: str, serial: int = 1) -> Json:
+    """Return a state of Terraform 1.5, with resources of a provider that Kilolock does not know."""
+    provider = 'provider["registry.terraform.io/acme/acme"]'
+    resources = [
+        resource(
+            name, instance({"id": name, "size": "large"}), type="acme_widget", provider=provider
+        )
+        for name in names
+    ]
+    return state(serial, *resources, terraform_version="1.5.7")
+
+
 def encoded(document: Json) -> bytes:
     """Return the bytes of a document."""
     return json.dumps(document, indent=2, ensure_ascii=False).encode() + b"\n"

@@ -22,6 +22,8 @@ begin
         select 'places', p.* from kl_internal.place_problems() as p
         union all
         select 'outputs', p.* from kl_internal.output_problems() as p
+        union all
+        select 'coverage', p.* from kl_internal.coverage_problems() as p
     )
     select c.name, coalesce(p.status, 'ok'), coalesce(p.message, c.message), p.command
     from (
@@ -33,7 +35,8 @@ begin
             (5, 'tokens', 'no long-lived token expires in the next two weeks'),
             (6, 'backup', 'no backup is overdue'),
             (7, 'places', 'all environments are connected'),
-            (8, 'outputs', 'no two slices write the same output')
+            (8, 'outputs', 'no two slices write the same output'),
+            (9, 'coverage', 'queries see the current objects of all states')
     ) as c (no, name, message)
     left join problems as p on p.name = c.name
     order by c.no, p.status, p.message;
@@ -153,6 +156,25 @@ as $$
     cross join lateral kl_internal.output_clashes(s.id) as c
     where s.deleted_at is null
         and s.id in (select l.state_id from kl_internal.slices as l where l.clashing <> '{}');
+$$;
+
+-- Encryption is the owner's choice, so it is reported, but raises no alarm.
+create or replace function kl_internal.coverage_problems()
+returns table (status text, message text, command text)
+language sql stable
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+    select
+        case gap.cause when 'encrypted' then 'ok' else 'warning' end,
+        format(
+            'queries cannot fully see %s %s (%s)', count(*),
+            case count(*) when 1 then 'state' else 'states' end, gap.cause
+        ),
+        'kl query "select short_name, cause, remedy from incomplete_states"'
+    from kl_internal.state_gaps as gap
+    where gap.affects_present
+    group by gap.cause;
 $$;
 
 create or replace function kl_internal.token_problems()

@@ -11,8 +11,16 @@ begin
     return query
     select visible.short_name, member.id = v_given.id, (
         select count(*)
-        from kl.resources as object
-        where object.state_id = member.id and object.resource_id = p_ids ->> object.address
+        from kl_internal.current_resources as object
+        where object.state_id = member.id and p_ids ? object.address
+            and p_ids ->> object.address = case
+                when object.resource_id <> '(sensitive value)' then object.resource_id
+                -- A caller who may download the state learns nothing from this comparison.
+                when kl_internal.may('state:read', member.environment_id, member.name) then (
+                    select content.document #>> '{attributes,id}'
+                    from kl_internal.content_of(object.state_id, object.id) as content
+                )
+            end
     )
     from kl_internal.states as member
     join kl.states as visible on visible.state_id = member.id
@@ -26,5 +34,6 @@ comment on function kl.match_workspaces(text, jsonb) is
 'Find the Terraform workspace that a plan belongs to, since its JSON does not name one.
 
 p_ids: the id of each existing object of the plan, by address. Returns p_state and the other states
-NAME and NAME@WORKSPACE, the best match first. A masked id matches nothing.
+NAME and NAME@WORKSPACE, the best match first. A masked id is compared only in the states that the
+caller may read in full.
 Raises: KL001, KL101, KL102, KL201, KL206.';

@@ -181,9 +181,9 @@ begin
     select
         coalesce(array_agg(s.short_name order by s.short_name) filter (where v.is_visible), '{}'),
         count(*) filter (where not v.is_visible)
-    from kl.states as s
+    from kl.incomplete_states as s
     cross join lateral (select s.state_name ^@ any (p_visible)) as v (is_visible)
-    where s.env_public_id = v_environment.public_id and s.encrypted;
+    where s.env_public_id = v_environment.public_id and s.cause = 'encrypted';
 end;
 $$;
 

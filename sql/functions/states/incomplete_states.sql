@@ -1,0 +1,38 @@
+-- Every notice about a partial result comes from this view (incomplete_notice.sql). It reads no
+-- view of kl, so that connect_databases.sql adds the rows of other databases.
+create or replace view kl.incomplete_states
+with (security_barrier)
+as
+select
+    gap.state_id, gap.state_name, gap.cause, gap.objects, gap.remedy, gap.detail,
+    gap.affects_present, gap.affects_history,
+    environment.state_prefix || gap.state_name as short_name,
+    environment.public_id as env_public_id
+from kl_internal.state_gaps as gap
+left join kl_internal.named_environments as environment on environment.id = gap.environment_id;
+
+comment on view kl.incomplete_states is
+'One row for each state that queries cannot fully see, and each cause, with its remedy.';
+comment on column kl.incomplete_states.state_id is 'The ID of the state, for joins.';
+comment on column kl.incomplete_states.state_name is 'The name of the state in its environment.';
+comment on column kl.incomplete_states.cause is
+'Why something is hidden, such as "no schema" or "encrypted".';
+comment on column kl.incomplete_states.objects is
+'The number of affected objects. Null if it is unknown, as in an encrypted state.';
+comment on column kl.incomplete_states.remedy is 'How to make the hidden part visible.';
+comment on column kl.incomplete_states.detail is
+'More about the cause, such as the resource types that lack a schema.';
+comment on column kl.incomplete_states.affects_present is
+'Whether a query of current objects may be partial.';
+comment on column kl.incomplete_states.affects_history is
+'Whether a query of past objects or changes may be partial.';
+comment on column kl.incomplete_states.short_name is 'The name of the state for commands.';
+comment on column kl.incomplete_states.env_public_id is 'The ID of the state''s environment.';
+
+-- One branch for each cause. A branch shows only what the caller may view. Its flags are constants,
+-- so that a notice about the present does not run the branches about the past.
+create or replace view kl_internal.state_gaps as
+select
+    gap.state_id, gap.state_name, gap.environment_id, gap.cause, gap.objects, gap.remedy,
+    gap.detail, gap.affects_present, gap.affects_history
+from kl_internal.content_gaps as gap;

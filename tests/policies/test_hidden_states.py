@@ -1,0 +1,46 @@
+"""Commands name the states that they cannot fully see, and take no mask for a value."""
+
+import json
+
+from tests.support.documents import ENCRYPTED, without_schema
+from tests.support.policies import TAKEN, change, plan
+
+HIDDEN = "queries cannot fully see old (no schema, 1 object)"
+
+
+def test_a_new_policy_gets_one_line(server, kld):
+    server.backend("old").post(without_schema("a"))
+    server.backend("vault").post(ENCRYPTED)
+    _, warning = kld("policy", "add", "taken", "-", sql=f"{TAKEN}; -- the end").splitlines()
+    assert "vault (encrypted), nor old (no schema, 1 object)" in warning
+
+
+def test_a_policy_of_plans_alone_gets_none(server, kld):
+    server.backend("old").post(without_schema("a"))
+    statement = "select state_name, address, 'no' as message from planned_changes"
+    assert kld("policy", "add", "frozen", "-", sql=statement).endswith("0 existing violations.")
+
+
+def test_kl_query_warns_on_standard_error_and_in_json(server, kl):
+    server.backend("old").post(without_schema("a"))
+    direct = f"-query-url={server.database.conninfo('kl_query')}"
+    for options in ([], [direct]):
+        done = kl("query", "-json", "table resources", *options)
+        (warning,) = json.loads(done.out)["warnings"]
+        assert HIDDEN in warning
+        assert done.err.splitlines() == [f"kl: warning: {warning}"]
+        assert done.exit_code == 0
+
+
+def test_a_search_without_a_match_names_them(server, kl):
+    assert "incomplete" not in kl("find", "xyzzy").err
+    server.backend("old").post(without_schema("a"))
+    assert HIDDEN in kl("find", "xyzzy").err
+
+
+def test_a_masked_id_is_not_a_different_one(server, check):
+    server.backend("old").post(without_schema("a"))
+    own = plan(change("acme_widget.a", "no-op", {"id": "a"}, {"id": "a"}))
+    other = plan(change("acme_widget.a", "no-op", {"id": "b"}, {"id": "b"}))
+    assert check({"old": own}).lines == ["No policies are stored."]
+    assert "shows none of its plan's IDs" in check({"old": other}).lines[0]

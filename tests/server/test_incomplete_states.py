@@ -1,0 +1,130 @@
+"""A result that hidden states may make partial says so, and no other result does."""
+
+import re
+from collections.abc import Iterator
+
+import pytest
+
+from tests.support.clusters import Cluster
+from tests.support.documents import ENCRYPTED, resource, state, without_schema
+from tests.support.guarded import Guarded
+from tests.support.placing import move_environment, run_kld
+from tests.support.service import Server, running_server
+
+NOTICE = (
+    "results may be incomplete: queries cannot fully see {};"
+    " the view incomplete_states has the remedy"
+)
+VAULT = "vault (encrypted)"
+OLD = "team/old (no schema, 2 objects)"
+BOTH = f"{VAULT}, nor {OLD}"
+
+
+@pytest.fixture(scope="module")
+def server(cluster: Cluster) -> Iterator[Server]:
+    with cluster.clone() as database, running_server(database) as server:
+        server.backend("clear").post(state(1, resource("a"))).raise_for_status()
+        server.backend("team/old").post(without_schema("a", "b")).raise_for_status()
+        server.backend("vault").post(ENCRYPTED).raise_for_status()
+        server.superuser.execute(
+            "create view public.mine as select address from kl.resources;"
+            " grant select on public.mine to kl_analyst"
+        )
+        yield server
+
+
+def warnings_of(server: Server, sql: str) -> list[str] | None:
+    response = server.client.post("/v1/query", json={"sql": sql})
+    assert response.status_code == 200, response.text
+    warnings: list[str] | None = response.json().get("warnings")
+    return warnings
+
+
+def test_the_view_names_cause_objects_and_remedy(server: Server) -> None:
+    rows = server.rows(
+        "select state_name, cause, objects, detail, remedy ~ 'kl provider import'"
+        " from incomplete_states order by 1"
+    )
+    assert rows == [
+        ("team/old", "no schema", 2, "acme_widget", True),
+        ("vault", "encrypted", None, None, False),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("sql", "hidden"),
+    [
+        ("select address from resources where attributes ->> 'size' = 'large'", BOTH),
+        ("table mine", BOTH),
+        ("table resource_history", BOTH),
+        ("table resource_changes", BOTH),
+        ("table resource_references", BOTH),
+        ("select * from search_resources('widget')", BOTH),
+        ("select * from resources_at('team/old')", OLD),
+        ("table outputs", VAULT),
+    ],
+)
+def test_a_query_of_objects_gets_one_line(server: Server, sql: str, hidden: str) -> None:
+    assert warnings_of(server, sql) == [NOTICE.format(hidden)]
+
+
+@pytest.mark.parametrize(
+    "sql",
+    [
+        "with resources as (select 'inventory') table resources",
+        "table states",
+        "select state_name, serial from state_versions",
+        "table freshness",
+        "table state_locks",
+        "table incomplete_states",
+        "explain table resources",
+    ],
+)
+def test_other_queries_get_none(server: Server, sql: str) -> None:
+    assert warnings_of(server, sql) is None
+
+
+def test_the_query_page_shows_the_line(server: Server) -> None:
+    assert BOTH in server.client.post("/ui/ask", data={"sql": "table resources"}).text
+
+
+def test_only_a_missing_schema_is_unhealthy(server: Server) -> None:
+    assert server.rows("select status, message from health_checks() where name = 'coverage'") == [
+        ("ok", "queries cannot fully see 1 state (encrypted)"),
+        ("warning", "queries cannot fully see 1 state (no schema)"),
+    ]
+
+
+@pytest.mark.parametrize(("prefix", "notice"), [("team/", NOTICE.format(OLD)), ("clear", None)])
+def test_a_token_learns_only_of_its_states(server: Server, prefix: str, notice: str | None) -> None:
+    token = Guarded(server).token("state:view", state_prefix=prefix)
+    with server.database.rolled_back("kl_server") as conn:
+        conn.execute("select set_config('kl.token', %s, true)", (token,))
+        assert conn.execute("select kl.incomplete_notice(true)").fetchall() == [(notice,)]
+
+
+@pytest.mark.slow
+def test_states_in_another_database_count(newest_cluster: Cluster) -> None:
+    with (
+        newest_cluster.clone() as main,
+        newest_cluster.empty_database() as away,
+        running_server(main) as server,
+    ):
+        server.backend("clear").post(state(1, resource("a"))).raise_for_status()
+        assert warnings_of(server, "table resources") is None
+
+        run_kld(main, "workspace", "create", "acme")
+        far, *_ = re.findall(
+            r"ws_\w+/env_\w+", run_kld(main, "environment", "create", "acme", "far")
+        )
+        server.backend(f"{far}/old").post(without_schema("a")).raise_for_status()
+        move_environment(main, "acme/far", away)
+        assert server.rows("select count(*) from kl.placed_databases()") == [(1,)]
+        notice = NOTICE.format(f"{far}/old (no schema, 1 object)")
+        assert warnings_of(server, "table resources") == [notice]
+        assert server.call("incomplete_notice", environment="acme/far") == notice
+        assert server.call("incomplete_notice", environment="") is None
+
+        server.superuser.execute(f'alter database "{away.name}" allow_connections false'.encode())
+        (warning,) = warnings_of(server, "select * from resources_at('clear')") or ()
+        assert warning.startswith("could not check whether the result is complete")
