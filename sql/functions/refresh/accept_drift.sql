@@ -16,13 +16,13 @@ begin
         raise exception using
             errcode = 'KL001', message = 'accepting drift needs a reason', detail = '{}';
     end if;
-    update kl_internal.drift as d
+    update kl_internal.drift as drift
     set settled_by = 'accepted', settled_at = clock_timestamp(), reason = p_reason,
         actor = kl_internal.actor()
-    where d.open_state = v_state_id and (d.left_no is not null or not p_older)
+    where drift.open_state = v_state_id and (drift.left_no is not null or not p_older)
         and case
             when p_addresses is null then p_older
-            else kl_internal.covered_paths(v_state_id, p_addresses) @> d.path
+            else kl_internal.covered_paths(v_state_id, p_addresses) @> drift.path
         end;
     get diagnostics v_count = row_count;
     if v_count = 0 then

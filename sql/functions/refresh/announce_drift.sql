@@ -114,7 +114,9 @@ declare
     v_closed   bigint[];
     v_paths    text[];
 begin
-    if not exists (select from kl_internal.found_drift as f where f.state_id = p_state_id) then
+    if not exists (
+        select from kl_internal.found_drift as announced where announced.state_id = p_state_id
+    ) then
         return false;
     end if;
     select kl_internal.uuid_or_null(version.run_id) into v_apply_id
@@ -124,17 +126,18 @@ begin
     select array_agg(stored.id), array_agg(announced.path) into v_closed, v_paths
     from kl_internal.found_drift as announced
     cross join lateral (
-        select o.id, o.body
-        from kl_internal.objects as o
-        where o.state_id = p_state_id and o.path = announced.stored_path
-            and o.closed_no is not null
-            and o.closed_no + 0 = p_version_no  -- by path, not among all that it closed
+        select object.id, object.body
+        from kl_internal.objects as object
+        where object.state_id = p_state_id and object.path = announced.stored_path
+            and object.closed_no is not null
+            and object.closed_no + 0 = p_version_no  -- by path, not among all that it closed
         offset 0
     ) as stored
     left join lateral (
-        select o.id, o.body
-        from kl_internal.objects as o
-        where o.state_id = p_state_id and o.path = announced.path and o.closed_no is null
+        select object.id, object.body
+        from kl_internal.objects as object
+        where object.state_id = p_state_id and object.path = announced.path
+            and object.closed_no is null
         offset 0  -- forces an index lookup, whatever the row estimates
     ) as saved on true
     where announced.state_id = p_state_id and announced.apply_id = v_apply_id and case

@@ -6,15 +6,19 @@ set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
     with moved as (
-        update kl_internal.drift as d
-        set kind = case d.kind when 'changed' then 'ignored' else 'changed' end
-        where d.open_state = p_state_id and case
-            when d.kind = 'ignored' or d.kind = 'changed' and exists (
-                select from kl_internal.drift_rules as r where r.state_id = p_state_id
-            ) then (d.kind = 'changed')
-                = kl_internal.is_ignored(p_state_id, d.address, d.before_id, d.after_id)
+        update kl_internal.drift as drift
+        set kind = case drift.kind when 'changed' then 'ignored' else 'changed' end
+        where drift.open_state = p_state_id and case
+            when drift.kind = 'ignored' then not kl_internal.is_ignored(
+                p_state_id, drift.address, drift.before_id, drift.after_id
+            )
+            when drift.kind = 'changed' and exists (
+                select from kl_internal.drift_rules as rule where rule.state_id = p_state_id
+            ) then kl_internal.is_ignored(
+                p_state_id, drift.address, drift.before_id, drift.after_id
+            )
         end
-        returning d.id
+        returning drift.id
     )
     select count(*) from moved;
 $$;

@@ -1,3 +1,20 @@
+-- The rule: a refresh stores what the providers returned as one version, or nothing if a read
+-- failed. It holds no lock while the providers run, so it never replaces an object that another
+-- client has written since it began. It is refused if another client has reserved an object that it
+-- would change.
+--
+-- Example: a refresh begins at version 4, and reads four objects of one type. Meanwhile, an apply
+-- writes d.
+--
+--     object  the provider returns   result
+--     a       [] instead of null     unchanged, because only the form differs
+--     b       another size           stored, with drift of the kind "changed" (settle_drift.sql)
+--     c       nothing: it is gone    removed, with the kind "deleted" (unconfirmed_deletions.sql)
+--     d       another size           superseded: the apply's object stays
+--
+-- A refresh that finds no change also writes a version, but keeps the serial. A dry run or a failed
+-- refresh writes the version too, reads the changes from it, and rolls it back.
+
 create or replace function kl.commit_refresh(
     p_state            text,
     p_run_id           uuid,
@@ -20,50 +37,60 @@ set enable_seqscan = off  -- a cached plan may date from when the table was smal
 as $$
 #variable_conflict use_column
 declare
-    v_state     kl_internal.states%rowtype := kl_internal.lock_state_row(p_state);
-    v_run       kl_internal.refresh_runs%rowtype := kl_internal.running_refresh(v_state, p_run_id);
-    v_base      kl_internal.state_versions%rowtype := kl_internal.native_version(v_state.id);
-    v_writes    boolean := p_failed = 0 and not p_dry_run;
-    v_paths     kl_internal.paths := (kl_internal.find_slice(v_state.id, v_run.slice)).writes;
-    v_unconfirmed   bigint[] := '{}';
-    v_closed    bigint[];
-    v_conflicts kl_internal.conflict[];
-    v_version   kl_internal.state_versions%rowtype;
+    v_state       kl_internal.states%rowtype := kl_internal.lock_state_row(p_state);
+    v_run         kl_internal.refresh_runs%rowtype :=
+        kl_internal.running_refresh(v_state, p_run_id);
+    v_base        kl_internal.state_versions%rowtype := kl_internal.native_version(v_state.id);
+    v_writes      boolean := p_failed = 0 and not p_dry_run;
+    v_paths       kl_internal.paths := (kl_internal.find_slice(v_state.id, v_run.slice)).writes;
+    v_unconfirmed bigint[] := '{}';  -- gone objects that stay in the state
+    v_closed      bigint[];
+    v_conflicts   kl_internal.conflict[];
+    v_head        kl_internal.document_head;
+    v_version     kl_internal.state_versions%rowtype;
 begin
+    -- Choose the objects to replace or remove.
     if not p_accept_deletions then
         v_unconfirmed := kl_internal.unconfirmed_deletions(
             v_state.id, v_run.from_no, v_paths, p_gone, p_doubtful, p_skipped
         );
     end if;
-    select r.closed, r.superseded into v_closed, superseded
+    select refreshed.closed, refreshed.superseded into v_closed, superseded
     from kl_internal.refreshed_objects(
         v_state.id, v_run.from_no, array(select unnest(p_gone) except select unnest(v_unconfirmed))
-    ) as r;
+    ) as refreshed;
     v_conflicts := kl_internal.operation_conflicts(v_state.id, v_closed);
     if v_writes and cardinality(v_conflicts) > 0 then
         perform kl_internal.raise_conflict(v_conflicts);
     end if;
 
+    -- A new serial makes saved plans stale, so it rises only if an object changes.
+    if v_closed = '{}' then
+        v_head.serial := v_base.serial;
+    end if;
     begin
-        -- The serial makes saved plans stale, so it rises only if an object changes.
         v_version := kl_internal.write_version(
-            v_state.id, ('refresh', null, p_run_id::text, null), v_closed, '{}',
-            (case when v_closed = '{}' then v_base.serial end, null, null, null)
+            v_state.id, ('refresh', null, p_run_id::text, null), v_closed,
+            p_scopes => '{}', p_head => v_head
         );
-        update kl_internal.drift as d
+
+        -- write_version has recorded the drift. Correct its kinds with what only this run knows.
+        update kl_internal.drift as drift
         set kind = 'normalized'
-        where d.state_id = v_state.id and d.found_no = v_version.version_no
-            and (d.before_id in (select unnest(p_upgraded))) is true;  -- keeps the lookup hashed
+        where drift.state_id = v_state.id and drift.found_no = v_version.version_no
+            and (drift.before_id in (select unnest(p_upgraded))) is true;  -- keeps it hashed
         perform kl_internal.record_unconfirmed(
             v_state.id, v_version.version_no, v_run.from_no, v_paths, v_unconfirmed, p_doubtful,
             p_skipped
         );
-        perform kl_internal.classify_again(v_state.id, 'apply');  -- it may have had no schema
+        -- kl apply may have found drift before the provider's schema was cached.
+        perform kl_internal.classify_again(v_state.id, 'apply');
         perform kl_internal.explain_drift(v_state.id);
         if p_ignore_changes is not null then
             perform kl_internal.record_ignore_changes(v_state.id, v_paths, p_ignore_changes);
         end if;
         perform kl_internal.apply_drift_rules(v_state.id);
+
         changes := kl_internal.refresh_changes(
             v_state.id, v_version.version_no, v_paths, p_skipped
         );
@@ -77,7 +104,8 @@ begin
             perform kl_internal.clear_stage();
     end;
 
-    update kl_internal.refresh_runs as r
+    -- End the run. confirmed has the paths whose stored objects a provider has now read.
+    update kl_internal.refresh_runs as run
     set status = case when p_failed = 0 then 'succeeded' else 'failed' end,
         finished_at = clock_timestamp(), to_no = version_no, error_summary = p_error,
         resources_checked = p_checked, resources_failed = p_failed,
@@ -87,7 +115,7 @@ begin
             when v_writes
                 then kl_internal.confirmed_paths(v_state.id, v_paths, p_skipped || v_unconfirmed)
         end
-    where r.state_id = v_state.id and r.id = p_run_id;
+    where run.state_id = v_state.id and run.id = p_run_id;
     return next;
 end;
 $$;
@@ -131,30 +159,33 @@ language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select coalesce(json_agg(json_build_object(
-        'address', d.address, 'deposed', d.deposed, 'is_kept', k.is_kept,
+        'address', drift.address, 'deposed', drift.deposed, 'is_kept', deletion.is_kept,
         'kind', case
-            when d.settled_no is not null then 'settled'
+            when drift.settled_no is not null then 'settled'
             -- Drift that was reported before is not new if only ignored values have changed since.
-            when d.kind = 'changed' and (
-                select kl_internal.is_ignored(p_state_id, d.address, o.id, d.after_id)
-                from kl_internal.objects as o
-                where o.state_id = p_state_id and o.path = d.path and o.closed_no is not null
-                    and o.closed_no + 0 = p_version_no  -- by path, not among all that it closed
-                    and o.id <> d.before_id
+            when drift.kind = 'changed' and (
+                select kl_internal.is_ignored(p_state_id, drift.address, closed.id, drift.after_id)
+                from kl_internal.objects as closed
+                where closed.state_id = p_state_id and closed.path = drift.path
+                    and closed.closed_no is not null
+                    and closed.closed_no + 0 = p_version_no  -- + 0 forces the index on the path
+                    and closed.id <> drift.before_id
             ) then 'ignored'
-            else d.kind
+            else drift.kind
         end
-    ) order by d.path), '[]')
-    from kl_internal.drift as d
+    ) order by drift.path), '[]')
+    from kl_internal.drift as drift
     cross join lateral (
-        select d.settled_at is null and d.kind = 'deleted' and d.after_id is not null
-    ) as k (is_kept)
-    where d.state_id = p_state_id and (
-        p_version_no in (d.found_no, d.settled_no)
-        or k.is_kept and p_paths @> d.path and d.after_id not in (select unnest(p_skipped))
+        select drift.settled_at is null and drift.kind = 'deleted' and drift.after_id is not null
+    ) as deletion (is_kept)
+    where drift.state_id = p_state_id and (
+        p_version_no in (drift.found_no, drift.settled_no)
+        or deletion.is_kept and p_paths @> drift.path
+        and drift.after_id not in (select unnest(p_skipped))
     );
 $$;
 
+-- The refresh with this ID, which must still be running. Raises: KL204, KL306.
 create or replace function kl_internal.running_refresh(p_state kl_internal.states, p_run_id uuid)
 returns kl_internal.refresh_runs
 language plpgsql stable
@@ -163,9 +194,9 @@ as $$
 declare
     v_run kl_internal.refresh_runs%rowtype;
 begin
-    select r.* into v_run
-    from kl_internal.refresh_runs as r
-    where r.state_id = p_state.id and r.id = p_run_id;
+    select run.* into v_run
+    from kl_internal.refresh_runs as run
+    where run.state_id = p_state.id and run.id = p_run_id;
     if not found then
         raise exception using
             errcode = 'KL204', detail = json_build_object('run_id', p_run_id),
@@ -180,7 +211,8 @@ end;
 $$;
 
 -- Match the staged objects with those that a refresh read. Only changed objects stay staged.
--- closed: the objects that they replace, and those that are gone.
+-- closed: the objects that they replace, and those that are gone. superseded: how many results are
+-- dropped because another client has written the object after version p_from_no.
 create or replace function kl_internal.refreshed_objects(
     p_state_id     uuid,
     p_from_no      bigint,
@@ -193,44 +225,47 @@ set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
 as $$
 begin
-    with left_alone as (
-        delete from kl_internal.staged_objects as s
-        where s.xact = pg_current_xact_id() and not exists (
+    with written_by_others as (
+        delete from kl_internal.staged_objects as staged
+        where staged.xact = pg_current_xact_id() and not exists (
             select
-            from kl_internal.objects as o
-            where o.state_id = p_state_id and o.path = kl_internal.object_path(s.address, s.deposed)
-                and o.closed_no is null and o.opened_no <= p_from_no
+            from kl_internal.objects as stored
+            where stored.state_id = p_state_id
+                and stored.path = kl_internal.object_path(staged.address, staged.deposed)
+                and stored.closed_no is null and stored.opened_no <= p_from_no
         )
-        returning s.digest
+        returning staged.digest
     )
-    select count(*) into superseded from left_alone;
+    select count(*) into superseded from written_by_others;
 
     -- A provider response that differs only in representation changes nothing.
-    delete from kl_internal.staged_objects as s
-    using kl_internal.objects as o
-    cross join lateral (select kl_internal.projected(o.body) offset 0) as d (old)
-    where s.xact = pg_current_xact_id() and o.state_id = p_state_id and o.closed_no is null
-        and o.path = kl_internal.object_path(s.address, s.deposed)
-        and d.old - 'attributes' = kl_internal.projected(s.body) - 'attributes'
+    delete from kl_internal.staged_objects as staged
+    using kl_internal.objects as stored
+    cross join lateral (select kl_internal.projected(stored.body) offset 0) as parsed (body)
+    where staged.xact = pg_current_xact_id() and stored.state_id = p_state_id
+        and stored.closed_no is null
+        and stored.path = kl_internal.object_path(staged.address, staged.deposed)
+        and parsed.body - 'attributes' = kl_internal.projected(staged.body) - 'attributes'
         and kl_internal.value_change(
-            d.old -> 'attributes', kl_internal.projected(s.body) -> 'attributes'
+            parsed.body -> 'attributes', kl_internal.projected(staged.body) -> 'attributes'
         ) is null;
 
+    -- A gone object that another client has already closed is superseded too.
     select
-        coalesce(array_agg(o.id) filter (where o.closed_no is null), '{}'),
-        superseded + count(o.closed_no)
+        coalesce(array_agg(replaced.id) filter (where replaced.closed_no is null), '{}'),
+        superseded + count(replaced.closed_no)
     into closed, superseded
     from (
-        select o.id, o.closed_no
-        from kl_internal.staged_objects as s
-        join kl_internal.objects as o
-            on o.state_id = p_state_id and o.closed_no is null
-            and o.path = kl_internal.object_path(s.address, s.deposed)
-        where s.xact = pg_current_xact_id()
+        select stored.id, stored.closed_no
+        from kl_internal.staged_objects as staged
+        join kl_internal.objects as stored
+            on stored.state_id = p_state_id and stored.closed_no is null
+            and stored.path = kl_internal.object_path(staged.address, staged.deposed)
+        where staged.xact = pg_current_xact_id()
         union all
-        select o.id, o.closed_no
-        from kl_internal.objects as o
-        where o.state_id = p_state_id and o.id = any (p_gone)
-    ) as o;
+        select stored.id, stored.closed_no
+        from kl_internal.objects as stored
+        where stored.state_id = p_state_id and stored.id = any (p_gone)
+    ) as replaced;
 end;
 $$;

@@ -1,13 +1,25 @@
+-- The rule: each view of drift narrows the next one, and all show masked values. settle_drift.sql
+-- says when drift begins and ends.
+--
+--     current_resource_drift  open, of the kind "changed" or "deleted", and not older than an apply
+--     drift                   open, of any kind and age
+--     drift_history           all that was ever found
+--
+-- Example: a refresh finds a changed tag, which all three views show. After an apply that leaves
+-- the object unchanged, the last two show it. After an apply that restores the tag, only the last
+-- does.
+
 create or replace view kl.current_resource_drift
 with (security_barrier)
 as
 select
-    d.state_name, d.address, d.type, d.current_attributes, d.previous_attributes, d.drift_kind,
-    d.detected_at_serial, d.detected_at_version_id, d.detected_at, d.refresh_run_id, d.state_id,
-    d.path, d.changes, d.deposed_key, null::text as acknowledged_reason,
+    drift.state_name, drift.address, drift.type, drift.current_attributes,
+    drift.previous_attributes, drift.drift_kind, drift.detected_at_serial,
+    drift.detected_at_version_id, drift.detected_at, drift.refresh_run_id, drift.state_id,
+    drift.path, drift.changes, drift.deposed_key, null::text as acknowledged_reason,
     null::text as acknowledged_by, null::timestamptz as acknowledged_at
-from kl.drift as d
-where d.drift_kind in ('changed', 'deleted') and not d.is_older;
+from kl.drift as drift
+where drift.drift_kind in ('changed', 'deleted') and not drift.is_older;
 
 comment on view kl.current_resource_drift is
 'One row for each resource object that was changed or deleted outside Terraform, with secrets
@@ -21,11 +33,12 @@ create or replace view kl.drift
 with (security_barrier)
 as
 select
-    h.state_name, h.address, h.deposed_key, h.type, h.drift_kind, h.is_older, h.changes,
-    h.current_attributes, h.previous_attributes, h.detected_at, h.detected_at_serial,
-    h.detected_at_version_id, h.refresh_run_id, h.state_id, h.path
-from kl.drift_history as h
-where h.settled_at is null;
+    history.state_name, history.address, history.deposed_key, history.type, history.drift_kind,
+    history.is_older, history.changes, history.current_attributes, history.previous_attributes,
+    history.detected_at, history.detected_at_serial, history.detected_at_version_id,
+    history.refresh_run_id, history.state_id, history.path
+from kl.drift_history as history
+where history.settled_at is null;
 
 comment on view kl.drift is
 'One row for each resource object that a refresh or kl apply found changed outside Terraform, until
@@ -46,36 +59,41 @@ create or replace view kl.drift_history
 with (security_barrier)
 as
 select
-    s.name as state_name, d.address, d.deposed as deposed_key,
+    state.name as state_name, drift.address, drift.deposed as deposed_key,
     (
-        select b.type
-        from kl_internal.blocks as b
-        where b.state_id = s.id and b.digest = (
-            select o.block
-            from kl_internal.objects as o
-            where o.state_id = s.id and o.id = d.before_id
+        select block.type
+        from kl_internal.blocks as block
+        where block.state_id = state.id and block.digest = (
+            select object.block
+            from kl_internal.objects as object
+            where object.state_id = state.id and object.id = drift.before_id
         )
     ) as type,
-    d.kind as drift_kind, d.left_no is not null as is_older,
-    case when d.kind <> 'deleted' then kl_internal.drift_changes(s.id, d.before_id, d.after_id) end
-        as changes,
-    case when d.kind <> 'deleted' then kl_internal.attributes_of(s.id, d.after_id) end
-        as current_attributes,
-    kl_internal.attributes_of(s.id, d.before_id) as previous_attributes,
-    f.created_at as detected_at, f.serial as detected_at_serial, f.id as detected_at_version_id,
+    drift.kind as drift_kind, drift.left_no is not null as is_older,
+    case when drift.kind <> 'deleted' then
+        kl_internal.drift_changes(state.id, drift.before_id, drift.after_id)
+    end as changes,
+    case when drift.kind <> 'deleted' then
+        kl_internal.attributes_of(state.id, drift.after_id)
+    end as current_attributes,
+    kl_internal.attributes_of(state.id, drift.before_id) as previous_attributes,
+    found_in.created_at as detected_at, found_in.serial as detected_at_serial,
+    found_in.id as detected_at_version_id,
     (
-        select r.id
-        from kl_internal.refresh_runs as r
-        where r.state_id = s.id and r.to_no = d.found_no
+        select run.id
+        from kl_internal.refresh_runs as run
+        where run.state_id = state.id and run.to_no = drift.found_no
         limit 1
     ) as refresh_run_id,
-    d.settled_by, d.settled_at, d.settled_no as settled_version_no,
-    coalesce(d.actor, e.actor) as settled_actor, d.reason, s.id as state_id, d.path
-from kl_internal.visible_states as s
-join kl_internal.drift as d on d.state_id = s.id
-left join kl_internal.state_versions as f on f.state_id = d.state_id and f.version_no = d.found_no
-left join kl_internal.state_versions as e
-    on e.state_id = d.state_id and e.version_no = d.settled_no;
+    drift.settled_by, drift.settled_at, drift.settled_no as settled_version_no,
+    coalesce(drift.actor, settled_in.actor) as settled_actor, drift.reason, state.id as state_id,
+    drift.path
+from kl_internal.visible_states as state
+join kl_internal.drift as drift on drift.state_id = state.id
+left join kl_internal.state_versions as found_in
+    on found_in.state_id = drift.state_id and found_in.version_no = drift.found_no
+left join kl_internal.state_versions as settled_in
+    on settled_in.state_id = drift.state_id and settled_in.version_no = drift.settled_no;
 
 comment on view kl.drift_history is
 'One row for each change outside Terraform that was ever found, and how it was resolved.
@@ -94,12 +112,12 @@ create or replace function kl.list_drift(p_state text default null, p_all boolea
 returns setof kl.drift
 language sql stable
 as $$
-    select d.*
-    from kl.drift as d
-    where (p_state is null or d.state_id = (select kl.state_id(p_state)))
+    select drift.*
+    from kl.drift as drift
+    where (p_state is null or drift.state_id = (select kl.state_id(p_state)))
         and (p_state is null or (select kl.state_id(p_state)) is not null)  -- raises without rows
-        and (p_all or d.drift_kind in ('changed', 'deleted'))
-    order by d.state_name, d.state_id, d.is_older, d.path;
+        and (p_all or drift.drift_kind in ('changed', 'deleted'))
+    order by drift.state_name, drift.state_id, drift.is_older, drift.path;
 $$;
 
 comment on function kl.list_drift(text, boolean) is
@@ -120,7 +138,7 @@ set enable_seqscan = off  -- a cached plan may date from when the table was smal
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin
-    return (select c.attributes from kl_internal.content_of(p_state_id, p_id) as c);
+    return (select content.attributes from kl_internal.content_of(p_state_id, p_id) as content);
 end;
 $$;
 
@@ -134,21 +152,26 @@ set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- a cached plan may date from when the table was small
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
+declare
+    v_map_key constant text := '([^]]\.[\w-]+|"\])$';  -- a path that ends in the key of a map
 begin
     return (
         select (
-            select coalesce(jsonb_agg(c.value order by c.no), '[]')
-            from jsonb_array_elements(kl_internal.value_changes(o.type, o.compared, n.compared))
-                with ordinality as c (value, no)
+            select coalesce(jsonb_agg(change.value order by change.no), '[]')
+            from jsonb_array_elements(
+                kl_internal.value_changes(earlier.type, earlier.compared, later.compared)
+            ) with ordinality as change (value, no)
             where not (
-                kl_internal.is_empty(c.value -> 'old') and kl_internal.is_empty(c.value -> 'new')
+                kl_internal.is_empty(change.value -> 'old')
+                and kl_internal.is_empty(change.value -> 'new')
             ) or (
-                kl_internal.is_empty_entry(c.value -> 'old', c.value -> 'new')
-                and c.value ->> 'path' ~ '([^]]\.[\w-]+|"\])$'  -- a key of a map
+                -- A tag with an empty value differs from no tag.
+                kl_internal.is_empty_entry(change.value -> 'old', change.value -> 'new')
+                and change.value ->> 'path' ~ v_map_key
             )
         )
-        from kl_internal.content_of(p_state_id, p_old) as o
-        cross join kl_internal.content_of(p_state_id, p_new) as n
+        from kl_internal.content_of(p_state_id, p_old) as earlier
+        cross join kl_internal.content_of(p_state_id, p_new) as later
     );
 end;
 $$;

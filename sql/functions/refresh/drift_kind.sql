@@ -1,6 +1,15 @@
--- Classify the change between two contents of an object. "changed": an argument that a
--- configuration can set. "computed": only attributes that the provider computes. "normalized":
--- neither of them.
+-- The rule: drift needs attention only if a configuration could have set a value that differs. The
+-- provider's schema tells; without a schema, every different value counts. The first match decides:
+--
+--     kind        what differs                                   example
+--     changed     an argument that a configuration can set       size: "small" -> "large"
+--     computed    attributes that are computed and not optional  last_seen: 1 -> 2
+--     normalized  only the form, or data outside the attributes  tags: null -> {}
+--
+-- Afterwards, "changed" becomes "computed" if other resources of the state have made the change
+-- (explain_drift.sql), or "ignored" if a rule covers it (apply_drift_rules.sql).
+
+-- Classify the change between two contents of an object.
 create or replace function kl_internal.drift_kind(
     p_state_id uuid,
     p_old      json,
@@ -53,8 +62,9 @@ begin
         return 'changed';
     end if;
 
+    -- Both are objects, or arrays of one length. Compare the fields or elements that differ.
     for v_member in
-        select m.name, p_old #> array[m.name] as old, p_new #> array[m.name] as new
+        select member.name, p_old #> array[member.name] as old, p_new #> array[member.name] as new
         from (
             select jsonb_object_keys(case when v_types <> '{array,array}' then
                 coalesce(nullif(p_old, 'null'), '{}') || coalesce(nullif(p_new, 'null'), '{}')
@@ -63,8 +73,8 @@ begin
             select generate_series(
                 0, jsonb_array_length(case when v_types = '{array,array}' then p_old end) - 1
             )::text
-        ) as m (name)
-        where p_old #> array[m.name] is distinct from p_new #> array[m.name]
+        ) as member (name)
+        where p_old #> array[member.name] is distinct from p_new #> array[member.name]
     loop
         if p_is_map and kl_internal.is_empty_entry(v_member.old, v_member.new) then
             return 'changed';

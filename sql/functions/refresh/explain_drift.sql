@@ -1,6 +1,11 @@
--- Some resources echo values that other resources manage: a security group reports its rule
--- resources. Give such drift the kind "computed". All open drift is considered, since a dependent
--- may be imported later.
+-- The rule: some resources echo values that other resources manage. If the dependents of a changed
+-- object (its parent) explain the whole change, the drift gets the kind "computed". This file finds
+-- the dependents, and is_echo.sql compares their values.
+--
+-- Example: an apply adds an aws_security_group_rule. The next refresh finds one more ingress rule
+-- in the aws_security_group. The rule depends on the group and holds its ID, so that is an echo.
+
+-- All open drift is considered, since a dependent may be imported later.
 create or replace function kl_internal.explain_drift(p_state_id uuid)
 returns void
 language sql volatile
@@ -9,91 +14,107 @@ set enable_nestloop = off  -- the planner cannot estimate the row count
 set jit = off
 as $$
     with changed as materialized (
-        select d.id, d.before_id, d.after_id, b.config_path
-        from kl_internal.drift as d
-        cross join lateral kl_internal.object_of(p_state_id, d.after_id) as o
-        cross join lateral kl_internal.block_of(p_state_id, o.block) as b
-        where d.open_state = p_state_id and d.kind in ('changed', 'ignored')
+        select drift.id, drift.before_id, drift.after_id, block.config_path
+        from kl_internal.drift as drift
+        cross join lateral kl_internal.object_of(p_state_id, drift.after_id) as object
+        cross join lateral kl_internal.block_of(p_state_id, object.block) as block
+        where drift.open_state = p_state_id and drift.kind in ('changed', 'ignored')
     ),
+    -- The dependency lists that name a changed resource.
     edges as materialized (
-        select s.digest, p.config_path
-        from kl_internal.dependency_sets as s
-        cross join unnest(s.config_paths) as p (config_path)
-        where s.state_id = p_state_id and exists (select from changed as c)
-            and p.config_path in (select c.config_path from changed as c)
+        select list.digest, needed.config_path
+        from kl_internal.dependency_sets as list
+        cross join unnest(list.config_paths) as needed (config_path)
+        where list.state_id = p_state_id and exists (select from changed)
+            and needed.config_path in (select changed.config_path from changed)
     ),
     parents as materialized (
-        select c.id, c.before_id, c.config_path, r.*
-        from changed as c
-        cross join lateral kl_internal.echo_candidate(p_state_id, c.after_id) as r
-        where c.config_path in (select e.config_path from edges as e)
+        select changed.id, changed.before_id, changed.config_path, content.*
+        from changed
+        cross join lateral kl_internal.echo_candidate(p_state_id, changed.after_id) as content
+        where changed.config_path in (select edge.config_path from edges as edge)
     ),
     -- A dependent that has drifted itself counts with its previous values.
     dependents as materialized (
-        select o.id, s.config_paths, r.*
+        select object.id, list.config_paths, content.*
         from (
-            select e.digest, array_agg(e.config_path) from edges as e group by e.digest
-        ) as s (digest, config_paths)
+            select edge.digest, array_agg(edge.config_path) from edges as edge group by edge.digest
+        ) as list (digest, config_paths)
         cross join lateral (
-            select o.id, o.path
-            from kl_internal.objects as o
-            where o.state_id = p_state_id and o.dependencies = s.digest and o.closed_no is null
+            select object.id, object.path
+            from kl_internal.objects as object
+            where object.state_id = p_state_id and object.dependencies = list.digest
+                and object.closed_no is null
             offset 0  -- forces an index lookup, whatever the row estimates
-        ) as o
+        ) as object
         left join lateral (
-            select d.kind, d.before_id
-            from kl_internal.drift as d
-            where d.open_state = p_state_id and d.path = o.path and d.after_id = o.id
+            select drift.kind, drift.before_id
+            from kl_internal.drift as drift
+            where drift.open_state = p_state_id and drift.path = object.path
+                and drift.after_id = object.id
             offset 0
-        ) as d on true
+        ) as drift on true
         cross join lateral kl_internal.echo_candidate(
-            p_state_id, case when d.kind in ('changed', 'ignored') then d.before_id else o.id end
-        ) as r
-        where d.kind is distinct from 'deleted'
+            p_state_id, case when drift.kind in ('changed', 'ignored')
+                then drift.before_id else object.id end
+        ) as content
+        where drift.kind is distinct from 'deleted'
     ),
     identifiers as materialized (
-        select distinct p.id, p.config_path, p.type, p.provider, i.value
-        from parents as p
-        cross join lateral (values (p.attributes -> 'id'), (p.attributes -> 'arn')) as i (value)
-        where not kl_internal.is_empty(i.value)
+        select distinct
+            parent.id, parent.config_path, parent.type, parent.provider, identifier.value
+        from parents as parent
+        cross join lateral (values (parent.attributes -> 'id'), (parent.attributes -> 'arn'))
+            as identifier (value)
+        where not kl_internal.is_empty(identifier.value)
     ),
+    -- The attributes (keys) in which a dependent holds the ID or ARN of its parent.
     links as materialized (
-        select i.id as parent_id, i.type, d.id as dependent_id, array_agg(d.key) as keys
+        select
+            parent.id as parent_id, parent.type, dependent.id as dependent_id,
+            array_agg(dependent.key) as keys
         from (
-            select d.id, d.type, d.provider, d.config_paths, a.key, a.value
-            from dependents as d
-            cross join jsonb_each(d.attributes) as a
-            where a.key <> 'id'
+            select
+                dependent.id, dependent.type, dependent.provider, dependent.config_paths,
+                attribute.key, attribute.value
+            from dependents as dependent
+            cross join jsonb_each(dependent.attributes) as attribute
+            where attribute.key <> 'id'
             offset 0
-        ) as d
-        join identifiers as i on i.value = d.value
-        where i.config_path = any (d.config_paths) and i.provider = d.provider and i.type <> d.type
-        group by i.id, i.type, d.id
+        ) as dependent
+        join identifiers as parent on parent.value = dependent.value
+        where parent.config_path = any (dependent.config_paths)
+            and parent.provider = dependent.provider and parent.type <> dependent.type
+        group by parent.id, parent.type, dependent.id
     ),
+    -- Each parent with the other attributes of all the dependents that belong to it.
     families as materialized (
         select
-            l.parent_id, array_agg(d.type order by d.id) as types,
+            link.parent_id, array_agg(dependent.type order by dependent.id) as types,
             array_agg(
                 -- A parent reports a second reference to itself as "self".
-                d.attributes - l.keys
-                    || case when cardinality(l.keys) > 1 then '{"self": true}' else '{}' end::jsonb
-                order by d.id
+                dependent.attributes - link.keys
+                    || case
+                        when cardinality(link.keys) > 1 then '{"self": true}' else '{}'
+                    end::jsonb
+                order by dependent.id
             ) as members
-        from links as l
-        join dependents as d on d.id = l.dependent_id
-        where kl_internal.names_owner(d.attributes, l.keys, l.type)
-        group by l.parent_id
+        from links as link
+        join dependents as dependent on dependent.id = link.dependent_id
+        where kl_internal.names_owner(dependent.attributes, link.keys, link.type)
+        group by link.parent_id
     )
-    update kl_internal.drift as d
+    update kl_internal.drift as drift
     set kind = 'computed'
-    where d.state_id = p_state_id and d.id = any (array(
-        select p.id
-        from parents as p
-        join families as f on f.parent_id = p.id
-        cross join lateral kl_internal.echo_candidate(p_state_id, p.before_id) as b
+    where drift.state_id = p_state_id and drift.id = any (array(
+        select parent.id
+        from parents as parent
+        join families as family on family.parent_id = parent.id
+        cross join lateral kl_internal.echo_candidate(p_state_id, parent.before_id) as baseline
         where kl_internal.is_echo(
-            b.attributes, p.attributes, p.type,
-            kl_internal.type_block(p_state_id, p.type, p.provider), f.types, f.members
+            baseline.attributes, parent.attributes, parent.type,
+            kl_internal.type_block(p_state_id, parent.type, parent.provider), family.types,
+            family.members
         )
     ));
 $$;
@@ -107,14 +128,14 @@ set search_path = pg_catalog, pg_temp
 as $$
     select exists (
         select
-        from unnest(p_keys) as k (key)
+        from unnest(p_keys) as link (key)
         where (
-            k.key ~ '(_id|_arn|^arn)$'
-            or kl_internal.name_words(k.key) && kl_internal.name_words(p_type)
+            link.key ~ '(_id|_arn|^arn)$'
+            or kl_internal.name_words(link.key) && kl_internal.name_words(p_type)
         ) and not exists (
             select
-            from jsonb_object_keys(p_attributes - '{id,arn,name}'::text[]) as o (key)
-            where right(k.key, length(o.key) + 1) = '_' || o.key
+            from jsonb_object_keys(p_attributes - '{id,arn,name}'::text[]) as other (key)
+            where right(link.key, length(other.key) + 1) = '_' || other.key
         )
     );
 $$;
@@ -124,16 +145,18 @@ create or replace function kl_internal.echo_candidate(p_state_id uuid, p_id bigi
 returns table (type text, provider text, attributes jsonb)
 language sql stable rows 1
 as $$
-    select c.*
+    select candidate.*
     from (
         select
-            b.type, coalesce(o.provider, b.provider), kl_internal.projected(o.body) -> 'attributes'
-        from kl_internal.object_of(p_state_id, p_id) as o
-        cross join lateral kl_internal.block_of(p_state_id, o.block) as b
-        where b.mode = 'managed' and o.deposed is null and octet_length(o.body::text) <= 262144
+            block.type, coalesce(object.provider, block.provider),
+            kl_internal.projected(object.body) -> 'attributes'
+        from kl_internal.object_of(p_state_id, p_id) as object
+        cross join lateral kl_internal.block_of(p_state_id, object.block) as block
+        where block.mode = 'managed' and object.deposed is null
+            and octet_length(object.body::text) <= 262144
         offset 0
-    ) as c (type, provider, attributes)
-    where jsonb_typeof(c.attributes) = 'object';
+    ) as candidate (type, provider, attributes)
+    where jsonb_typeof(candidate.attributes) = 'object';
 $$;
 
 -- Forces an index lookup, whatever the row estimates. Inlined.
@@ -141,5 +164,7 @@ create or replace function kl_internal.object_of(p_state_id uuid, p_id bigint)
 returns setof kl_internal.objects
 language sql stable rows 1
 as $$
-    select o.* from kl_internal.objects as o where o.state_id = p_state_id and o.id = p_id offset 0;
+    select object.*
+    from kl_internal.objects as object
+    where object.state_id = p_state_id and object.id = p_id offset 0;
 $$;

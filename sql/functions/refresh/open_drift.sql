@@ -8,11 +8,14 @@ declare
     v_paths    kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
 begin
     return query
-    select d.address, d.deposed, d.kind::text, d.kind = 'deleted' and d.after_id is not null
-    from kl_internal.drift as d
-    where d.state_id = v_state_id and d.settled_at is null and d.kind in ('changed', 'deleted')
-        and v_paths @> d.path
-    order by d.path, d.deposed nulls first;
+    select
+        drift.address, drift.deposed, drift.kind::text, drift.kind = 'deleted'
+            and drift.after_id is not null
+    from kl_internal.drift as drift
+    where drift.state_id = v_state_id and drift.settled_at is null
+        and drift.kind in ('changed', 'deleted')
+        and v_paths @> drift.path
+    order by drift.path, drift.deposed nulls first;
 end;
 $$;
 

@@ -1,6 +1,12 @@
--- Return the gone objects that nothing confirms: the refresh of version p_from_no found no other
--- object of their type under the same provider address. Each permanent slice has its own provider
--- blocks, so an object of another slice confirms nothing.
+-- The rule: a deletion needs a witness. With the wrong account or region, a provider reports every
+-- object as gone. So a gone object leaves the state only if the same refresh has found another one
+-- of its type, under the same provider address and in the same permanent slice.
+--
+-- Example: one of two queues is gone, and so is the only bucket. The queue leaves the state. The
+-- bucket stays. Both are listed as drift of the kind "deleted".
+
+-- The gone objects that have no witness in the refresh of version p_from_no. p_doubtful: gone
+-- objects that no witness can confirm. p_skipped: objects without a result, which are no witnesses.
 create or replace function kl_internal.unconfirmed_deletions(
     p_state_id uuid,
     p_from_no  bigint,
@@ -13,27 +19,31 @@ returns bigint[]
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
+    -- Each permanent slice has its own provider blocks.
     with slices as materialized (
-        select s.name, (kl_internal.find_slice(p_state_id, s.name)).writes as paths
-        from kl_internal.slices as s
-        where s.state_id = p_state_id and s.permanent
-    )
-    select coalesce(array_agg(a.id), '{}')
-    from (
+        select slice.name, (kl_internal.find_slice(p_state_id, slice.name)).writes as paths
+        from kl_internal.slices as slice
+        where slice.state_id = p_state_id and slice.permanent
+    ),
+    checked as (
         select
-            o.id, o.closed_no,
-            bool_and(g.id is not null) over (
-                partition by b.type, coalesce(o.provider, b.provider),
-                    (select min(s.name) from slices as s where s.paths @> o.path)
+            object.id, object.closed_no,
+            bool_and(gone.id is not null) over (
+                partition by block.type, coalesce(object.provider, block.provider),
+                    (select min(slice.name) from slices as slice where slice.paths @> object.path)
             ) as all_gone
-        from kl_internal.objects_at(p_state_id, p_from_no, p_paths) as o
-        join kl_internal.blocks as b
-            on b.state_id = o.state_id and b.digest = o.block and b.mode = 'managed'
-        left join unnest(p_gone) as g (id) on g.id = o.id
-        where p_gone <> '{}' and o.id not in (select unnest(p_skipped))
-            and kl_internal.needs_witness(coalesce(o.provider, b.provider))
-    ) as a
-    where a.closed_no is null and (a.all_gone or a.id in (select unnest(p_doubtful)));
+        from kl_internal.objects_at(p_state_id, p_from_no, p_paths) as object
+        join kl_internal.blocks as block
+            on block.state_id = object.state_id and block.digest = object.block
+            and block.mode = 'managed'
+        left join unnest(p_gone) as gone (id) on gone.id = object.id
+        where p_gone <> '{}' and object.id not in (select unnest(p_skipped))
+            and kl_internal.needs_witness(coalesce(object.provider, block.provider))
+    )
+    select coalesce(array_agg(checked.id), '{}')
+    from checked
+    where checked.closed_no is null
+        and (checked.all_gone or checked.id in (select unnest(p_doubtful)));
 $$;
 
 -- The providers time and tls have no account, region or directory that could be wrong. They report
@@ -63,73 +73,64 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    -- There are few of them, but there may be much other drift: look them up by index, whatever the
-    -- row estimates.
+    -- Objects that were listed as deleted, and that this refresh has found. There are few of them,
+    -- but there may be much other drift: look them up by index, whatever the row estimates.
     with kept as materialized (
-        select m.id, m.kind, m.before_id, m.after_id
-        from kl_internal.drift as m
-        where m.open_state = p_state_id and m.kind = 'deleted' and m.after_id is not null
-            and p_paths @> m.path and m.after_id not in (select unnest(p_unconfirmed || p_skipped))
+        select drift.id, drift.kind, drift.before_id, drift.after_id
+        from kl_internal.drift as drift
+        where drift.open_state = p_state_id and drift.kind = 'deleted'
+            and drift.after_id is not null and p_paths @> drift.path
+            and drift.after_id not in (select unnest(p_unconfirmed || p_skipped))
     ),
     found_again as materialized (
         select
-            m.id, m.before_id = m.after_id as is_same,
+            kept.id, kept.before_id = kept.after_id as is_same,
             case
-                when m.before_id = m.after_id then m.kind
+                when kept.before_id = kept.after_id then kept.kind
                 else kl_internal.drift_kind(
-                    p_state_id, b.body, n.body, t.type, coalesce(n.provider, t.provider)
+                    p_state_id, baseline.body, stored.body, block.type,
+                    coalesce(stored.provider, block.provider)
                 )
             end as kind
-        from kept as m
-        cross join lateral (
-            select b.body
-            from kl_internal.objects as b
-            where b.state_id = p_state_id and b.id = m.before_id
-            offset 0
-        ) as b
-        cross join lateral (
-            select n.body, n.provider, n.block
-            from kl_internal.objects as n
-            where n.state_id = p_state_id and n.id = m.after_id and n.opened_no <= p_from_no
-            offset 0
-        ) as n
-        cross join lateral (
-            select t.type, t.provider
-            from kl_internal.blocks as t
-            where t.state_id = p_state_id and t.digest = n.block
-            offset 0
-        ) as t
+        from kept
+        cross join lateral kl_internal.object_of(p_state_id, kept.before_id) as baseline
+        cross join lateral kl_internal.object_of(p_state_id, kept.after_id) as stored
+        cross join lateral kl_internal.block_of(p_state_id, stored.block) as block
+        where stored.opened_no <= p_from_no
     )
-    update kl_internal.drift as d
-    set kind = f.kind, found_no = case when f.is_same then d.found_no else p_version_no end,
-        settled_no = case when f.is_same then p_version_no end,
-        settled_by = case when f.is_same then 'refresh' end,
-        settled_at = case when f.is_same then clock_timestamp() end
-    from found_again as f
-    where d.state_id = p_state_id and d.id = f.id;
+    update kl_internal.drift as drift
+    set kind = found_again.kind, found_no = case when found_again.is_same
+        then drift.found_no else p_version_no end,
+        settled_no = case when found_again.is_same then p_version_no end,
+        settled_by = case when found_again.is_same then 'refresh' end,
+        settled_at = case when found_again.is_same then clock_timestamp() end
+    from found_again
+    where drift.state_id = p_state_id and drift.id = found_again.id;
 
+    -- The unconfirmed deletions of this refresh.
     with unconfirmed as materialized (
-        select o.id, o.path, o.address, o.deposed
-        from unnest(p_unconfirmed) as m (id)
-        join kl_internal.objects as o on o.state_id = p_state_id and o.id = m.id
+        select object.id, object.path, object.address, object.deposed
+        from unnest(p_unconfirmed) as given (id)
+        join kl_internal.objects as object on object.state_id = p_state_id and object.id = given.id
     ),
-    known as (
-        update kl_internal.drift as d
+    already_drifted as (
+        update kl_internal.drift as drift
         set kind = 'deleted', found_no = p_version_no, left_no = null
-        from unconfirmed as m
-        where d.open_state = p_state_id and d.path = m.path and d.after_id = m.id
-            and d.kind <> 'deleted'
-            and (d.kind <> 'changed' or m.id not in (select unnest(p_doubtful)))
+        from unconfirmed as gone
+        where drift.open_state = p_state_id and drift.path = gone.path and drift.after_id = gone.id
+            and drift.kind <> 'deleted'
+            and (drift.kind <> 'changed' or gone.id not in (select unnest(p_doubtful)))
     )
     insert into kl_internal.drift (
         state_id, path, address, deposed, kind, before_id, after_id, found_no
     )
-    select p_state_id, m.path, m.address, m.deposed, 'deleted', m.id, m.id, p_version_no
-    from unconfirmed as m
+    select
+        p_state_id, gone.path, gone.address, gone.deposed, 'deleted', gone.id, gone.id, p_version_no
+    from unconfirmed as gone
     where not exists (
         select
-        from kl_internal.drift as d
-        where d.open_state = p_state_id and d.path = m.path and d.after_id = m.id
+        from kl_internal.drift as drift
+        where drift.open_state = p_state_id and drift.path = gone.path and drift.after_id = gone.id
     );
 end;
 $$;
