@@ -10,12 +10,14 @@ as $$
         set kind = case drift.kind when 'changed' then 'ignored' else 'changed' end
         where drift.open_state = p_state_id and case
             when drift.kind = 'ignored' then not kl_internal.is_ignored(
-                p_state_id, drift.address, drift.before_id, drift.after_id
+                p_state_id, drift.address, drift.before_id,
+                coalesce(drift.reported_id, drift.after_id)
             )
             when drift.kind = 'changed' and exists (
                 select from kl_internal.drift_rules as rule where rule.state_id = p_state_id
             ) then kl_internal.is_ignored(
-                p_state_id, drift.address, drift.before_id, drift.after_id
+                p_state_id, drift.address, drift.before_id,
+                coalesce(drift.reported_id, drift.after_id)
             )
         end
         returning drift.id

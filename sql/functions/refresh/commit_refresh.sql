@@ -44,6 +44,7 @@ declare
     v_writes      boolean := p_failed = 0 and not p_dry_run;
     v_paths       kl_internal.paths := (kl_internal.find_slice(v_state.id, v_run.slice)).writes;
     v_unconfirmed bigint[] := '{}';  -- gone objects that stay in the state
+    v_confirmed   kl_internal.paths;  -- the paths that the providers have read and found
     v_closed      bigint[];
     v_conflicts   kl_internal.conflict[];
     v_head        kl_internal.document_head;
@@ -55,6 +56,7 @@ begin
             v_state.id, v_run.from_no, v_paths, p_gone, p_doubtful, p_skipped
         );
     end if;
+    v_confirmed := kl_internal.confirmed_paths(v_state.id, v_paths, p_skipped || v_unconfirmed);
     select refreshed.closed, refreshed.superseded into v_closed, superseded
     from kl_internal.refreshed_objects(
         v_state.id, v_run.from_no, array(select unnest(p_gone) except select unnest(v_unconfirmed))
@@ -83,6 +85,9 @@ begin
             v_state.id, v_version.version_no, v_run.from_no, v_paths, v_unconfirmed, p_doubtful,
             p_skipped
         );
+        perform kl_internal.confirm_edited_drift(
+            v_state.id, v_version.version_no, v_run.from_no, v_confirmed
+        );
         -- kl apply may have found drift before the provider's schema was cached.
         perform kl_internal.classify_again(v_state.id, 'apply');
         perform kl_internal.explain_drift(v_state.id);
@@ -104,17 +109,13 @@ begin
             perform kl_internal.clear_stage();
     end;
 
-    -- End the run. confirmed has the paths whose stored objects a provider has now read.
     update kl_internal.refresh_runs as run
     set status = case when p_failed = 0 then 'succeeded' else 'failed' end,
         finished_at = clock_timestamp(), to_no = version_no, error_summary = p_error,
         resources_checked = p_checked, resources_failed = p_failed,
         resources_changed = json_array_length(changes),
         resources_superseded = superseded, providers = p_providers,
-        confirmed = case
-            when v_writes
-                then kl_internal.confirmed_paths(v_state.id, v_paths, p_skipped || v_unconfirmed)
-        end
+        confirmed = case when v_writes then v_confirmed end
     where run.state_id = v_state.id and run.id = p_run_id;
     return next;
 end;

@@ -45,7 +45,8 @@ comment on view kl.drift is
 the drift is resolved.
 
 A row disappears when a client writes, creates or removes the object, when a refresh finds its
-previous values, or with kl.accept_drift. If the object moves, the row moves with it.';
+previous values, or with kl.accept_drift. If the object moves, the row moves with it.
+kl state edit leaves the row as it is.';
 comment on column kl.drift.drift_kind is
 'changed: an argument that a configuration can set. deleted: the object is gone; it may still be in
 the state. computed: only values that the provider computes or that other resources of the state
@@ -71,10 +72,12 @@ select
     ) as type,
     drift.kind as drift_kind, drift.left_no is not null as is_older,
     case when drift.kind <> 'deleted' then
-        kl_internal.drift_changes(state.id, drift.before_id, drift.after_id)
+        kl_internal.drift_changes(
+            state.id, drift.before_id, coalesce(drift.reported_id, drift.after_id)
+        )
     end as changes,
     case when drift.kind <> 'deleted' then
-        kl_internal.attributes_of(state.id, drift.after_id)
+        kl_internal.attributes_of(state.id, coalesce(drift.reported_id, drift.after_id))
     end as current_attributes,
     kl_internal.attributes_of(state.id, drift.before_id) as previous_attributes,
     found_in.created_at as detected_at, found_in.serial as detected_at_serial,

@@ -14,7 +14,9 @@ set enable_nestloop = off  -- the planner cannot estimate the row count
 set jit = off
 as $$
     with changed as materialized (
-        select drift.id, drift.before_id, drift.after_id, block.config_path
+        select
+            drift.id, drift.before_id, coalesce(drift.reported_id, drift.after_id) as after_id,
+            block.config_path
         from kl_internal.drift as drift
         cross join lateral kl_internal.object_of(p_state_id, drift.after_id) as object
         cross join lateral kl_internal.block_of(p_state_id, object.block) as block

@@ -11,7 +11,7 @@
 -- 2. Settle. There are two kinds of evidence: a refresh finds the previous values again, or another
 --    write changes the object's attributes or taint, removes it, or creates a deleted one again.
 -- 3. Follow. If a write only moves the object, or changes its dependencies or private data, the
---    drift stays open, and goes with the object.
+--    drift stays open, and goes with the object. So it does after an edit (edited_drift.sql).
 -- 4. Age. An apply that leaves the object unchanged is no evidence, because it may have used
 --    -target. The drift stays open, and is listed as older (left_no).
 --
@@ -55,7 +55,10 @@ begin
         return;
     end if;
 
-    -- Steps 2 and 3. The drift of step 1 already points to the new objects, so it is not affected.
+    if p_source in ('edit', 'rollback') then
+        perform kl_internal.carry_edited_drift(p_state_id, p_version_no, p_source);
+    end if;
+    -- Steps 2 and 3. Drift that already points to the new objects is not affected.
     v_ended := kl_internal.follow_drift(p_state_id, p_version_no) || array(
         -- Deleted objects that were created again.
         select deletion.id
@@ -158,7 +161,8 @@ as $$
     drifted_again as (
         update kl_internal.drift as drift
         set kind = found.kind, before_id = found.before_id, after_id = found.after_id,
-            found_no = p_version_no, left_no = null, path = found.path, address = found.address
+            found_no = p_version_no, left_no = null, path = found.path, address = found.address,
+            reported_id = null
         from found
         where drift.state_id = p_state_id and drift.id = found.drift_id
             and not (found.was_different and found.kind = 'normalized')
