@@ -18,7 +18,7 @@ from (
     select c.state_id, c.state_name, c.address, c.mode, c.type, c.deposed, c.attributes
     from kl_internal.uncached_resources as c
 ) as c
--- These objects are not indexed yet, and taking one apart is slow. kl_internal.object_links says
+-- These objects are not indexed yet, and taking one apart is slow. A search for links says
 -- what it searches for, in a setting, because a view has no parameters.
 cross join lateral (
     select f.identifier, f.attribute, f.role

@@ -2,46 +2,137 @@ create or replace view kl.resource_references
 with (security_barrier)
 as
 select
-    l.state_id, s.state_name, l.address, l.attribute, l.used_state_id,
-    u.state_name as used_state_name, l.used_address, l.used_type, l.identifier
-from kl_internal.object_links(null) as l
-join kl.states as s on s.state_id = l.state_id
-join kl.states as u on u.state_id = l.used_state_id
-where l.relation = 'uses';
+    link.state_id, link.state_name, link.address, link.attribute, link.used_state_id,
+    link.used_state_name, link.used_address, link.used_type, link.identifier
+from kl_internal.object_links(null) as link
+-- The links include other databases. Reading a view of kl tells kl_internal.state_views so.
+where link.relation = 'uses' and exists (select from kl.states as state);
 
 comment on view kl.resource_references is
 'One row for each attribute that contains the identifier of another managed object, in any state.
 
 Bare names and masked values are not matched. For a few objects, kl.object_users is faster.';
+comment on column kl.resource_references.state_id is
+'The state of the object that has the attribute.';
+comment on column kl.resource_references.state_name is
+'The name of that state.';
+comment on column kl.resource_references.address is
+'The object that has the attribute. It can be a data source.';
+comment on column kl.resource_references.attribute is
+'The path of the attribute, such as vpc_config[0].subnet_ids[1].';
+comment on column kl.resource_references.used_state_id is
+'The state that manages the used object. It can be the same state.';
+comment on column kl.resource_references.used_state_name is
+'The name of the state that manages the used object.';
+comment on column kl.resource_references.used_address is
+'The address of the used object.';
+comment on column kl.resource_references.used_type is
+'The resource type of the used object.';
+comment on column kl.resource_references.identifier is
+'The ID, ARN or resource path that links the two, as in kl.resource_identifiers.';
 
 create or replace view kl.duplicate_resources
 with (security_barrier)
 as
 select
-    l.state_id, s.state_name, l.address, l.used_type as type, l.identifier,
-    l.used_state_id as other_state_id, u.state_name as other_state_name,
-    l.used_address as other_address
-from kl_internal.object_links(null) as l
-join kl.states as s on s.state_id = l.state_id
-join kl.states as u on u.state_id = l.used_state_id
-where l.relation = 'manages';
+    link.state_id, link.state_name, link.address, link.used_type as type, link.identifier,
+    link.used_state_id as other_state_id, link.used_state_name as other_state_name,
+    link.used_address as other_address
+from kl_internal.object_links(null) as link
+where link.relation = 'manages' and exists (select from kl.states as state);  -- as above
 
 comment on view kl.duplicate_resources is
 'The objects that several states manage, with the same type and identifier.
 
 Each pair has two rows, one for each direction. Synonyms such as aws_alb and aws_lb are one type.';
 
--- The links through some identifiers; null: through all. It reads only a view of kl, which includes
--- the environments in other databases.
+-- The links through some identifiers; null: through all. They have the names of their states,
+-- because the planner cannot estimate a join with them, and would read all states for each link.
 create or replace function kl_internal.object_links(p_identifiers text[])
 returns table (
-    relation text, state_id uuid, address text, attribute text, used_state_id uuid,
-    used_address text, used_type text, identifier text
+    relation text, state_id uuid, state_name text, address text, attribute text,
+    used_state_id uuid, used_state_name text, used_address text, used_type text, identifier text
 )
 language plpgsql stable rows 10000 security definer
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan
+set enable_nestloop = off  -- the planner expects one owner, and would compare all pairs
 set jit = off
+as $$
+begin
+    return query
+    with found as materialized (
+        select
+            found.state_id, found.state_name, found.address, found.mode, found.type,
+            found.attribute, found.role, found.kind, found.identifier collate "C"
+        from kl_internal.identifier_occurrences(p_identifiers) as found
+    ),
+    -- The ID of an attachment only repeats one of its arguments. But the ID of an Azure child may
+    -- be the only attribute that identifies its parent.
+    mentions as (
+        select f.identifier, f.state_id, f.state_name, f.address, f.mode, f.type, f.attribute
+        from found as f
+        where f.attribute <> 'id' or f.mode = 'data'
+        union all
+        select f.identifier, f.state_id, f.state_name, f.address, f.mode, f.type, 'id'
+        from found as f
+        where f.mode = 'managed' and starts_with(f.identifier, '/subscriptions/')
+        group by f.identifier, f.state_id, f.state_name, f.address, f.mode, f.type
+        having bool_and(f.attribute = 'id' and f.role = 'mention')
+    ),
+    -- If several kinds claim an identifier, the longer ones are attachments. But Google services
+    -- share paths, so there each kind is an owner, and a mention could mean any of them.
+    owner_kinds as (
+        select f.identifier, (array_agg(f.kind order by length(f.kind), f.kind))[1] as kind,
+            starts_with(f.identifier, 'projects/') and min(f.kind) <> max(f.kind)
+            or f.identifier ~ '^projects/[^/]+/(?:locations/[^/]+/)?(?:instances|jobs)/[^/]+$'
+            as is_ambiguous
+        from found as f
+        where f.role = 'own'
+        group by f.identifier
+    ),
+    owners as (
+        select distinct
+            f.identifier, f.state_id, f.state_name, f.address, f.type, f.role, k.is_ambiguous,
+            coalesce(f.kind, k.kind, f.type) as kind
+        from found as f
+        left join owner_kinds as k on k.identifier = f.identifier
+        where f.role = 'policy'
+            or f.role = 'own' and (f.kind is null or f.kind = k.kind or k.is_ambiguous)
+    )
+    select
+        'uses', f.state_id, min(f.state_name), f.address, f.attribute,
+        o.state_id, min(o.state_name), o.address, o.type, min(o.identifier)
+    from mentions as f
+    join owners as o on o.identifier = f.identifier and o.role = 'own'
+        and (not o.is_ambiguous or f.mode = 'data' and f.type = o.type)
+    where not exists (
+        select
+        from owners as s
+        where s.identifier = f.identifier and s.state_id = f.state_id and s.address = f.address
+            and s.role = 'own'
+    )
+    group by f.state_id, f.address, f.attribute, o.state_id, o.address, o.type
+    union all
+    select
+        'manages', f.state_id, min(f.state_name), f.address, null,
+        o.state_id, min(o.state_name), o.address, o.type, min(o.identifier)
+    from owners as f
+    join owners as o on o.identifier = f.identifier and o.kind = f.kind and o.state_id <> f.state_id
+    group by f.state_id, f.address, o.state_id, o.address, o.type;
+end;
+$$;
+
+-- The rows of kl.resource_identifiers for some identifiers; null: for all. That view includes the
+-- environments in other databases. A Google path gets its project's ID in place of the number.
+create or replace function kl_internal.identifier_occurrences(p_identifiers text[])
+returns table (
+    state_id uuid, state_name text, address text, mode text, type text, attribute text, role text,
+    kind text, identifier text
+)
+language plpgsql stable rows 10000
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan
+set enable_nestloop = on  -- a few identifiers are read by index
 as $$
 declare
     v_project_ids jsonb;  -- of Google projects, by their numbers
@@ -59,68 +150,17 @@ begin
         'kl.searched', coalesce(kl_internal.searched_forms(v_searched)::text, ''), true
     );
     return query
-    with found as materialized (
-        select
-            i.state_id, i.address, i.mode, i.type, i.attribute, i.role,
-            kl_internal.object_kind(i.type) as kind,
-            coalesce(
-                kl_internal.in_google_project(
-                    i.identifier, v_project_ids ->> split_part(i.identifier, '/', 2)
-                ),
-                i.identifier
-            ) as identifier
-        from kl.resource_identifiers as i
-        where v_searched is null or i.identifier = any (v_searched)
-    ),
-    -- The ID of an attachment only repeats one of its arguments. But the ID of an Azure child may
-    -- be the only attribute that identifies its parent.
-    mentions as (
-        select f.identifier, f.state_id, f.address, f.mode, f.type, f.attribute
-        from found as f
-        where f.attribute <> 'id' or f.mode = 'data'
-        union all
-        select f.identifier, f.state_id, f.address, f.mode, f.type, 'id'
-        from found as f
-        where f.mode = 'managed' and starts_with(f.identifier, '/subscriptions/')
-        group by f.identifier, f.state_id, f.address, f.mode, f.type
-        having bool_and(f.attribute = 'id' and f.role = 'mention')
-    ),
-    -- If several kinds claim an identifier, the longer ones are attachments. But Google services
-    -- share paths, so there each kind is an owner, and a mention could mean any of them.
-    owner_kinds as (
-        select f.identifier, (array_agg(f.kind order by length(f.kind), f.kind))[1] as kind,
-            starts_with(f.identifier, 'projects/') and min(f.kind) <> max(f.kind)
-            or f.identifier ~ '^projects/[^/]+/(?:locations/[^/]+/)?(?:instances|jobs)/[^/]+$'
-            as is_ambiguous
-        from found as f
-        where f.role = 'own'
-        group by f.identifier
-    ),
-    owners as (
-        select distinct f.identifier, f.state_id, f.address, f.type, f.role, k.is_ambiguous,
-            coalesce(f.kind, k.kind, f.type) as kind
-        from found as f
-        left join owner_kinds as k on k.identifier = f.identifier
-        where f.role = 'policy'
-            or f.role = 'own' and (f.kind is null or f.kind = k.kind or k.is_ambiguous)
-    )
     select
-        'uses', f.state_id, f.address, f.attribute, o.state_id, o.address, o.type, min(o.identifier)
-    from mentions as f
-    join owners as o on o.identifier = f.identifier and o.role = 'own'
-        and (not o.is_ambiguous or f.mode = 'data' and f.type = o.type)
-    where not exists (
-        select
-        from owners as s
-        where s.identifier = f.identifier and s.state_id = f.state_id and s.address = f.address
-            and s.role = 'own'
-    )
-    group by f.state_id, f.address, f.attribute, o.state_id, o.address, o.type
-    union all
-    select 'manages', f.state_id, f.address, null, o.state_id, o.address, o.type, min(o.identifier)
-    from owners as f
-    join owners as o on o.identifier = f.identifier and o.kind = f.kind and o.state_id <> f.state_id
-    group by f.state_id, f.address, o.state_id, o.address, o.type;
+        found.state_id, found.state_name, found.address, found.mode, found.type, found.attribute,
+        found.role, kl_internal.object_kind(found.type),
+        coalesce(
+            kl_internal.in_google_project(
+                found.identifier, v_project_ids ->> split_part(found.identifier, '/', 2)
+            ),
+            found.identifier
+        )
+    from kl.resource_identifiers as found
+    where v_searched is null or found.identifier = any (v_searched);
     perform set_config('kl.searched', '', true);
 end;
 $$;
