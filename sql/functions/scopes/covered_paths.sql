@@ -1,5 +1,14 @@
--- The paths that an address in a request covers. Without a key, an address means all instances:
--- module.m.x.y also means module.m["a"].x.y.
+-- The rule: an address covers itself and everything below it, and without a key it means all
+-- instances. As paths (address_path.sql), that is a set of ranges, so an overlap is an
+-- intersection.
+--
+--     address       covers                         does not cover
+--     x.y           x.y, x.y[0], x.y["new"]        x.y2
+--     module.m      module.m["a"].x.y              module.m2.x.y
+--     module.m.x.y  module.m["a"].x.y, if stored   module.m["a"].x.z
+--
+-- No single range has the last one in every module instance. covered_paths lists the stored
+-- instances, and shared_paths protects those that do not exist yet.
 
 -- The paths that addresses cover, with the module instances that the state has.
 create or replace function kl_internal.covered_paths(p_state_id uuid, p_addresses text[])
@@ -7,44 +16,46 @@ returns kl_internal.paths
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select coalesce(range_agg(c.range), '{}')
-    from kl_internal.covered_ranges(p_state_id, p_addresses) as c;
+    select coalesce(range_agg(covered.range), '{}')
+    from kl_internal.covered_ranges(p_state_id, p_addresses) as covered;
 $$;
 
+-- The same ranges, each with the address that covers it.
 create or replace function kl_internal.covered_ranges(p_state_id uuid, p_addresses text[])
 returns table (address text, range kl_internal.path_range)
 language sql stable rows 10
 set search_path = pg_catalog, pg_temp
 as $$
-    select a.address, kl_internal.range_below(a.path)
+    select given.address, kl_internal.range_below(given.path)
     from (
-        select a.address, kl_internal.address_path(a.address) as path
-        from unnest(p_addresses) as a (address)
+        select given.address, kl_internal.address_path(given.address) as path
+        from unnest(p_addresses) as given (address)
         offset 0  -- otherwise range_below is not inlined
-    ) as a
+    ) as given
     union all
-    select a.address, kl_internal.range_below(i.path)
+    -- The same resource in each stored instance of its modules.
+    select given.address, kl_internal.range_below(instance.path)
     from (
         -- Addresses in modules without keys. Their last part may have a key.
-        select c.config_address, array_agg(a.address) as addresses
-        from unnest(p_addresses) as a (address)
+        select block.config_address, array_agg(given.address) as addresses
+        from unnest(p_addresses) as given (address)
         cross join lateral (
-            select kl_internal.path_address(kl_internal.config_path(a.address))
-        ) as c (config_address)
-        where a.address ~ '^module\.[^.\[]+\.[^\[]+(\[(\d+|"([^"\\]|\\.)*")\])?$'
-        group by c.config_address
-    ) as c
+            select kl_internal.path_address(kl_internal.config_path(given.address))
+        ) as block (config_address)
+        where given.address ~ '^module\.[^.\[]+\.[^\[]+(\[(\d+|"([^"\\]|\\.)*")\])?$'
+        group by block.config_address
+    ) as block
     cross join lateral unnest(
-        kl_internal.instance_paths(p_state_id, array[c.config_address])
-            - kl_internal.paths_below(array[c.config_address])
-    ) as r (range)
-    cross join lateral unnest(c.addresses) as a (address)
+        kl_internal.instance_paths(p_state_id, array[block.config_address])
+            - kl_internal.paths_below(array[block.config_address])
+    ) as stored (range)
+    cross join lateral unnest(block.addresses) as given (address)
     cross join lateral (
-        select lower(r.range) || kl_internal.address_path(
-            substr(a.address, length(c.config_address) + 1)
+        select lower(stored.range) || kl_internal.address_path(
+            substr(given.address, length(block.config_address) + 1)
         )
         offset 0
-    ) as i (path);
+    ) as instance (path);
 $$;
 
 -- Exactly these paths, without the paths below them.
@@ -53,36 +64,45 @@ returns kl_internal.paths
 language sql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
-    select coalesce(range_agg(kl_internal.path_range(p.path, p.path || E'\x01')), '{}')
-    from unnest(p_paths) as p (path);
+    select coalesce(
+        range_agg(kl_internal.path_range(given.path, given.path || kl_internal.path_bracket())),
+        '{}'
+    )
+    from unnest(p_paths) as given (path);
 $$;
 
--- The paths that a holder of addresses shares with others: those of the same addresses with fewer
--- module keys. So module.m["new"].x.y overlaps module.m.x.y, whether that instance exists or not,
--- and does not overlap module.m["old"].x.y. A shared range begins with a separator, unlike that of
--- any address.
+-- The paths that a holder of addresses also reserves for reading: the same addresses with fewer
+-- module keys. A writer of module.m["new"].x.y thus reads module.m.x.y, and conflicts with a writer
+-- of that whole block, even if the instance is new. A writer of module.m["old"].x.y only reads it
+-- too. The lower bound of such a range ends in a separator, which tells it from the range of an
+-- address.
 create or replace function kl_internal.shared_paths(p_addresses text[])
 returns kl_internal.paths
 language sql immutable
 set search_path = pg_catalog, pg_temp
 as $$
+    -- Split each address into its modules and the rest. Only modules with a key matter.
     with keyed as materialized (
-        select m.parts[1] as module, substr(a.address, length(m.parts[1]) + 1) as rest
-        from unnest(p_addresses) as a (address)
+        select prefix.parts[1] as module, substr(given.address, length(prefix.parts[1]) + 1) as rest
+        from unnest(p_addresses) as given (address)
         cross join lateral regexp_match(
-            a.address, '^((?:module\.[^.\[]+(?:\[(?:\d+|"(?:[^"\\]|\\.)*")\])?(?:\.|$))+)'
-        ) as m (parts)
-        where strpos(m.parts[1], '[') > 0
+            given.address, '^((?:module\.[^.\[]+(?:\[(?:\d+|"(?:[^"\\]|\\.)*")\])?(?:\.|$))+)'
+        ) as prefix (parts)
+        where strpos(prefix.parts[1], '[') > 0
     )
     select coalesce(range_agg(kl_internal.path_range(
-        p.path || case when k.rest = '' and right(f.form, 1) <> ']' then E'\x02' else E'\x01' end,
-        p.path || E'\x03'
+        shared.path || case
+            -- For a module without its key, leave out the keyed instances, which others may write.
+            when keyed.rest = '' and right(shorter.form, 1) <> ']' then kl_internal.path_dot()
+            else kl_internal.path_bracket()
+        end,
+        shared.path || kl_internal.path_end()
     )), '{}')
-    from (select distinct k.module from keyed as k) as m
-    cross join lateral kl_internal.address_forms(m.module) as f (form)
-    join keyed as k on k.module = m.module
-    cross join lateral kl_internal.address_path(f.form || k.rest) as p (path)
-    where f.form <> m.module;
+    from (select distinct keyed.module from keyed) as instance
+    cross join lateral kl_internal.address_forms(instance.module) as shorter (form)
+    join keyed on keyed.module = instance.module
+    cross join lateral kl_internal.address_path(shorter.form || keyed.rest) as shared (path)
+    where shorter.form <> instance.module;
 $$;
 
 -- A module address with and without each of its keys.
@@ -94,13 +114,16 @@ as $$
     with recursive forms (form, rest) as (
         select '', p_module
         union all
-        select f.form || m.parts[2] || k.key || m.parts[4], substr(f.rest, length(m.parts[1]) + 1)
-        from forms as f
+        -- Take one module call from the rest. Its parts: all of it, its name, its key, the dot.
+        select
+            forms.form || call.parts[2] || choice.key || call.parts[4],
+            substr(forms.rest, length(call.parts[1]) + 1)
+        from forms
         cross join lateral regexp_match(
-            f.rest, '^((module\.[^.\[]+)(\[(?:\d+|"(?:[^"\\]|\\.)*")\])?(\.|$))'
-        ) as m (parts)
-        cross join lateral (select coalesce(m.parts[3], '') union select '') as k (key)
-        where f.rest <> ''
+            forms.rest, '^((module\.[^.\[]+)(\[(?:\d+|"(?:[^"\\]|\\.)*")\])?(\.|$))'
+        ) as call (parts)
+        cross join lateral (select coalesce(call.parts[3], '') union select '') as choice (key)
+        where forms.rest <> ''
     )
-    select f.form from forms as f where f.rest = '';
+    select forms.form from forms where forms.rest = '';
 $$;

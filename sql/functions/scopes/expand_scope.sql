@@ -1,3 +1,23 @@
+-- The rule: the scope of a change is the objects that the client selects, which it may write, and
+-- everything that they depend on, directly or indirectly, which it may only read. Their dependents
+-- are not included. Dependencies come from the state, and from the client's description of its
+-- configuration. One that neither explains is never dropped: it makes the scope unsafe.
+--
+-- Example: dns depends on web, web on subnet, and subnet on vpc. The client selects web.
+--
+--     write  web
+--     read   subnet, vpc
+--
+--     confidence  when
+--     safe        the scope is complete, as here
+--     widened     it is complete, but may be too large. If subnet has three instances, all are
+--     read,
+--                 because Terraform stores dependencies without instance keys.
+--     unsafe      it may be incomplete, as when vpc is neither in the state nor in the description
+--
+-- Expansion takes no lock and changes nothing. The client then reserves what the response proposes.
+-- scope_rows.sql computes the scope, and this file turns its rows into the protocol's response.
+
 create or replace function kl.expand_scope(
     p_state          text,
     p_selectors      json default '[]',
@@ -17,9 +37,11 @@ declare
     v_contract json;
 begin
     perform kl_internal.refuse_encrypted(v_current);
-    perform kl_internal.limit_addresses(json_array_length(c.value), '/client_context/' || c.key)
-    from json_each(p_client_context) as c
-    where json_typeof(c.value) = 'array';
+    perform kl_internal.limit_addresses(
+        json_array_length(field.value), '/client_context/' || field.key
+    )
+    from json_each(p_client_context) as field
+    where json_typeof(field.value) = 'array';
     v_contract := kl_internal.scope_contract(
         v_state.id, coalesce(p_selectors, '[]'), coalesce(p_client_context, '{}')
     );
@@ -70,6 +92,7 @@ response. confidence: safe, widened (perhaps more than needed), or unsafe (culpr
 p_require_safe: raise an error unless confidence is safe.
 Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL206, KL401.';
 
+-- The field scope_contract of the response: the rows of a scope as lists, with the confidence.
 create or replace function kl_internal.scope_contract(
     p_state_id  uuid,
     p_selectors json,
@@ -81,97 +104,123 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     return (
-        with rows as materialized (
-            select r.* from kl_internal.scope_rows(p_state_id, p_selectors, p_context) as r
+        with scope as materialized (
+            select entry.* from kl_internal.scope_rows(p_state_id, p_selectors, p_context) as entry
         ),
         objects as materialized (
-            select distinct r.role, r.path, r.address
-            from rows as r
-            where r.role in ('write', 'read')
+            select distinct scope.role, scope.path, scope.address
+            from scope
+            where scope.role in ('write', 'read')
+        ),
+        stored as (
+            select
+                json_agg(object.address order by object.role desc, object.path) as fetched,
+                json_agg(object.address order by object.path)
+                    filter (where object.role = 'write') as written,
+                json_agg(object.address order by object.path)
+                    filter (where object.role = 'read') as read
+            from objects as object
+        ),
+        -- The addresses that stand for no stored object.
+        declared as (
+            select
+                json_agg(entry.address order by entry.address)
+                    filter (where entry.role in ('create', 'unknown')) as missing,
+                json_agg(entry.address order by entry.address)
+                    filter (where entry.role = 'create') as created,
+                json_agg(entry.address order by entry.address)
+                    filter (where entry.role = 'unknown') as unknown,
+                json_agg(entry.address order by entry.address)
+                    filter (where entry.role = 'removed') as removed
+            from (
+                select distinct scope.role, scope.address from scope where scope.path is null
+            ) as entry
+        ),
+        to_reserve as (
+            select
+                scope.reserve as address,
+                case scope.role when 'read' then 'read' else 'write' end as mode,
+                min(scope.path) as path
+            from scope
+            where scope.reserve is not null
+            group by 1, 2
+        ),
+        -- What makes the scope unsafe. A file beside selected addresses only gets a note.
+        culprits as (
+            select jsonb_build_object('address', scope.address, 'reason', scope.reason) as culprit
+            from scope
+            where scope.reason is not null and scope.role <> 'hint'
         ),
         notes as (
-            select distinct case r.reason
-                when 'unknown_candidate' then format(
-                    '%s is not in the state: name it in undeployed_config_candidates if it is new, '
-                        'or in removed_config_candidates if it is gone', r.address
-                )
-                when 'unresolved_dependency' then format(
-                    'the scope depends on %s, which is not in the state: send its block in '
-                        'config_nodes, or name it in removed_config_candidates if it is gone',
-                    r.address
-                )
-                when 'unknown_dependencies' then format(
-                    'the dependencies of %s are unknown: send its block in config_nodes', r.address
-                )
-                when 'file_hint' then format(
-                    'a state does not record which resources are in the file %s: select addresses '
-                        'or modules', r.address
-                )
-                else format(
-                    '%s: all %s instances are in the scope, since stored dependencies have no '
-                        'instance keys',
-                    kl_internal.path_address(r.config_path), r.instances
-                )
-            end as note, r.reason is null as is_wide
-            from rows as r
-            where r.reason is not null or r.instances > 1
+            select distinct
+                kl_internal.scope_note(
+                    scope.reason, scope.address, scope.config_path, scope.instances
+                ) as note,
+                scope.reason is null as is_wide
+            from scope
+            where scope.reason is not null or scope.instances > 1
         )
         select json_build_object(
-            'fetch_addresses', coalesce(o.fetched, '[]'),
-            'write_addresses', coalesce(o.written, '[]'),
-            'read_addresses', coalesce(o.read, '[]'),
-            'config_required_nodes', coalesce(a.created, '[]'),
-            'removed_config_nodes', coalesce(a.removed, '[]'),
-            'missing_from_state', coalesce(a.missing, '[]'),
-            'undeployed_candidates', coalesce(a.created, '[]'),
-            'unknown_missing_from_state', coalesce(a.unknown, '[]'),
+            'fetch_addresses', coalesce(stored.fetched, '[]'),
+            'write_addresses', coalesce(stored.written, '[]'),
+            'read_addresses', coalesce(stored.read, '[]'),
+            'config_required_nodes', coalesce(declared.created, '[]'),
+            'removed_config_nodes', coalesce(declared.removed, '[]'),
+            'missing_from_state', coalesce(declared.missing, '[]'),
+            'undeployed_candidates', coalesce(declared.created, '[]'),
+            'unknown_missing_from_state', coalesce(declared.unknown, '[]'),
             'reservation_candidates', (
                 select coalesce(json_agg(
-                    json_build_object('address_glob', c.reserve, 'mode', c.mode)
-                    order by c.mode desc, c.path nulls last, c.reserve
+                    json_build_object('address_glob', to_reserve.address, 'mode', to_reserve.mode)
+                    order by to_reserve.mode desc, to_reserve.path nulls last, to_reserve.address
                 ), '[]')
-                from (
-                    select
-                        r.reserve, case r.role when 'read' then 'read' else 'write' end as mode,
-                        min(r.path) as path
-                    from rows as r
-                    where r.reserve is not null
-                    group by 1, 2
-                ) as c
+                from to_reserve
             ),
             'confidence', case
-                when exists (select from rows as r where r.reason is not null and r.role <> 'hint')
-                    then 'unsafe'
-                when exists (select from notes as n where n.is_wide) then 'widened'
+                when exists (select from culprits) then 'unsafe'
+                when exists (select from notes where notes.is_wide) then 'widened'
                 else 'safe'
             end,
-            'notes', array(select n.note from notes as n order by n.is_wide, n.note limit 50),
-            'culprits', (
-                select coalesce(
-                    json_agg(distinct jsonb_build_object('address', r.address, 'reason', r.reason)),
-                    '[]'
-                )
-                from rows as r
-                where r.reason is not null and r.role <> 'hint'
-            )
+            'notes', array(
+                select notes.note from notes order by notes.is_wide, notes.note limit 50
+            ),
+            'culprits', (select coalesce(json_agg(distinct culprits.culprit), '[]') from culprits)
         )
-        from (
-            select
-                json_agg(o.address order by o.role desc, o.path) as fetched,
-                json_agg(o.address order by o.path) filter (where o.role = 'write') as written,
-                json_agg(o.address order by o.path) filter (where o.role = 'read') as read
-            from objects as o
-        ) as o
-        cross join (
-            select
-                json_agg(a.address order by a.address) filter (
-                    where a.role in ('create', 'unknown')
-                ) as missing,
-                json_agg(a.address order by a.address) filter (where a.role = 'create') as created,
-                json_agg(a.address order by a.address) filter (where a.role = 'unknown') as unknown,
-                json_agg(a.address order by a.address) filter (where a.role = 'removed') as removed
-            from (select distinct r.role, r.address from rows as r where r.path is null) as a
-        ) as a
+        from stored
+        cross join declared
     );
 end;
+$$;
+
+-- Tell the user why a row makes the scope unsafe, or without a reason, why it widens it. Inlined.
+create or replace function kl_internal.scope_note(
+    p_reason      text,
+    p_address     text,
+    p_config_path text,
+    p_instances   bigint
+)
+returns text
+language sql stable
+as $$
+    select case p_reason
+        when 'unknown_candidate' then format(
+            '%s is not in the state: name it in undeployed_config_candidates if it is new, '
+                'or in removed_config_candidates if it is gone', p_address
+        )
+        when 'unresolved_dependency' then format(
+            'the scope depends on %s, which is not in the state: send its block in '
+                'config_nodes, or name it in removed_config_candidates if it is gone', p_address
+        )
+        when 'unknown_dependencies' then format(
+            'the dependencies of %s are unknown: send its block in config_nodes', p_address
+        )
+        when 'file_hint' then format(
+            'a state does not record which resources are in the file %s: select addresses '
+                'or modules', p_address
+        )
+        else format(
+            '%s: all %s instances are in the scope, since stored dependencies have no '
+                'instance keys', kl_internal.path_address(p_config_path), p_instances
+        )
+    end;
 $$;

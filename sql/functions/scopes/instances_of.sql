@@ -1,4 +1,9 @@
--- Find objects by the addresses in requests and in dependency lists.
+-- Find objects by the addresses in requests and in dependency lists. An open object is one
+-- of the current version.
+--
+-- Example: a request for module.m["a"] means the objects below that address (objects_below). The
+-- dependency module.m.x.y has no keys, so it means x.y in every instance of module.m
+-- (instances_of).
 
 -- The open objects at each address and below it. Inlined.
 create or replace function kl_internal.objects_below(p_state_id uuid, p_addresses text[])
@@ -7,19 +12,21 @@ returns table (
 )
 language sql stable
 as $$
-    select n.name, o.id, o.path, o.address, o.deposed, o.block, o.dependencies
+    select
+        given.name, object.id, object.path, object.address, object.deposed, object.block,
+        object.dependencies
     from (
-        select n.name, kl_internal.address_path(n.name) as path
-        from unnest(p_addresses) as n (name)
+        select given.name, kl_internal.address_path(given.name) as path
+        from unnest(p_addresses) as given (name)
         offset 0
-    ) as n
+    ) as given
     cross join lateral (
-        select o.*
-        from kl_internal.objects as o
-        where o.state_id = p_state_id and o.closed_no is null
-            and o.path >= n.path and o.path < n.path || E'\x03'
+        select object.*
+        from kl_internal.objects as object
+        where object.state_id = p_state_id and object.closed_no is null
+            and object.path >= given.path and object.path < given.path || kl_internal.path_end()
         offset 0  -- by index for each address, whatever the row estimates
-    ) as o;
+    ) as object;
 $$;
 
 -- The resources in a dependency list. path: the instance, if OpenTofu stored it; null: all
@@ -28,15 +35,15 @@ create or replace function kl_internal.list_needs(p_state_id uuid, p_digest uuid
 returns table (config_path text, path text)
 language sql stable
 as $$
-    select c.config_path, i.path
-    from kl_internal.dependency_sets as d
-    cross join lateral unnest(d.config_paths) as c (config_path)
+    select needed.config_path, instance.path
+    from kl_internal.dependency_sets as list
+    cross join lateral unnest(list.config_paths) as needed (config_path)
     left join lateral (
-        select kl_internal.address_path(a.address) as path
-        from json_array_elements_text(d.depends_on) as a (address)
-        where kl_internal.config_path(a.address) = c.config_path
-    ) as i on true
-    where d.state_id = p_state_id and d.digest = p_digest
+        select kl_internal.address_path(exact.address) as path
+        from json_array_elements_text(list.depends_on) as exact (address)
+        where kl_internal.config_path(exact.address) = needed.config_path
+    ) as instance on true
+    where list.state_id = p_state_id and list.digest = p_digest
     offset 0;  -- by index for each list, whatever the row estimates
 $$;
 
@@ -53,26 +60,32 @@ returns table (
 )
 language sql stable
 as $$
-    select o.id, o.path, o.address, o.deposed, o.dependencies, b.mode, b.module, b.resource
+    select
+        object.id, object.path, object.address, object.deposed, object.dependencies, block.mode,
+        block.module, block.resource
     from (
         select
-            b.digest, b.mode, b.module,
-            kl_internal.block_address(b.module, b.mode, b.type, b.name) as resource
-        from kl_internal.blocks as b
-        where b.state_id = p_state_id and b.config_path = p_config_path
+            block.digest, block.mode, block.module,
+            kl_internal.block_address(block.module, block.mode, block.type, block.name) as resource
+        from kl_internal.blocks as block
+        where block.state_id = p_state_id and block.config_path = p_config_path
         offset 0  -- by index for each path, whatever the row estimates
-    ) as b
-    cross join lateral (select kl_internal.address_path(b.resource)) as r (path)
+    ) as block
+    cross join lateral (select kl_internal.address_path(block.resource)) as resource (path)
     cross join lateral (
-        select o.*
-        from kl_internal.objects as o
-        where o.state_id = p_state_id and o.closed_no is null and o.block = b.digest
-            and o.path >= r.path and o.path < r.path || E'\x03'
+        select object.*
+        from kl_internal.objects as object
+        where object.state_id = p_state_id and object.closed_no is null
+            and object.block = block.digest
+            and object.path >= resource.path
+            and object.path < resource.path || kl_internal.path_end()
         union all
-        select o.*
-        from kl_internal.objects as o
-        where o.state_id = p_state_id and o.closed_no > p_since and o.block = b.digest
-            and o.path >= r.path and o.path < r.path || E'\x03'
+        select object.*
+        from kl_internal.objects as object
+        where object.state_id = p_state_id and object.closed_no > p_since
+            and object.block = block.digest
+            and object.path >= resource.path
+            and object.path < resource.path || kl_internal.path_end()
         offset 0
-    ) as o;
+    ) as object;
 $$;

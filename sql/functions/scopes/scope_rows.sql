@@ -1,9 +1,26 @@
--- Everything that a scope consists of, from one recursive query.
+-- The rule: start from the addresses in the request, and follow dependencies until nothing is new.
+-- Then report each address that the state lacks, and each object whose dependencies are unknown.
+-- expand_scope.sql says what the result means.
+--
+-- An item is an address in the request. A node is a block of the client's configuration, with one
+-- of its dependencies (target). A path is an address in a form that sorts (address_path.sql), and a
+-- config_path is a path without instance keys, so it names a block.
+--
+-- Example: the client selects web. The state says that web depends on subnet, which has two
+-- instances. The nodes say that web now also depends on key, a block that has not been applied.
+--
+--     role    address    reserve  instances
+--     write   web        web
+--     read    subnet[0]  subnet   2
+--     read    subnet[1]  subnet   2
+--     create  key        key
 
--- role: write or read (an object of the state), create (a resource that is not there yet), unknown,
--- removed, hint (a file, beside addresses) or file (only files are selected). reserve: the address
--- to reserve for it. reason: why the scope may be incomplete. instances: how many instances are
--- included where one may be enough.
+-- role: write or read for a stored object. Otherwise create (a new resource), removed, unknown,
+-- hint
+--     (a selected file, beside addresses) or file (only files are selected).
+-- reserve: the address to reserve for the row.
+-- reason: why the row may leave the scope incomplete, or null.
+-- instances: how many instances of a dependency are included, where one may be enough.
 create or replace function kl_internal.scope_rows(p_state_id uuid, p_selectors json, p_context json)
 returns table (
     role text, address text, path text, config_path text, reserve text, reason text,
@@ -18,256 +35,237 @@ declare
 begin
     return query
     with recursive
+    -- Step 1: read the request (scope_request.sql). An item's role is write, read, undeployed or
+    -- removed.
     items as materialized (
         select
-            i.role, i.address, kl_internal.address_path(i.address) as path,
-            kl_internal.config_path(i.address) as config_path,
-            kl_internal.is_module(i.address) as is_module
-        from kl_internal.scope_items(p_selectors, p_context) as i
+            item.role, item.address, kl_internal.address_path(item.address) as path,
+            kl_internal.config_path(item.address) as config_path,
+            kl_internal.is_module(item.address) as is_module
+        from kl_internal.scope_items(p_selectors, p_context) as item
     ),
     nodes as materialized (
-        select n.* from kl_internal.config_nodes(p_context -> 'config_nodes') as n
+        select node.* from kl_internal.config_nodes(p_context -> 'config_nodes') as node
     ),
-    -- Blocks of the configuration that items name, and the module instance that they belong to.
-    blocks as materialized (
+
+    -- Step 2: find what the items select: blocks of the configuration, and objects of the state.
+    selected_blocks as materialized (
         select distinct
-            n.config_path, i.is_module,
+            block.config_path, item.is_module as by_module,
             case
-                when i.is_module then i.address
-                else (kl_internal.parse_address(i.address)).module
+                when item.is_module then item.address
+                else (kl_internal.parse_address(item.address)).module
             end as module
-        from items as i
+        from items as item
         cross join lateral (
-            select i.config_path where i.config_path in (select n.config_path from nodes as n)
+            select item.config_path where item.config_path in (select nodes.config_path from nodes)
             union all
-            select n.config_path
-            from nodes as n
-            where i.is_module and starts_with(n.config_path, i.config_path || E'\x02')
-        ) as n
-        where i.role <> 'removed'
+            select node.config_path
+            from nodes as node
+            where item.is_module
+                and starts_with(node.config_path, item.config_path || kl_internal.path_dot())
+        ) as block
+        where item.role <> 'removed'
     ),
-    named as materialized (
+    selected as materialized (
         select
-            i.role, i.address as item, o.id, o.path, o.address, o.deposed, o.dependencies,
-            b.config_path, b.mode, b.module,
-            bool_or(i.role <> 'read') over (partition by o.id) as is_written,
-            bool_or(i.role = 'removed') over (partition by o.id) as is_removed,
-            -- An item without a key also means new instances, so the item itself is reserved.
+            item.role, item.address as item, object.id, object.path, object.address, object.deposed,
+            object.dependencies, block.config_path, block.mode, block.module,
+            -- Several items may select one object.
+            bool_or(item.role <> 'read') over (partition by object.id) as is_written,
+            bool_or(item.role = 'removed') over (partition by object.id) as is_removed,
+            -- In a selected module, each resource is reserved. Otherwise the item itself is,
+            -- because without a key it also means new instances.
             case
-                when starts_with(o.path, i.path || E'\x02') then
-                    kl_internal.block_address(b.module, b.mode, b.type, b.name)
-                else i.address
+                when starts_with(object.path, item.path || kl_internal.path_dot()) then
+                    kl_internal.block_address(block.module, block.mode, block.type, block.name)
+                else item.address
             end as reserve
-        from items as i
+        from items as item
         join kl_internal.covered_ranges(
-            p_state_id, array(select distinct i.address from items as i)
-        ) as c on c.address = i.address
+            p_state_id, array(select distinct items.address from items)
+        ) as covered on covered.address = item.address
         cross join lateral (
-            select o.*
-            from kl_internal.objects as o
-            where o.state_id = p_state_id and o.closed_no is null
-                and o.path >= lower(c.range) and o.path < upper(c.range)
-            offset 0
-        ) as o
-        cross join lateral kl_internal.block_of(p_state_id, o.block) as b
+            select object.*
+            from kl_internal.objects as object
+            where object.state_id = p_state_id and object.closed_no is null
+                and object.path >= lower(covered.range) and object.path < upper(covered.range)
+            offset 0  -- forces an index lookup, whatever the row estimates
+        ) as object
+        cross join lateral kl_internal.block_of(p_state_id, object.block) as block
     ),
-    -- Resources of the configuration that the scope depends on, directly or indirectly. within: the
-    -- module instance they are in, if that is known. path: the instance, if that is known. listed:
-    -- a stored list has it, and stored lists also have indirect dependencies.
+
+    -- Step 3: follow the dependencies. UNION drops repeated rows, so a cycle ends the recursion.
+    -- within and path narrow a dependency to one module instance or one instance, if that is known.
+    -- listed says that it comes from a stored list, and not from a node.
     needed (config_path, within, path, listed) as (
         (
             select
-                n.config_path, kl_internal.own_module(o.module, n.config_path, v_calls), n.path,
-                true
+                need.config_path, kl_internal.own_module(list.module, need.config_path, v_calls),
+                need.path, true
             from (
-                select distinct o.dependencies, o.module from named as o where o.deposed is null
-            ) as o
-            cross join lateral kl_internal.list_needs(p_state_id, o.dependencies) as n
+                select distinct selected.dependencies, selected.module
+                from selected
+                where selected.deposed is null
+            ) as list
+            cross join lateral kl_internal.list_needs(p_state_id, list.dependencies) as need
             union
-            select n.target, kl_internal.own_module(b.module, n.target, v_calls), null, false
-            from blocks as b
-            join nodes as n on n.config_path = b.config_path
-            where n.target is not null
+            select
+                node.target, kl_internal.own_module(block.module, node.target, v_calls), null, false
+            from selected_blocks as block
+            join nodes as node on node.config_path = block.config_path
+            where node.target is not null
         )
         union
-        select t.*
-        from needed as r
+        -- The same two sources again, for each dependency of the previous round.
+        select indirect.*
+        from needed
         cross join lateral (
             select
-                n.config_path, kl_internal.own_module(o.module, n.config_path, v_calls), n.path,
-                true
+                need.config_path, kl_internal.own_module(list.module, need.config_path, v_calls),
+                need.path, true
             from (
-                select distinct o.dependencies, o.module
-                from kl_internal.needed_objects(p_state_id, r.config_path, r.within, r.path) as o
-                where o.deposed is null
-            ) as o
-            cross join lateral kl_internal.list_needs(p_state_id, o.dependencies) as n
+                select distinct object.dependencies, object.module
+                from kl_internal.needed_objects(
+                    p_state_id, needed.config_path, needed.within, needed.path
+                ) as object
+                where object.deposed is null
+            ) as list
+            cross join lateral kl_internal.list_needs(p_state_id, list.dependencies) as need
             union all
-            select n.target, kl_internal.own_module(r.within, n.target, v_calls), null, false
-            from nodes as n
-            where n.config_path = r.config_path and n.target is not null
-        ) as t
+            select
+                node.target, kl_internal.own_module(needed.within, node.target, v_calls),
+                null, false
+            from nodes as node
+            where node.config_path = needed.config_path and node.target is not null
+        ) as indirect
     ),
-    found as materialized (
+
+    -- Step 4: find the objects of each dependency. If it has none, its row has a null id.
+    resolved as materialized (
         select
-            n.config_path as needed_path, n.path as exact, n.listed, o.*,
-            w.id is not null as is_written,
-            count(*) filter (where o.deposed is null and n.path is null)
-                over (partition by n.config_path, n.within, n.listed) as instances
-        from needed as n
+            needed.config_path, needed.path as exact_path, needed.listed, object.*,
+            written.id is not null as is_written,
+            count(*) filter (where object.deposed is null and needed.path is null)
+                over (partition by needed.config_path, needed.within, needed.listed) as instances
+        from needed
         left join lateral kl_internal.needed_objects(
-            p_state_id, n.config_path, n.within, n.path
-        ) as o on true
-        left join (select distinct n.id from named as n where n.is_written) as w on w.id = o.id
+            p_state_id, needed.config_path, needed.within, needed.path
+        ) as object on true
+        left join (
+            select distinct selected.id from selected where selected.is_written
+        ) as written on written.id = object.id
     ),
-    reads as (
-        select
-            r.*, bool_or(r.listed) over (partition by r.id) as is_listed
+    only_read as (
+        select object.*, bool_or(object.listed) over (partition by object.id) as is_listed
         from (
             select
-                n.id, n.address, n.path, n.config_path, n.reserve, n.mode, n.dependencies,
-                false as listed, null as instances
-            from named as n
-            where not n.is_written
+                selected.id, selected.address, selected.path, selected.config_path,
+                selected.reserve, selected.mode, selected.dependencies, false as listed,
+                null as instances
+            from selected
+            where not selected.is_written
             union all
             select
-                f.id, f.address, f.path, f.needed_path,
-                case when f.exact is null then f.resource else f.address end, f.mode,
-                f.dependencies, f.listed,
-                f.instances
-            from found as f
-            where f.id is not null and not f.is_written
-        ) as r
+                resolved.id, resolved.address, resolved.path, resolved.config_path,
+                case when resolved.exact_path is null then resolved.resource
+                    else resolved.address
+                end,
+                resolved.mode, resolved.dependencies, resolved.listed, resolved.instances
+            from resolved
+            where resolved.id is not null and not resolved.is_written
+        ) as object
     ),
+
+    -- Step 5: collect the addresses that the state lacks. is_new: the client will create it.
+    -- is_explained: it was removed, or other rows stand for it, so it needs no row of its own.
     absent as materialized (
-        -- Addresses that the state does not have. The client may explain them as new or as removed.
+        -- Items that select no object.
         select
-            i.address, i.config_path, 'unknown_candidate' as reason,
-            i.config_path in (select n.config_path from nodes as n)
-                or kl_internal.range_below(i.path) && (
-                    select coalesce(range_agg(kl_internal.range_below(o.path)), '{}')
-                    from items as o where o.role = 'undeployed'
+            item.address, item.config_path, 'unknown_candidate' as reason,
+            item.config_path in (select nodes.config_path from nodes)
+                or kl_internal.range_below(item.path) && (
+                    select coalesce(range_agg(kl_internal.range_below(other.path)), '{}')
+                    from items as other where other.role = 'undeployed'
                 ) as is_new,
-            i.is_module and (i.address in (select b.module from blocks as b)) is true
-                or kl_internal.range_below(i.path) && (
-                    select coalesce(range_agg(kl_internal.range_below(o.path)), '{}')
-                    from items as o where o.role = 'removed'
+            item.is_module
+                and (item.address in (select block.module from selected_blocks as block)) is true
+                or kl_internal.range_below(item.path) && (
+                    select coalesce(range_agg(kl_internal.range_below(other.path)), '{}')
+                    from items as other where other.role = 'removed'
                 ) as is_explained,
-            i.is_module
-        from items as i
-        where i.role <> 'removed' and i.address not in (select n.item from named as n)
+            item.is_module
+        from items as item
+        where item.role <> 'removed' and item.address not in (select selected.item from selected)
         union all
-        select kl_internal.path_address(b.config_path), b.config_path, null, true, false, false
-        from blocks as b
-        where b.is_module and b.config_path not in (
-            select n.config_path from named as n union select i.config_path from items as i
+        -- New blocks in a selected module.
+        select
+            kl_internal.path_address(block.config_path), block.config_path, null as reason,
+            true as is_new, false as is_explained, false as is_module
+        from selected_blocks as block
+        where block.by_module and block.config_path not in (
+            select selected.config_path from selected union select items.config_path from items
         )
         union all
+        -- Dependencies without an object.
         select
-            kl_internal.path_address(f.needed_path), f.needed_path, 'unresolved_dependency',
-            f.needed_path in (select n.config_path from nodes as n),
-            f.needed_path in (select i.config_path from items as i), false
-        from found as f
-        where f.id is null
+            kl_internal.path_address(resolved.config_path), resolved.config_path,
+            'unresolved_dependency' as reason,
+            resolved.config_path in (select nodes.config_path from nodes) as is_new,
+            resolved.config_path in (select items.config_path from items) as is_explained,
+            false as is_module
+        from resolved
+        where resolved.id is null
     )
+
+    -- Step 6: the rows of each role.
     select
-        'write', n.address, n.path, n.config_path, n.reserve,
+        'write', selected.address, selected.path, selected.config_path, selected.reserve,
+        -- Without a stored list, only a node can prove that the object has no dependencies.
         case
-            when n.deposed is null and n.dependencies is null and not n.is_removed
-                and n.config_path not in (select c.config_path from nodes as c)
+            when selected.deposed is null and selected.dependencies is null
+                and not selected.is_removed
+                and selected.config_path not in (select nodes.config_path from nodes)
                 then 'unknown_dependencies'
-        end, null::bigint
-    from named as n
-    where n.role <> 'read'
+        end as reason,
+        null::bigint as instances
+    from selected
+    where selected.role <> 'read'
     union all
     select
-        'read', r.address, r.path, r.config_path, r.reserve,
-        -- Terraform does not store what a data source depends on.
+        'read', object.address, object.path, object.config_path, object.reserve,
+        -- Terraform does not store what a data source depends on. But a stored list that names the
+        -- data source also has those indirect dependencies.
         case
-            when r.mode = 'data' and r.dependencies is null and not r.is_listed
-                and r.config_path not in (select c.config_path from nodes as c)
+            when object.mode = 'data' and object.dependencies is null and not object.is_listed
+                and object.config_path not in (select nodes.config_path from nodes)
                 then 'unknown_dependencies'
-        end, r.instances
-    from reads as r
+        end as reason,
+        object.instances
+    from only_read as object
     union all
     select
-        case when a.is_new then 'create' else 'unknown' end, a.address, null, a.config_path,
-        case when a.is_new then a.address end,
+        case when absent.is_new then 'create' else 'unknown' end, absent.address, null as path,
+        absent.config_path, case when absent.is_new then absent.address end as reserve,
         case
-            when not a.is_new then a.reason
-            when a.config_path not in (select n.config_path from nodes as n)
+            when not absent.is_new then absent.reason
+            when absent.config_path not in (select nodes.config_path from nodes)
                 then 'unknown_dependencies'
-        end, null
-    from absent as a
-    where not a.is_explained and not (a.is_module and a.is_new)
+        end as reason,
+        null as instances
+    from absent
+    where not absent.is_explained and not (absent.is_module and absent.is_new)
     union all
-    select 'removed', i.address, null, i.config_path, null, null, null
-    from items as i
-    where i.role = 'removed'
+    select 'removed', item.address, null, item.config_path, null, null, null
+    from items as item
+    where item.role = 'removed'
     union all
     select
-        case when exists (select from items) then 'hint' else 'file' end, s.value, null, null, null,
-        'file_hint', null
-    from json_to_recordset(p_selectors) as s (kind text, value text)
-    where s.kind = 'file_hint';
+        case when exists (select from items) then 'hint' else 'file' end, selector.value,
+        null, null, null, 'file_hint' as reason, null
+    from json_to_recordset(p_selectors) as selector (kind text, value text)
+    where selector.kind = 'file_hint';
 end;
-$$;
-
--- The addresses in the request, each with its role. Raises: KL001.
-create or replace function kl_internal.scope_items(p_selectors json, p_context json)
-returns table (role text, address text)
-language plpgsql stable
-rows 10  -- a higher estimate makes plans for millions of objects
-set search_path = pg_catalog, pg_temp
-as $$
-#variable_conflict use_column
-declare
-    v_list record;
-begin
-    -- A file has no address to check.
-    perform kl_internal.require_addresses(
-        array_agg(case when s.kind = 'file_hint' then 'module.none' else s.value end order by s.no),
-        '/selectors/%s/value'
-    )
-    from rows from (json_to_recordset(p_selectors) as (kind text, value text)) with ordinality
-        as s (kind, value, no);
-    return query
-    select 'write', s.value
-    from json_to_recordset(p_selectors) as s (kind text, value text)
-    where s.kind <> 'file_hint';
-
-    for v_list in
-        select l.role, l.member, array(
-            select json_array_elements_text(case json_typeof(p_context -> l.member)
-                when 'array' then p_context -> l.member
-            end)
-        ) as addresses
-        from (
-            values
-                ('write', 'explicit_write_candidates'), ('read', 'explicit_read_candidates'),
-                ('undeployed', 'undeployed_config_candidates'),
-                ('removed', 'removed_config_candidates')
-        ) as l (role, member)
-    loop
-        perform kl_internal.require_addresses(
-            v_list.addresses, '/client_context/' || v_list.member || '/%s'
-        );
-        return query select v_list.role, unnest(v_list.addresses);
-    end loop;
-end;
-$$;
-
--- The resources in the client's configuration, each with its dependencies.
--- target: null for one without dependencies.
-create or replace function kl_internal.config_nodes(p_nodes json)
-returns table (config_path text, target text)
-language sql immutable
-rows 10  -- a higher estimate makes plans for millions of objects
-set search_path = pg_catalog, pg_temp
-as $$
-    select distinct kl_internal.config_path(n.address), kl_internal.config_path(d.address)
-    from json_to_recordset(p_nodes) as n (address text, dependencies json)
-    left join lateral json_array_elements_text(n.dependencies) as d (address) on true;
 $$;
 
 -- The objects of a resource that something depends on. p_within, p_path: the module instance or the
@@ -284,20 +282,24 @@ returns table (
 )
 language sql stable
 as $$
-    select o.id, o.path, o.address, o.deposed, o.dependencies, o.mode, o.module, o.resource
+    select
+        object.id, object.path, object.address, object.deposed, object.dependencies, object.mode,
+        object.module, object.resource
     from (
-        select o.*, i.is_inside, bool_or(i.is_inside) over () as any_inside
-        from kl_internal.instances_of(p_state_id, p_config_path) as o
+        select object.*, place.is_inside, bool_or(place.is_inside) over () as any_inside
+        from kl_internal.instances_of(p_state_id, p_config_path) as object
         cross join lateral (
-            select p_within = '' or starts_with(o.module || '.', p_within || '.')
-        ) as i (is_inside)
-        where p_path is null or o.path = p_path
-    ) as o
-    where o.is_inside or not o.any_inside;
+            select p_within = '' or starts_with(object.module || '.', p_within || '.')
+        ) as place (is_inside)
+        where p_path is null or object.path = p_path
+    ) as object
+    where object.is_inside or not object.any_inside;
 $$;
 
--- The module instance where an object in p_module finds p_needed. Empty: it is not known, because
--- that needs self-contained module calls.
+-- The module instance in which an object of p_module finds the block p_needed, or '' for any. If
+-- the call module.app is self-contained, then web in module.app["a"] needs only the db in
+-- module.app["a"]. Otherwise a value could come from module.app["b"], through an output and an
+-- input.
 create or replace function kl_internal.own_module(p_module text, p_needed text, p_calls text[])
 returns text
 language plpgsql immutable
@@ -309,30 +311,12 @@ begin
     end if;
     return coalesce(kl_internal.first_modules(p_module, (
         select count(*)::integer
-        from unnest(p_calls) as c (path)
-        where starts_with(kl_internal.config_path(p_module) || E'\x02', c.path || E'\x02')
-            and starts_with(p_needed, c.path || E'\x02')
+        from unnest(p_calls) as call (path)
+        where starts_with(
+                kl_internal.config_path(p_module) || kl_internal.path_dot(),
+                call.path || kl_internal.path_dot()
+            )
+            and starts_with(p_needed, call.path || kl_internal.path_dot())
     )), '');
 end;
-$$;
-
--- Module calls, as configuration paths, whose inputs reach none of their own outputs. All enclosing
--- calls must qualify too: otherwise a value could enter through another instance of one of them.
-create or replace function kl_internal.self_contained_calls(p_calls json)
-returns text[]
-language sql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-    with calls as (
-        select distinct kl_internal.config_path(c.address) as path
-        from json_to_recordset(p_calls) as c (address text, self_contained boolean)
-        where c.self_contained
-    )
-    select array(
-        select c.path
-        from calls as c
-        where regexp_count(c.path, E'(^|\x02)module\x02') = (
-            select count(*) from calls as o where starts_with(c.path || E'\x02', o.path || E'\x02')
-        )
-    );
 $$;

@@ -71,6 +71,30 @@ as $$
     select pg_catalog.translate(p_path, E'\x01\x02', '[.');
 $$;
 
+-- What "[" becomes in a path. Inlined, as are the next two.
+create or replace function kl_internal.path_bracket()
+returns text
+language sql immutable parallel safe
+as $$
+    select E'\x01'::text;
+$$;
+
+-- What "." becomes in a path.
+create or replace function kl_internal.path_dot()
+returns text
+language sql immutable parallel safe
+as $$
+    select E'\x02'::text;
+$$;
+
+-- Appended to a path, this sorts after everything below that path, and before any other.
+create or replace function kl_internal.path_end()
+returns text
+language sql immutable parallel safe
+as $$
+    select E'\x03'::text;
+$$;
+
 -- The set of every path: the whole state. Inlined.
 create or replace function kl_internal.all_paths()
 returns kl_internal.paths

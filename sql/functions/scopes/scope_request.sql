@@ -1,0 +1,91 @@
+-- Read the JSON of a request to expand a scope, as the rows that scope_rows.sql starts from.
+--
+-- Example: the selector {"kind": "module_prefix", "value": "module.db"} is the item (write,
+-- module.db), and the block {"address": "a.x", "dependencies": ["b.y"]} is the node (a.x, b.y).
+
+-- The addresses in the request, each with its role. Raises: KL001.
+create or replace function kl_internal.scope_items(p_selectors json, p_context json)
+returns table (role text, address text)
+language plpgsql stable
+rows 10  -- a higher estimate makes plans for millions of objects
+set search_path = pg_catalog, pg_temp
+as $$
+#variable_conflict use_column
+declare
+    v_list record;
+begin
+    -- A file has no address to check. A valid one takes its place, to keep the others' positions.
+    perform kl_internal.require_addresses(
+        array_agg(
+            case when selector.kind = 'file_hint' then 'module.none' else selector.value end
+            order by selector.no
+        ),
+        '/selectors/%s/value'
+    )
+    from rows from (json_to_recordset(p_selectors) as (kind text, value text)) with ordinality
+        as selector (kind, value, no);
+    return query
+    select 'write', selector.value
+    from json_to_recordset(p_selectors) as selector (kind text, value text)
+    where selector.kind <> 'file_hint';
+
+    for v_list in
+        select list.role, list.member, array(
+            select json_array_elements_text(case json_typeof(p_context -> list.member)
+                when 'array' then p_context -> list.member
+            end)
+        ) as addresses
+        from (
+            values
+                ('write', 'explicit_write_candidates'), ('read', 'explicit_read_candidates'),
+                ('undeployed', 'undeployed_config_candidates'),
+                ('removed', 'removed_config_candidates')
+        ) as list (role, member)
+    loop
+        perform kl_internal.require_addresses(
+            v_list.addresses, '/client_context/' || v_list.member || '/%s'
+        );
+        return query select v_list.role, unnest(v_list.addresses);
+    end loop;
+end;
+$$;
+
+-- The resources in the client's configuration, each with its dependencies.
+-- target: null for one without dependencies.
+create or replace function kl_internal.config_nodes(p_nodes json)
+returns table (config_path text, target text)
+language sql immutable
+rows 10  -- a higher estimate makes plans for millions of objects
+set search_path = pg_catalog, pg_temp
+as $$
+    select distinct
+        kl_internal.config_path(node.address), kl_internal.config_path(dependency.address)
+    from json_to_recordset(p_nodes) as node (address text, dependencies json)
+    left join lateral json_array_elements_text(node.dependencies) as dependency (address) on true;
+$$;
+
+-- Module calls, as configuration paths, whose inputs reach none of their own outputs. All enclosing
+-- calls must qualify too: otherwise a value could enter through another instance of one of them.
+create or replace function kl_internal.self_contained_calls(p_calls json)
+returns text[]
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    with calls as (
+        select distinct kl_internal.config_path(call.address) as path
+        from json_to_recordset(p_calls) as call (address text, self_contained boolean)
+        where call.self_contained
+    )
+    select array(
+        select call.path
+        from calls as call
+        -- Its depth equals the number of self-contained calls around it, including itself.
+        where regexp_count(call.path, format('(^|%1$s)module%1$s', kl_internal.path_dot())) = (
+            select count(*)
+            from calls as enclosing
+            where starts_with(
+                call.path || kl_internal.path_dot(), enclosing.path || kl_internal.path_dot()
+            )
+        )
+    );
+$$;
