@@ -1,3 +1,10 @@
+-- The rule: the protocol's lock for Terraform is no second lock. A run's write reservation already
+-- blocks Terraform, so this only sets the message that Terraform's users see. A run without one
+-- reserves a placeholder, which overlaps a lock of the whole state, but no resource.
+--
+-- Example: a run has reserved web, and takes this lock. terraform apply fails, and shows the run's
+-- holder and summary. Another run can still reserve db, and take this lock too.
+
 create or replace function kl.acquire_native_lock(
     p_state         text,
     p_apply_id      uuid,
@@ -14,28 +21,31 @@ declare
     v_held      kl_internal.reservations%rowtype;
     v_conflicts kl_internal.conflict[];
 begin
-    select r.* into v_held
-    from kl_internal.reservations as r
-    where r.state_id = v_run.state_id and r.holder = v_run.id::text and not r.waits;
+    select held.* into v_held
+    from kl_internal.reservations as held
+    where held.state_id = v_run.state_id and held.holder = v_run.id::text and not held.waits;
     if not found or v_held.writes = '{}' then
         v_conflicts := array(
-            select c
+            select conflict
             from kl_internal.reserve(
-                v_run.state_id, v_run.id::text, kl_internal.native_lock_path(v_run.id), '{}',
-                kl_internal.run_info(v_run, p_holder), null,
-                case when v_held.holder is null then interval '900 s' else interval '0 s' end
-            ) as c
+                v_run.state_id, v_run.id::text,
+                p_writes => kl_internal.native_lock_path(v_run.id),
+                p_reads => '{}',
+                p_info => kl_internal.run_info(v_run, p_holder),
+                -- An existing lease stays as it is, because reserve keeps the later end.
+                p_lease => case when v_held.holder is null then interval '900 s' else '0 s' end
+            ) as conflict
         );
         if cardinality(v_conflicts) > 0 then
             perform kl_internal.raise_conflict(v_conflicts);
         end if;
     end if;
-    update kl_internal.reservations as r
+    update kl_internal.reservations as held
     set info = kl_internal.run_info(
-        v_run, coalesce(p_holder, r.info ->> 'Who'),
+        v_run, coalesce(p_holder, held.info ->> 'Who'),
         coalesce(array_to_string(p_scope_summary, ', '), '')
     )
-    where r.state_id = v_run.state_id and r.holder = v_run.id::text;
+    where held.state_id = v_run.state_id and held.holder = v_run.id::text;
     return json_build_object('ok', true, 'lock_id', 'state-engine-' || v_run.id);
 end;
 $$;
@@ -67,18 +77,20 @@ begin
             detail = json_build_object('pointer', '/apply_id');
     end if;
     v_run := kl_internal.lock_run(v_apply_id);
-    update kl_internal.reservations as r
-    set info = kl_internal.run_info(v_run, r.info ->> 'Who'),
+    update kl_internal.reservations as held
+    set info = kl_internal.run_info(v_run, held.info ->> 'Who'),
         writes = case
-            when r.writes = '{(,)}' then r.writes
-            else r.writes - kl_internal.native_lock_path(v_run.id)
+            when held.writes = kl_internal.all_paths() then held.writes
+            else held.writes - kl_internal.native_lock_path(v_run.id)
         end
-    where r.state_id = v_run.state_id and r.holder = v_run.id::text and r.info ->> 'ID' = v_lock_id;
+    where held.state_id = v_run.state_id and held.holder = v_run.id::text
+        and held.info ->> 'ID' = v_lock_id;
     if not found then
         return json_build_object('ok', true, 'lock_id', null);
     end if;
-    delete from kl_internal.reservations as r
-    where r.state_id = v_run.state_id and r.holder = v_run.id::text and r.writes + r.reads = '{}';
+    delete from kl_internal.reservations as held
+    where held.state_id = v_run.state_id and held.holder = v_run.id::text
+        and held.writes + held.reads = '{}';
     perform kl_internal.end_implicit_run(v_run);
     return json_build_object('ok', true, 'lock_id', v_lock_id);
 end;

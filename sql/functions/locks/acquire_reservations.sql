@@ -1,3 +1,10 @@
+-- The rule: a run of the protocol reserves addresses for a limited time, its lease. This file turns
+-- the request into paths, and reserve.sql decides. A further request adds to the run's reservation.
+--
+-- Example: [{"address_glob": "module.db", "mode": "write"}] keeps other clients from reserving or
+-- writing anything in module.db for 15 minutes, unless the run renews, releases or ends before
+-- that.
+
 create or replace function kl.acquire_reservations(
     p_state         text,
     p_apply_id      uuid,
@@ -18,19 +25,22 @@ declare
     v_conflicts kl_internal.conflict[];
 begin
     v_conflicts := array(
-        select c
+        select conflict
         from kl_internal.reserve(
             v_run.state_id, v_run.id::text,
-            kl_internal.covered_paths(v_run.state_id, v_want.writes),
-            kl_internal.covered_paths(v_run.state_id, v_want.reads)
+            p_writes => kl_internal.covered_paths(v_run.state_id, v_want.writes),
+            p_reads => kl_internal.covered_paths(v_run.state_id, v_want.reads)
                 + kl_internal.shared_paths(v_want.writes || v_want.reads),
-            kl_internal.run_info(v_run, p_holder), null, v_lease,
-            case when p_queue then interval '2 s' else interval '0 s' end
-        ) as c
+            p_info => kl_internal.run_info(v_run, p_holder),
+            p_lease => v_lease,
+            p_patience => case when p_queue then interval '2 s' else interval '0 s' end
+        ) as conflict
     );
     if cardinality(v_conflicts) > 0 then
-        delete from kl_internal.apply_runs as a  -- the client may never retry
-        where a.state_id = v_run.state_id and a.id = v_run.id and kl_internal.is_idle_implicit(a);
+        -- Forget a run that only this request has created, because the client may never retry.
+        delete from kl_internal.apply_runs as run
+        where run.state_id = v_run.state_id and run.id = v_run.id
+            and kl_internal.is_idle_implicit(run);
         -- Not an exception: that would also roll back the queue position.
         return json_build_object(
             'error', 'reservation_conflict',
@@ -39,9 +49,9 @@ begin
         );
     end if;
     return (
-        select kl_internal.describe_lease(r.expires_at, p_want)
-        from kl_internal.reservations as r
-        where r.state_id = v_run.state_id and r.holder = v_run.id::text
+        select kl_internal.describe_lease(held.expires_at, p_want)
+        from kl_internal.reservations as held
+        where held.state_id = v_run.state_id and held.holder = v_run.id::text
     );
 end;
 $$;
@@ -61,14 +71,14 @@ returns json
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select json_build_object('ok', true, 'expires_at', e.expires_at, 'reservations', array(
+    select json_build_object('ok', true, 'expires_at', lease.expires_at, 'reservations', array(
         select json_build_object(
-            'address_glob', s.address_glob, 'mode', s.mode, 'expires_at', e.expires_at,
+            'address_glob', scope.address_glob, 'mode', scope.mode, 'expires_at', lease.expires_at,
             'widened', false, 'note', null
         )
-        from json_to_recordset(p_scopes) as s (address_glob text, mode text)
+        from json_to_recordset(p_scopes) as scope (address_glob text, mode text)
     ))
-    from kl_internal.wire_time(p_expires_at) as e (expires_at);
+    from kl_internal.wire_time(p_expires_at) as lease (expires_at);
 $$;
 
 create or replace function kl_internal.read_lease(p_seconds numeric)
@@ -98,24 +108,25 @@ declare
 begin
     perform kl_internal.limit_addresses(json_array_length(p_want), '/want');
     select
-        array_agg(a.address), coalesce(array_agg(a.address) filter (where w.mode = 'write'), '{}'),
-        coalesce(array_agg(a.address) filter (where w.mode = 'read'), '{}'),
-        min(w.no) filter (where (w.mode in ('read', 'write')) is not true)
+        array_agg(parsed.address),
+        coalesce(array_agg(parsed.address) filter (where wanted.mode = 'write'), '{}'),
+        coalesce(array_agg(parsed.address) filter (where wanted.mode = 'read'), '{}'),
+        min(wanted.no) filter (where (wanted.mode in ('read', 'write')) is not true)
     into v_addresses, writes, reads, v_wrong
     from rows from (json_to_recordset(p_want) as (address_glob text, mode text))
-        with ordinality as w (address_glob, mode, no)
+        with ordinality as wanted (address_glob, mode, no)
     cross join lateral (
-        select case w.address_glob
+        select case wanted.address_glob
             when '*' then ''
-            else regexp_replace(w.address_glob, '^(module\..*)\.\*$', '\1')
+            else regexp_replace(wanted.address_glob, '^(module\..*)\.\*$', '\1')  -- module.m.*
         end
-    ) as a (address);
+    ) as parsed (address);
     if v_wrong is not null then
         raise exception using
             errcode = 'KL001', message = 'invalid mode: use "read" or "write"',
             detail = json_build_object('pointer', format('/want/%s/mode', v_wrong - 1));
     end if;
-    -- The whole state has no address to check.
+    -- The whole state has no address to check. A valid one takes its place, to keep the positions.
     perform kl_internal.require_addresses(
         array_replace(v_addresses, '', 'module.all'), '/want/%s/address_glob'
     );

@@ -23,10 +23,11 @@ begin
     v_run := kl_internal.open_run(
         coalesce(p_apply_id, gen_random_uuid()), kl_internal.full_name(v_state.id), null
     );
-    update kl_internal.apply_runs as a
-    set implicit = false, info = p_info, source_serial = coalesce(p_source_serial, a.source_serial),
-        actor = coalesce(nullif(current_setting('kl.actor', true), ''), a.actor)
-    where a.state_id = v_run.state_id and a.id = v_run.id and a.implicit;
+    update kl_internal.apply_runs as run
+    set implicit = false, info = p_info,
+        source_serial = coalesce(p_source_serial, run.source_serial),
+        actor = coalesce(nullif(current_setting('kl.actor', true), ''), run.actor)
+    where run.state_id = v_run.state_id and run.id = v_run.id and run.implicit;
     return kl_internal.describe_run(v_run.id);
 end;
 $$;
@@ -79,11 +80,11 @@ begin
         v_before := (kl_internal.find_run(p_before)).started_at;
     end if;
     return json_build_object('apply_runs', array(
-        select kl_internal.describe_run(a.id)
-        from kl_internal.apply_runs as a
-        where a.state_id = v_state_id
-            and (v_before is null or (a.started_at, a.id) < (v_before, p_before))
-        order by a.started_at desc, a.id desc
+        select kl_internal.describe_run(run.id)
+        from kl_internal.apply_runs as run
+        where run.state_id = v_state_id
+            and (v_before is null or (run.started_at, run.id) < (v_before, p_before))
+        order by run.started_at desc, run.id desc
         limit p_limit
     ));
 end;

@@ -44,7 +44,7 @@ as $$
 declare
     v_run kl_internal.apply_runs%rowtype;
 begin
-    select a.* into v_run from kl_internal.apply_runs as a where a.id = p_apply_id;
+    select run.* into v_run from kl_internal.apply_runs as run where run.id = p_apply_id;
     if not found then
         raise exception using
             errcode = 'KL204', message = format('apply run %s not found', p_apply_id),
@@ -75,11 +75,11 @@ returns text
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select w.public_id || '/' || e.public_id || '/' || s.name
-    from kl_internal.states as s
-    join kl_internal.environments as e on e.id = s.environment_id
-    join kl_internal.workspaces as w on w.id = e.workspace_id
-    where s.id = p_state_id;
+    select workspace.public_id || '/' || environment.public_id || '/' || state.name
+    from kl_internal.states as state
+    join kl_internal.environments as environment on environment.id = state.environment_id
+    join kl_internal.workspaces as workspace on workspace.id = environment.workspace_id
+    where state.id = p_state_id;
 $$;
 
 -- A run as the protocol shows it.
@@ -89,42 +89,44 @@ language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select json_build_object(
-        'id', r.id, 'state_id', r.state_id, 'from_version_id', r.from_version_id, 'actor', r.actor,
-        'status', r.status, 'source_serial', r.source_serial,
-        'started_at', kl_internal.wire_time(r.started_at), 'to_version_id', r.to_version_id,
-        'committed_serial', r.last_serial, 'resources_planned', r.resources_planned,
-        'resources_applied', r.resources_applied, 'error_summary', r.error_summary,
-        'finished_at', kl_internal.wire_time(r.finished_at), 'lane', r.lane,
-        'git_commit', r.git_commit
+        'id', run.id, 'state_id', run.state_id, 'from_version_id', run.from_version_id,
+        'actor', run.actor, 'status', run.status, 'source_serial', run.source_serial,
+        'started_at', kl_internal.wire_time(run.started_at), 'to_version_id', run.to_version_id,
+        'committed_serial', run.last_serial, 'resources_planned', run.resources_planned,
+        'resources_applied', run.resources_applied, 'error_summary', run.error_summary,
+        'finished_at', kl_internal.wire_time(run.finished_at), 'lane', run.lane,
+        'git_commit', run.git_commit
     )
-    from kl_internal.run_results as r
-    where r.id = p_apply_id;
+    from kl_internal.run_results as run
+    where run.id = p_apply_id;
 $$;
 
 -- Runs with the version and the serial of their last commit. The serial that a client reported
 -- counts only if the same credential committed it during the run, under an implicit run.
 create or replace view kl_internal.run_results as
 select
-    a.*, f.id as from_version_id, t.id as to_version_id,
-    t.serial as last_serial
-from kl_internal.apply_runs as a
-left join kl_internal.state_versions as f on f.state_id = a.state_id and f.version_no = a.from_no
+    run.*, base.id as from_version_id, last_commit.id as to_version_id,
+    last_commit.serial as last_serial
+from kl_internal.apply_runs as run
+left join kl_internal.state_versions as base
+    on base.state_id = run.state_id and base.version_no = run.from_no
 left join lateral (
-    select v.id, v.serial, v.version_no, true as is_own
-    from kl_internal.state_versions as v
-    where v.state_id = a.state_id and v.run_id = a.id::text
+    select version.id, version.serial, version.version_no, true as is_own
+    from kl_internal.state_versions as version
+    where version.state_id = run.state_id and version.run_id = run.id::text
     union all
-    select v.id, v.serial, v.version_no, false
-    from kl_internal.state_versions as v
-    where v.state_id = a.state_id and v.serial = a.committed_serial and v.principal = a.principal
-        and v.version_no > a.from_no and v.created_at <= a.finished_at
+    select version.id, version.serial, version.version_no, false
+    from kl_internal.state_versions as version
+    where version.state_id = run.state_id and version.serial = run.committed_serial
+        and version.principal = run.principal
+        and version.version_no > run.from_no and version.created_at <= run.finished_at
         and (
-            select i.implicit
-            from kl_internal.apply_runs as i
+            select writer.implicit
+            from kl_internal.apply_runs as writer
             -- Only commits of the protocol have a request, and their run_id is a UUID.
-            where i.state_id = v.state_id
-                and i.id = case when v.request is not null then v.run_id::uuid end
+            where writer.state_id = version.state_id
+                and writer.id = case when version.request is not null then version.run_id::uuid end
         )
     order by is_own desc, version_no desc
     limit 1
-) as t on true;
+) as last_commit on true;

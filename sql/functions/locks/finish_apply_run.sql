@@ -59,13 +59,13 @@ as $$
 begin
     if p_run.status <> p_status then
         perform kl_internal.require_running(p_run);
-        delete from kl_internal.reservations as r
-        where r.state_id = p_run.state_id and r.holder = p_run.id::text;
-        update kl_internal.apply_runs as a
+        delete from kl_internal.reservations as held
+        where held.state_id = p_run.state_id and held.holder = p_run.id::text;
+        update kl_internal.apply_runs as run
         set status = p_status, finished_at = clock_timestamp(), error_summary = p_run.error_summary,
             committed_serial = p_run.committed_serial, resources_planned = p_run.resources_planned,
             resources_applied = p_run.resources_applied
-        where a.state_id = p_run.state_id and a.id = p_run.id;
+        where run.state_id = p_run.state_id and run.id = p_run.id;
     end if;
     return kl_internal.describe_run(p_run.id);
 end;

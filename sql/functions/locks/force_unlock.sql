@@ -13,9 +13,9 @@ declare
     );
     v_slice    text := coalesce(
         (
-            select r.slice
-            from kl_internal.reservations as r
-            where r.state_id = v_state.id and r.holder = p_lock_id and not r.waits
+            select held.slice
+            from kl_internal.reservations as held
+            where held.state_id = v_state.id and held.holder = p_lock_id and not held.waits
         ),
         p_slice
     );
@@ -25,14 +25,17 @@ begin
         perform kl_internal.require_slice(v_state.id, v_slice);
     end if;
     return query
-    select r.holder, r.info ->> 'Operation', r.info ->> 'Who', r.created_at
-    from kl_internal.reservations as r
-    where r.state_id = v_state.id and r.slice = v_slice and not r.waits
-        and (p_lock_id is null or r.holder = p_lock_id);
+    select held.holder, held.info ->> 'Operation', held.info ->> 'Who', held.created_at
+    from kl_internal.reservations as held
+    where held.state_id = v_state.id and held.slice = v_slice and not held.waits
+        and (p_lock_id is null or held.holder = p_lock_id);
     if not found and kl_internal.may('state:write', v_state.environment_id, v_state.name) then
-        select c.* into v_conflict
-        from kl_internal.find_conflicts(v_state.id, '', '{(,)}', '{}', '') as c
-        where not c.waits
+        select conflict.* into v_conflict
+        from kl_internal.find_conflicts(
+            v_state.id, p_holder => '', p_writes => kl_internal.all_paths(), p_reads => '{}',
+            p_slice => ''
+        ) as conflict
+        where not conflict.waits
         limit 1;
         if not found then
             perform kl.state_id(p_state);  -- a name that does not exist is an error
@@ -58,8 +61,8 @@ begin
                 );
         end if;
     elsif not found and exists (
-        select from kl_internal.reservations as r
-        where r.state_id = v_state.id and r.slice = v_slice and not r.waits
+        select from kl_internal.reservations as held
+        where held.state_id = v_state.id and held.slice = v_slice and not held.waits
     ) then
         -- kl.unlock_state would take the ID of a released lock for a retry.
         perform kl_internal.raise_lock_mismatch(v_state.id, v_slice, p_lock_id);

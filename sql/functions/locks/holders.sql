@@ -2,15 +2,21 @@ create or replace view kl.holders
 with (security_barrier)
 as
 select
-    r.state_id, s.name as state_name, r.holder as lock_id, r.slice is not null as is_terraform,
-    coalesce(nullif(r.info ->> 'Who', ''), r.principal) as who, r.info ->> 'Operation' as operation,
-    nullif(r.slice, '') as slice,
-    array(select h.address from kl_internal.held_scopes(r.writes, '{}') as h) as writes,
-    array(select h.address from kl_internal.held_scopes('{}', r.reads) as h) as reads,
-    r.waits, r.created_at as since, r.expires_at
-from kl_internal.reservations as r
-join kl_internal.visible_states as s on s.id = r.state_id
-where r.expires_at is null or r.expires_at > clock_timestamp();
+    held.state_id, state.name as state_name, held.holder as lock_id,
+    held.slice is not null as is_terraform,
+    coalesce(nullif(held.info ->> 'Who', ''), held.principal) as who,
+    held.info ->> 'Operation' as operation,
+    nullif(held.slice, '') as slice,
+    array(
+        select scope.address from kl_internal.held_scopes(held.writes, '{}') as scope
+    ) as writes,
+    array(
+        select scope.address from kl_internal.held_scopes('{}', held.reads) as scope
+    ) as reads,
+    held.waits, held.created_at as since, held.expires_at
+from kl_internal.reservations as held
+join kl_internal.visible_states as state on state.id = held.state_id
+where held.expires_at is null or held.expires_at > clock_timestamp();
 
 comment on view kl.holders is
 'Active and queued locks and reservations: one row for each lock or run.
@@ -29,17 +35,18 @@ declare
 begin
     return query
     select
-        a.address, coalesce(nullif(r.info ->> 'Who', ''), r.principal), a.range && r.writes,
-        r.created_at, r.expires_at
-    from kl_internal.reservations as r
+        given.address, coalesce(nullif(held.info ->> 'Who', ''), held.principal),
+        given.range && held.writes,
+        held.created_at, held.expires_at
+    from kl_internal.reservations as held
     join lateral (
-        select c.address, range_agg(c.range) as range
-        from kl_internal.covered_ranges(v_state.id, p_addresses) as c
-        group by c.address
-    ) as a on a.range && r.writes or a.range && r.reads
-    where r.state_id = v_state.id and not r.waits
-        and (r.expires_at is null or r.expires_at > clock_timestamp())
-    order by array_position(p_addresses, a.address), r.created_at;
+        select covered.address, range_agg(covered.range) as range
+        from kl_internal.covered_ranges(v_state.id, p_addresses) as covered
+        group by covered.address
+    ) as given on given.range && held.writes or given.range && held.reads
+    where held.state_id = v_state.id and not held.waits
+        and (held.expires_at is null or held.expires_at > clock_timestamp())
+    order by array_position(p_addresses, given.address), held.created_at;
 end;
 $$;
 

@@ -13,15 +13,16 @@ declare
 begin
     -- No index keeps the ID unique across states.
     perform pg_advisory_xact_lock(hashtextextended('kl_internal.apply_runs ' || p_apply_id, 0));
-    if not exists (select from kl_internal.apply_runs as a where a.id = p_apply_id) then
+    if not exists (select from kl_internal.apply_runs as run where run.id = p_apply_id) then
         if p_apply_id is null or exists (
             select
-            from kl_internal.state_versions as v
-            where v.state_id = v_state.id and v.run_id = p_apply_id::text
+            from kl_internal.state_versions as version
+            where version.state_id = v_state.id and version.run_id = p_apply_id::text
             union all
             select
-            from kl_internal.reservations as r
-            where r.state_id = v_state.id and r.holder = p_apply_id::text and r.slice is not null
+            from kl_internal.reservations as held
+            where held.state_id = v_state.id and held.holder = p_apply_id::text
+                and held.slice is not null
         ) then
             raise exception using
                 errcode = 'KL001', message = 'apply_id is missing or in use; send a new UUID',
@@ -31,10 +32,10 @@ begin
             state_id, id, from_no, actor, principal, source_serial, implicit
         )
         select
-            v_state.id, p_apply_id, v.version_no, coalesce(p_holder, kl_internal.actor()),
-            (kl_internal.caller()).principal, v.serial, true
-        from kl_internal.state_versions as v
-        where v.state_id = v_state.id and v.version_no = v_state.version_no;
+            v_state.id, p_apply_id, version.version_no, coalesce(p_holder, kl_internal.actor()),
+            (kl_internal.caller()).principal, version.serial, true
+        from kl_internal.state_versions as version
+        where version.state_id = v_state.id and version.version_no = v_state.version_no;
     end if;
     v_run := kl_internal.lock_run(p_apply_id, p_state);
     perform kl_internal.require_running(v_run);
@@ -49,8 +50,8 @@ set search_path = pg_catalog, pg_temp
 as $$
     select p_run.implicit and p_run.status = 'running' and not exists (
         select
-        from kl_internal.reservations as r
-        where r.state_id = p_run.state_id and r.holder = p_run.id::text and not r.waits
+        from kl_internal.reservations as held
+        where held.state_id = p_run.state_id and held.holder = p_run.id::text and not held.waits
     );
 $$;
 
@@ -63,10 +64,10 @@ as $$
 begin
     if kl_internal.is_idle_implicit(p_run) then
         perform kl_internal.end_run(
-            p_run, case when r.to_version_id is null then 'aborted' else 'committed' end
+            p_run, case when result.to_version_id is null then 'aborted' else 'committed' end
         )
-        from kl_internal.run_results as r
-        where r.state_id = p_run.state_id and r.id = p_run.id;
+        from kl_internal.run_results as result
+        where result.state_id = p_run.state_id and result.id = p_run.id;
     end if;
 end;
 $$;

@@ -1,3 +1,10 @@
+-- The rule: Terraform's lock is a reservation (reserve.sql) of the whole state, or of a slice's
+-- paths. A plan reserves them only for reading. The lock has no lease, because Terraform cannot
+-- renew one.
+--
+-- Example: two plans of a state run together, and an apply is rejected until both have unlocked.
+-- Two applies of separate slices run together, unless one writes what the other reads.
+
 create or replace function kl.lock_state(
     p_state      text,
     p_lock_info  json,
@@ -22,8 +29,9 @@ begin
     end if;
     v_state := kl_internal.lock_state_row(p_state, p_create => true, p_slice => p_slice);
     if exists (
-        select from kl_internal.reservations as r
-        where r.state_id = v_state.id and r.holder = v_id and r.slice = p_slice and not r.waits
+        select from kl_internal.reservations as held
+        where held.state_id = v_state.id and held.holder = v_id and held.slice = p_slice
+            and not held.waits
     ) then
         if not p_repeatable then
             raise exception using
@@ -40,22 +48,24 @@ begin
     v_paths := kl_internal.lock_paths(v_state.id, p_slice);
     if v_info ->> 'Operation' = 'OperationTypePlan' then
         -- A plan only reads, so several people can plan at the same time.
-        v_paths := ('{}', v_paths.writes + v_paths.reads, '{}', '{}');
+        v_paths.reads := v_paths.writes + v_paths.reads;
+        v_paths.writes := '{}';
         v_patience := '3 s';  -- most plans do not wait, and must not keep others waiting
     end if;
-    select r.* into v_conflict
+    select conflict.* into v_conflict
     from kl_internal.reserve(
         v_state.id, v_id, v_paths.writes, v_paths.reads, v_info, p_slice, p_patience => v_patience
-    ) as r
+    ) as conflict
     limit 1;
     if found then
         return kl_internal.conflict_info(v_conflict, p_slice);
     end if;
     if v_info ->> 'Operation' = 'OperationTypeApply' and p_slice <> '' then
+        -- A dependent that has appeared since the plan makes that plan stale, through a new serial.
         -- From here on, the reservation blocks new dependents.
-        update kl_internal.slices as s
-        set serial = s.serial + 1
-        where s.state_id = v_state.id and s.name = p_slice
+        update kl_internal.slices as slice
+        set serial = slice.serial + 1
+        where slice.state_id = v_state.id and slice.name = p_slice
             and exists (select from kl_internal.dependents_since_plan(v_state.id, p_slice));
     end if;
     perform set_config('kl.actor', v_info ->> 'Who', true)
@@ -91,20 +101,20 @@ begin
     -- An expired token lost its access to the state with the first of these requests.
     if kl_internal.is_expired()
         and kl_internal.is_repeated_unlock(p_state, p_slice, p_lock_id)
-        and not exists (select from kl_internal.reservations as r where r.holder = p_lock_id)
+        and not exists (select from kl_internal.reservations as held where held.holder = p_lock_id)
     then
         return;
     end if;
     v_state := kl_internal.lock_state_row(p_state, true, 'finish', p_slice);
     perform kl_internal.require_own_lock(v_state.id, p_lock_id);
     with freed as (
-        delete from kl_internal.reservations as r
-        where r.state_id = v_state.id and r.slice = p_slice
-            and r.holder = coalesce(p_lock_id, r.holder)
-        returning r.info, r.waits
+        delete from kl_internal.reservations as held
+        where held.state_id = v_state.id and held.slice = p_slice
+            and held.holder = coalesce(p_lock_id, held.holder)
+        returning held.info, held.waits
     )
-    select json_agg(f.info) filter (where not f.waits) into v_freed
-    from freed as f;
+    select json_agg(freed.info) filter (where not freed.waits) into v_freed
+    from freed;
 
     if v_freed is not null then
         perform kl_internal.record_event(
@@ -112,8 +122,8 @@ begin
             json_build_object('locks', v_freed, 'slice', p_slice, 'state', p_state)
         );
     elsif p_lock_id is not null and exists (
-        select from kl_internal.reservations as r
-        where r.state_id = v_state.id and r.slice = p_slice and not r.waits
+        select from kl_internal.reservations as held
+        where held.state_id = v_state.id and held.slice = p_slice and not held.waits
     ) and not kl_internal.is_repeated_unlock(p_state, p_slice, p_lock_id) then
         perform kl_internal.raise_lock_mismatch(v_state.id, p_slice, p_lock_id);
     end if;
@@ -147,10 +157,10 @@ declare
     );
 begin
     perform
-    from kl_internal.events as e
-    where e.occurred_at > now() - interval '1 day' and e.kind = 'unlock'
-        and e.principal = v_principal and e.detail @> v_detail
-    order by e.occurred_at desc
+    from kl_internal.events as event
+    where event.occurred_at > now() - interval '1 day' and event.kind = 'unlock'
+        and event.principal = v_principal and event.detail @> v_detail
+    order by event.occurred_at desc
     limit 1;
     return found;
 end;
@@ -167,10 +177,10 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_info json := (
-        select r.info
-        from kl_internal.reservations as r
-        where r.state_id = p_state_id and r.slice = p_slice and not r.waits
-        order by r.created_at
+        select held.info
+        from kl_internal.reservations as held
+        where held.state_id = p_state_id and held.slice = p_slice and not held.waits
+        order by held.created_at
         limit 1
     );
 begin

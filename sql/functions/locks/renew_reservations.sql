@@ -1,3 +1,9 @@
+-- The rule: one lease covers all reservations of a run. Once it has expired, it cannot be renewed,
+-- because another client may have written those addresses since.
+--
+-- Example: a lease ends at 12:15. A renewal for 900 seconds at 12:10 moves that to 12:25. A first
+-- renewal at 12:16 fails, and the client must begin a new run.
+
 create or replace function kl.renew_reservations(
     p_apply_id      uuid,
     p_lease_seconds numeric default 900
@@ -10,13 +16,13 @@ declare
     v_run  kl_internal.apply_runs%rowtype := kl_internal.lock_run(p_apply_id);
     v_held kl_internal.reservations%rowtype := kl_internal.require_held(v_run);
 begin
-    update kl_internal.reservations as r
+    update kl_internal.reservations as held
     set expires_at = clock_timestamp() + kl_internal.read_lease(p_lease_seconds)
-    where r.state_id = v_held.state_id and r.holder = v_held.holder
-    returning r.* into v_held;
+    where held.state_id = v_held.state_id and held.holder = v_held.holder
+    returning held.* into v_held;
     return kl_internal.describe_lease(v_held.expires_at, (
-        select json_agg(h)
-        from kl_internal.held_scopes(v_held.writes, v_held.reads) as h (address_glob, mode)
+        select json_agg(scope)
+        from kl_internal.held_scopes(v_held.writes, v_held.reads) as scope (address_glob, mode)
     ));
 end;
 $$;
@@ -37,13 +43,13 @@ declare
     v_released bigint;
 begin
     with released as (
-        delete from kl_internal.reservations as r
-        where r.state_id = v_run.state_id and r.holder = v_run.id::text
-        returning r.*
+        delete from kl_internal.reservations as held
+        where held.state_id = v_run.state_id and held.holder = v_run.id::text
+        returning held.*
     )
     select count(*) into v_released
-    from released as r
-    cross join lateral kl_internal.held_scopes(r.writes, r.reads);
+    from released
+    cross join lateral kl_internal.held_scopes(released.writes, released.reads);
     perform kl_internal.end_implicit_run(v_run);
     return json_build_object('ok', true, 'released', v_released);
 end;
@@ -64,10 +70,10 @@ as $$
 declare
     v_held kl_internal.reservations%rowtype;
 begin
-    select r.* into v_held
-    from kl_internal.reservations as r
-    where r.state_id = p_run.state_id and r.holder = p_run.id::text and not r.waits
-        and r.expires_at > clock_timestamp();
+    select held.* into v_held
+    from kl_internal.reservations as held
+    where held.state_id = p_run.state_id and held.holder = p_run.id::text and not held.waits
+        and held.expires_at > clock_timestamp();
     if not found then
         raise exception using
             errcode = 'KL305', detail = json_build_object('apply_id', p_run.id),

@@ -1,7 +1,27 @@
--- One table stores all locks: Terraform's locks on states and slices, and the reservations of
--- protocol runs. A path can have one writer or several readers.
+-- The rule: a path can have one writer or several readers, and a request gets all of its paths or
+-- none. A rejected request keeps a place in the queue for a while, and later requests that conflict
+-- with it are rejected too, so that small writers cannot starve a large one. No call waits for a
+-- reservation: the client retries.
+--
+-- Example, in the order of the requests:
+--
+--     holder  writes  reads  result
+--     first   web     vpc    granted
+--     second  db      vpc    granted: both only read vpc
+--     third   vpc            rejected, and queued
+--     fourth  dns     vpc    rejected while third is in the queue
+--
+-- The table reservations has one row for each holder, with its paths as sets of ranges
+-- (covered_paths.sql). waits is true for a place in the queue. There are two kinds of holder:
+--
+--     holder                    slice                          ends
+--     a Terraform lock          a name, or '' for the state    on its release (lock_state.sql)
+--     a run of the protocol     null                           also when its lease expires
+--
+-- Two requests cannot miss each other, because each first takes the row lock of the state.
 
 -- Reserve paths for a holder, all or none. Returns the conflicts, so no rows means success.
+-- p_info: the LockInfo that others see. p_lease: null if the reservation never expires.
 -- p_patience: how long a rejected request keeps its queue position ahead of later requests.
 -- The caller holds the row lock of the state.
 create or replace function kl_internal.reserve(
@@ -26,22 +46,25 @@ begin
     -- A holder never conflicts with itself, so one ID must not stand for two locks.
     if exists (
         select
-        from kl_internal.reservations as r
-        where r.state_id = p_state_id and r.holder = p_holder and not r.waits
-            and r.slice is distinct from p_slice
+        from kl_internal.reservations as own
+        where own.state_id = p_state_id and own.holder = p_holder and not own.waits
+            and own.slice is distinct from p_slice
     ) then
         raise exception using
             errcode = 'KL001', detail = json_build_object('lock_id', p_holder),
             message = format('ID %s belongs to another lock of this state; use a new ID', p_holder);
     end if;
     return query
-    select c.*
+    select conflict.*
     from kl_internal.find_conflicts(
         p_state_id, p_holder, p_writes, p_reads, p_slice, p_info ->> 'Who'
-    ) as c;
+    ) as conflict;
     v_waits := found;
 
-    insert into kl_internal.reservations as r (
+    -- Store the reservation, or the place in the queue. A retry replaces the holder's queued
+    -- request, and keeps its created_at. A granted request adds to the paths that the holder
+    -- already has.
+    insert into kl_internal.reservations as own (
         state_id, holder, slice, info, principal, writes, reads, waits, expires_at
     )
     values (
@@ -49,14 +72,16 @@ begin
         v_waits, clock_timestamp() + case when v_waits then p_patience else p_lease end
     )
     on conflict (state_id, holder) do update
-    set writes = case when r.waits then excluded.writes else r.writes + excluded.writes end,
-        reads = case when r.waits then excluded.reads else r.reads + excluded.reads end,
+    set writes = case when own.waits then excluded.writes else own.writes + excluded.writes end,
+        reads = case when own.waits then excluded.reads else own.reads + excluded.reads end,
         waits = excluded.waits, slice = excluded.slice, principal = excluded.principal,
-        expires_at = greatest(excluded.expires_at, case when not r.waits then r.expires_at end)
-    where r.waits or not excluded.waits;  -- a rejected request leaves the active lock alone
+        expires_at = greatest(excluded.expires_at, case when not own.waits then own.expires_at end)
+    where own.waits or not excluded.waits;  -- a rejected request leaves the active lock alone
 end;
 $$;
 
+-- The ranges of other holders that block a request: active ones first, then those in the queue.
+-- p_slice is null unless Terraform asks. p_who: the user behind the request.
 create or replace function kl_internal.find_conflicts(
     p_state_id uuid,
     p_holder   text,
@@ -74,34 +99,38 @@ as $$
     )
     select
         case
-            -- "rest" covers the ranges between other slices.
-            when lower(h.range) is null or right(lower(h.range), 1) = E'\x03' then '*'
-            else rtrim(kl_internal.path_address(lower(h.range)), '[.')
+            -- The whole state has no address, nor has a range that begins where a slice ends.
+            when lower(blocking.range) is null
+                or right(lower(blocking.range), 1) = kl_internal.path_end() then '*'
+            else rtrim(kl_internal.path_address(lower(blocking.range)), '[.')
         end,
-        h.mode, r.holder, r.slice, r.info, r.expires_at, r.waits
-    from kl_internal.reservations as r
-    cross join wanted as w
+        blocking.mode, other.holder, other.slice, other.info, other.expires_at, other.waits
+    from kl_internal.reservations as other
+    cross join wanted
     cross join lateral (
-        select 'write', u.range
-        from unnest(r.writes) as u (range)
-        where r.writes && w.paths and u.range && w.paths
+        -- The other's writes block any use, and its reads block only writes.
+        select 'write', held.range
+        from unnest(other.writes) as held (range)
+        where other.writes && wanted.paths and held.range && wanted.paths
         union all
-        select 'read', u.range
-        from unnest(r.reads) as u (range)
-        where r.reads && p_writes and u.range && p_writes
-    ) as h (mode, range)
-    where r.state_id = p_state_id and r.holder <> p_holder
-        and (r.expires_at is null or r.expires_at > clock_timestamp())
+        select 'read', held.range
+        from unnest(other.reads) as held (range)
+        where other.reads && p_writes and held.range && p_writes
+    ) as blocking (mode, range)
+    where other.state_id = p_state_id and other.holder <> p_holder
+        and (other.expires_at is null or other.expires_at > clock_timestamp())
         -- A run that writes nothing does not lock Terraform out.
-        and not (r.writes = '{}' and r.slice is null and p_slice is not null)
+        and not (other.writes = '{}' and other.slice is null and p_slice is not null)
         and case
-            when not r.waits then true
+            when not other.waits then true
             -- Earlier requests go first. But a rejected Terraform may never retry, so it blocks
             -- only other users with narrower requests, which could otherwise starve it.
-            when r.slice is not null and (
-                r.info ->> 'Who' = p_who or (p_writes @> r.writes and w.paths @> r.reads)
+            when other.slice is not null and (
+                other.info ->> 'Who' = p_who
+                or (p_writes @> other.writes and wanted.paths @> other.reads)
             ) then false
-            else r.created_at < coalesce(
+            -- A request without a row of its own is the last in the queue.
+            else other.created_at < coalesce(
                 (
                     select own.created_at
                     from kl_internal.reservations as own
@@ -110,7 +139,7 @@ as $$
                 'infinity'
             )
         end
-    order by r.waits, r.created_at, h.mode desc, h.range;
+    order by other.waits, other.created_at, blocking.mode desc, blocking.range;
 $$;
 
 -- Delete the reservations whose lease has expired, and mark their runs as expired.
@@ -120,15 +149,15 @@ language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
     with expired as (
-        delete from kl_internal.reservations as r
-        where r.state_id = p_state_id and r.expires_at <= clock_timestamp()
-        returning r.holder, r.waits
+        delete from kl_internal.reservations as reservation
+        where reservation.state_id = p_state_id and reservation.expires_at <= clock_timestamp()
+        returning reservation.holder, reservation.waits
     )
-    update kl_internal.apply_runs as a
+    update kl_internal.apply_runs as run
     set status = 'expired', finished_at = clock_timestamp()
-    from expired as e
-    where a.state_id = p_state_id and a.id::text = e.holder and not e.waits
-        and a.status = 'running';
+    from expired
+    where run.state_id = p_state_id and run.id::text = expired.holder and not expired.waits
+        and run.status = 'running';
 $$;
 
 -- For writes that need no lock of their own, since they hold the row lock until they are done. They
@@ -146,9 +175,9 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_conflicts kl_internal.conflict[] := array(
-        select c
-        from kl_internal.find_conflicts(p_state_id, p_holder, p_writes, '{}', p_slice) as c
-        where not c.waits
+        select conflict
+        from kl_internal.find_conflicts(p_state_id, p_holder, p_writes, '{}', p_slice) as conflict
+        where not conflict.waits
         limit 100
     );
 begin
@@ -158,6 +187,7 @@ begin
 end;
 $$;
 
+-- Raises: KL303 if either side is Terraform, otherwise KL301.
 create or replace function kl_internal.raise_conflict(
     p_conflicts kl_internal.conflict[],
     p_slice     text default null
@@ -186,13 +216,15 @@ language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select coalesce(json_agg(json_build_object(
-        'address_glob', c.address, 'mode', c.mode, 'holder', coalesce(c.info ->> 'Who', ''),
-        'apply_id', case when c.slice is null then c.holder end,
-        'expires_at', kl_internal.wire_time(c.expires_at), 'waits', c.waits
+        'address_glob', conflict.address, 'mode', conflict.mode,
+        'holder', coalesce(conflict.info ->> 'Who', ''),
+        'apply_id', case when conflict.slice is null then conflict.holder end,
+        'expires_at', kl_internal.wire_time(conflict.expires_at), 'waits', conflict.waits
     )), '[]')
-    from unnest(p_conflicts) as c;
+    from unnest(p_conflicts) as conflict;
 $$;
 
+-- A conflict as a sentence: "WHO (OPERATION, run ID) holds ADDRESS (write)".
 create or replace function kl_internal.describe_conflict(p_conflict kl_internal.conflict)
 returns text
 language sql stable

@@ -2,14 +2,14 @@ create or replace view kl.resource_reservations
 with (security_barrier)
 as
 select
-    r.state_id, s.name as state_name,
-    case when r.slice is null then r.holder::uuid end as apply_id,
-    c.address as address_glob, c.mode, r.info ->> 'Who' as holder, r.principal,
-    r.created_at as acquired_at, r.expires_at, false as widened
-from kl_internal.reservations as r
-join kl_internal.visible_states as s on s.id = r.state_id
-cross join lateral kl_internal.held_scopes(r.writes, r.reads) as c
-where not r.waits and (r.expires_at is null or r.expires_at > clock_timestamp());
+    held.state_id, state.name as state_name,
+    case when held.slice is null then held.holder::uuid end as apply_id,
+    scope.address as address_glob, scope.mode, held.info ->> 'Who' as holder, held.principal,
+    held.created_at as acquired_at, held.expires_at, false as widened
+from kl_internal.reservations as held
+join kl_internal.visible_states as state on state.id = held.state_id
+cross join lateral kl_internal.held_scopes(held.writes, held.reads) as scope
+where not held.waits and (held.expires_at is null or held.expires_at > clock_timestamp());
 
 comment on view kl.resource_reservations is
 'Every reserved scope of a state, for reading or for writing.
@@ -20,22 +20,25 @@ create or replace view kl.state_locks
 with (security_barrier)
 as
 select
-    r.state_id, s.name as state_name,
-    case when r.slice is null then 'native' else 'terraform' end as kind,
-    r.holder as lock_id, r.info ->> 'Operation' as operation, r.info ->> 'Who' as who, r.principal,
-    case when r.slice is null then r.holder::uuid else (
-        select a.id
-        from kl_internal.apply_runs as a
-        where a.state_id = r.state_id and a.slice = r.slice and a.lock_id = r.holder
+    held.state_id, state.name as state_name,
+    case when held.slice is null then 'native' else 'terraform' end as kind,
+    held.holder as lock_id, held.info ->> 'Operation' as operation, held.info ->> 'Who' as who,
+    held.principal,
+    case when held.slice is null then held.holder::uuid else (
+        select run.id
+        from kl_internal.apply_runs as run
+        where run.state_id = held.state_id and run.slice = held.slice and run.lock_id = held.holder
         limit 1
     ) end as apply_id,
-    nullif(r.slice, '') as slice,
-    array(select h.address from kl_internal.held_scopes(r.writes, '{}') as h) as addresses,
-    r.created_at as acquired_at, now() - r.created_at as age
-from kl_internal.reservations as r
-join kl_internal.visible_states as s on s.id = r.state_id
-where not r.waits and (r.slice is not null or r.writes <> '{}')
-    and (r.expires_at is null or r.expires_at > clock_timestamp());
+    nullif(held.slice, '') as slice,
+    array(
+        select scope.address from kl_internal.held_scopes(held.writes, '{}') as scope
+    ) as addresses,
+    held.created_at as acquired_at, now() - held.created_at as age
+from kl_internal.reservations as held
+join kl_internal.visible_states as state on state.id = held.state_id
+where not held.waits and (held.slice is not null or held.writes <> '{}')
+    and (held.expires_at is null or held.expires_at > clock_timestamp());
 
 comment on view kl.state_locks is
 'Every lock that keeps Terraform from writing a state, and who holds it.
@@ -55,11 +58,13 @@ language sql immutable
 security definer  -- views call it for analysts
 set search_path = pg_catalog, pg_temp
 as $$
-    select coalesce(kl_internal.path_address(lower(h.range)), '*'), h.mode
+    select coalesce(kl_internal.path_address(lower(scope.range)), '*'), scope.mode
     from (
         select 'write', unnest(p_writes)
         union all
         select 'read', unnest(p_reads)
-    ) as h (mode, range)
-    where lower(h.range) is null or right(lower(h.range), 1) not in (E'\x01', E'\x02', E'\x03');
+    ) as scope (mode, range)
+    where lower(scope.range) is null or right(lower(scope.range), 1) not in (
+        kl_internal.path_bracket(), kl_internal.path_dot(), kl_internal.path_end()
+    );
 $$;
