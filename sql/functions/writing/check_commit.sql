@@ -1,4 +1,18 @@
--- The checks that every commit of an apply run must pass: a delta, or a whole document.
+-- The rule: a run may write only what it has reserved, and only from what it has really seen. If no
+-- other client has written since the run's base version, the reservation is enough. Otherwise a
+-- delta must meet two more conditions, and a whole document (commit_snapshot.sql) is refused:
+--
+-- 1. The others have changed nothing that the run has reserved, for writing or for reading.
+-- 2. The run has reserved the dependencies of the objects that it writes, changed or not. Otherwise
+--    two runs could each act on what the other is changing.
+--
+-- Example: web depends on vpc. A run reads serial 7, and commits web after another client's serial
+-- 8.
+--
+--     the run has reserved  serial 8 changed  result
+--     web, vpc              db                accepted
+--     web, vpc              vpc               refused by 1; vpc changed before it was reserved
+--     web                   db                refused by 2
 
 -- The current version, if single objects of it can be written. Raises: KL002 (encrypted), KL003.
 create or replace function kl_internal.native_version(p_state_id uuid)
@@ -37,32 +51,33 @@ begin
     if p_run.status <> 'expired' then
         perform kl_internal.require_running(p_run);
     end if;
-    select r.* into v_held
-    from kl_internal.reservations as r
-    where r.state_id = p_run.state_id and r.holder = p_run.id::text and not r.waits
-        and r.expires_at > clock_timestamp();
+    select held.* into v_held
+    from kl_internal.reservations as held
+    where held.state_id = p_run.state_id and held.holder = p_run.id::text and not held.waits
+        and held.expires_at > clock_timestamp();
     v_held.writes := v_held.writes + '{}';  -- decompress it once, not for each address
     v_lost := array(
-        select a.address
-        from unnest(p_addresses) as a (address)
-        where (v_held.writes @> kl_internal.address_path(a.address)) is not true
+        select written.address
+        from unnest(p_addresses) as written (address)
+        where (v_held.writes @> kl_internal.address_path(written.address)) is not true
             -- A new instance of a module is reserved with its block.
             and not exists (
                 select
-                from unnest(kl_internal.shared_paths(array[a.address])) as s (range)
-                where v_held.writes @> s.range
+                from unnest(kl_internal.shared_paths(array[written.address])) as shared (range)
+                where v_held.writes @> shared.range
             )
     );
     if v_held.holder is not null and v_lost = '{}' then
         return v_held;
     end if;
 
+    -- The commit is refused. Say whether another client holds the addresses now.
     v_conflicts := array(
-        select c
+        select conflict
         from kl_internal.find_conflicts(
             p_run.state_id, p_run.id::text, kl_internal.paths_below(v_lost), '{}'
-        ) as c
-        where not c.waits
+        ) as conflict
+        where not conflict.waits
         limit 100
     );
     raise exception using
@@ -81,7 +96,8 @@ begin
 end;
 $$;
 
--- The base version of a client's request. Raises: KL001, KL202, KL302.
+-- The base version of a client's request. Several versions may have one serial; the first is the
+-- cautious choice. Raises: KL001, KL202, KL302.
 create or replace function kl_internal.find_base(
     p_current    kl_internal.state_versions,
     p_serial     numeric,
@@ -99,21 +115,22 @@ begin
             errcode = 'KL001', message = 'base_serial or version_id is needed',
             detail = json_build_object('pointer', '/base_serial');
     elsif p_version_id is not null then
-        select v.* into v_base
-        from kl_internal.state_versions as v
-        where v.state_id = p_current.state_id and v.id = p_version_id;
+        select version.* into v_base
+        from kl_internal.state_versions as version
+        where version.state_id = p_current.state_id and version.id = p_version_id;
     else
-        select v.* into v_base
-        from kl_internal.state_versions as v
-        where v.state_id = p_current.state_id and v.serial = p_serial
-            and v.lineage = p_current.lineage
-        order by v.version_no
+        select version.* into v_base
+        from kl_internal.state_versions as version
+        where version.state_id = p_current.state_id and version.serial = p_serial
+            and version.lineage = p_current.lineage
+        order by version.version_no
         limit 1;
     end if;
     if found and not exists (
-        select  -- changes since that version cannot be determined
-        from kl_internal.state_versions as v
-        where v.state_id = v_base.state_id and v.version_no >= v_base.version_no and v.pruned
+        select  -- after a prune, the changes since the base are unknown
+        from kl_internal.state_versions as version
+        where version.state_id = v_base.state_id and version.version_no >= v_base.version_no
+            and version.pruned
     ) then
         return v_base;
     end if;
@@ -127,6 +144,7 @@ begin
 end;
 $$;
 
+-- Check that the client means this state: a serial alone could be another's. Raises: KL001, KL302.
 create or replace function kl_internal.require_lineage(
     p_current    kl_internal.state_versions,
     p_lineage    text,
@@ -155,8 +173,8 @@ begin
 end;
 $$;
 
--- The base may be an older version if no other client has changed the reserved addresses or the
--- dependencies of the written objects. Raises: KL302.
+-- Check conditions 1 and 2. p_closed: the objects that the commit replaces or deletes. Raises:
+-- KL302.
 create or replace function kl_internal.require_unchanged(
     p_base    kl_internal.state_versions,
     p_current kl_internal.state_versions,
@@ -168,37 +186,43 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_scopes  kl_internal.paths := p_held.writes + p_held.reads;
-    v_others  bigint[] := kl_internal.versions_by_others(p_base, p_held.holder::uuid);
-    v_changed text[];
+    v_reserved kl_internal.paths := p_held.writes + p_held.reads;
+    v_others   bigint[] := kl_internal.versions_by_others(p_base, p_held.holder::uuid);
+    v_stale    text[];
 begin
     if v_others = '{}' then
         return;
     end if;
     perform kl_internal.keep_shared(p_base.state_id);  -- the new lists are looked up below
-    v_changed := array(
-        select o.address
-        from kl_internal.touched_objects(p_base.state_id, v_others) as o
-        where v_scopes @> o.path and not starts_with(o.address, 'output.')
-        union
-        select o.address
-        from (
-            select s.dependencies
-            from kl_internal.staged_objects as s
-            where s.xact = pg_current_xact_id()
+    v_stale := array(
+        with changed_by_others as (
+            select object.address
+            from kl_internal.touched_objects(p_base.state_id, v_others) as object
+            where v_reserved @> object.path and not starts_with(object.address, 'output.')
+        ),
+        -- The dependency lists of the objects, both after and before the commit.
+        lists (digest) as (
+            select staged.dependencies
+            from kl_internal.staged_objects as staged
+            where staged.xact = pg_current_xact_id()
             union
-            select o.dependencies
-            from kl_internal.objects as o
-            where o.state_id = p_base.state_id and o.id = any (p_closed)
-        ) as l (digest)
-        cross join lateral kl_internal.list_needs(p_base.state_id, l.digest) as n
-        cross join lateral kl_internal.instances_of(
-            p_base.state_id, n.config_path, p_base.version_no
-        ) as o
-        where (n.path is null or n.path = o.path) and not v_scopes @> o.path
+            select object.dependencies
+            from kl_internal.objects as object
+            where object.state_id = p_base.state_id and object.id = any (p_closed)
+        ),
+        unreserved_dependencies as (
+            select object.address
+            from lists as list
+            cross join lateral kl_internal.list_needs(p_base.state_id, list.digest) as need
+            cross join lateral kl_internal.instances_of(
+                p_base.state_id, need.config_path, p_since => p_base.version_no
+            ) as object
+            where (need.path is null or need.path = object.path) and not v_reserved @> object.path
+        )
+        table changed_by_others union table unreserved_dependencies
     );
-    if v_changed <> '{}' then
-        perform kl_internal.raise_stale(p_base, p_current, v_changed);
+    if v_stale <> '{}' then
+        perform kl_internal.raise_stale(p_base, p_current, v_stale);
     end if;
 end;
 $$;
@@ -214,10 +238,10 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     return array(
-        select v.version_no
-        from kl_internal.state_versions as v
-        where v.state_id = p_base.state_id and v.version_no > p_base.version_no
-            and v.run_id is distinct from p_apply_id::text
+        select version.version_no
+        from kl_internal.state_versions as version
+        where version.state_id = p_base.state_id and version.version_no > p_base.version_no
+            and version.run_id is distinct from p_apply_id::text
     );
 end;
 $$;
@@ -227,18 +251,18 @@ create or replace function kl_internal.touched_objects(p_state_id uuid, p_versio
 returns table (address text, path text)
 language sql stable
 as $$
-    select o.address, o.path
-    from unnest(p_versions) as v (version_no)
+    select object.address, object.path
+    from unnest(p_versions) as version (version_no)
     cross join lateral (
-        select o.address, o.path
-        from kl_internal.objects as o
-        where o.state_id = p_state_id and o.opened_no = v.version_no
+        select object.address, object.path
+        from kl_internal.objects as object
+        where object.state_id = p_state_id and object.opened_no = version.version_no
         union all
-        select o.address, o.path
-        from kl_internal.objects as o
-        where o.state_id = p_state_id and o.closed_no = v.version_no
+        select object.address, object.path
+        from kl_internal.objects as object
+        where object.state_id = p_state_id and object.closed_no = version.version_no
         offset 0  -- by index for each version, whatever the row estimates
-    ) as o;
+    ) as object;
 $$;
 
 create or replace function kl_internal.raise_stale(

@@ -1,3 +1,20 @@
+-- The rule: a delta writes and deletes the instances that it names, and leaves all others as they
+-- are now. It becomes one version on top of the current one, or changes nothing. It is accepted if:
+--
+-- 1. It is complete. Each written address has a payload, and each payload is named. An instance is
+--    deleted only by delete_set, never by its absence.
+-- 2. The run holds an unexpired write reservation for each of those addresses (check_commit.sql).
+-- 3. Its base, the version that the client has read, is recent enough (check_commit.sql). It need
+--    not be the current one, so runs on separate scopes do not disturb each other.
+-- 4. No other client has changed an output that the delta changes. Outputs are not reserved.
+--
+-- Example: two runs read serial 7. One reserves and commits web, which gives serial 8. The other
+-- reserves and commits db, still with the base 7. Serial 9 has both changes. Had it reserved web
+-- after the first run ended, its base would be too old, and it would have to read again.
+--
+-- The payload is in the staging tables (write_version.sql). The row lock of the state is held from
+-- the checks until the transaction ends. A retry gets the first response (earlier_commit.sql).
+
 create or replace function kl.commit_delta(
     p_state             text,
     p_apply_id          uuid,
@@ -17,12 +34,13 @@ set enable_seqscan = off  -- a cached plan may date from when the table was smal
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 declare
+    -- The digest by which a retry is recognized.
     v_request uuid := kl_internal.text_digest(json_build_array(
         p_write_set, p_delete_set, p_output_delete_set, p_base_serial, p_version_id, p_lineage,
         p_terraform_version, p_rest, array(
-            select s.digest
-            from kl_internal.staged_objects as s
-            where s.xact = pg_current_xact_id()
+            select staged.digest
+            from kl_internal.staged_objects as staged
+            where staged.xact = pg_current_xact_id()
             order by 1
         )
     )::text);
@@ -36,6 +54,7 @@ declare
     v_held    kl_internal.reservations%rowtype;
     v_delta   record;
     v_outputs bigint[];
+    v_head    kl_internal.document_head;
 begin
     if v_answer is not null then
         return v_answer;
@@ -44,22 +63,25 @@ begin
         cardinality(p_output_delete_set), '/delta/output_delete_set'
     );
     v_current := kl_internal.native_version(v_run.state_id);
+
+    -- Conditions 1 and 2.
     v_delta := kl_internal.read_delta(v_run.state_id, p_write_set, p_delete_set);
     v_held := kl_internal.require_reserved(v_run, v_delta.addresses);
+    -- Condition 3.
     v_base := kl_internal.find_base(v_current, p_base_serial, p_version_id);
     perform kl_internal.require_lineage(v_current, p_lineage, p_version_id);
     perform kl_internal.require_unchanged(v_base, v_current, v_held, v_delta.closed);
+    -- Condition 4.
     v_outputs := kl_internal.change_outputs(v_base, v_current, v_run.id, p_output_delete_set);
     perform kl_internal.require_readable_outputs();
 
+    v_head.terraform_version := p_terraform_version;
+    v_head.rest := kl_internal.merge_check_results(v_current.rest, p_rest);
     perform set_config('kl.actor', v_run.actor, true);
     return kl_internal.describe_commit(
         kl_internal.write_version(
             v_run.state_id, ('apply', null, v_run.id::text, v_request), v_delta.closed || v_outputs,
-            v_held.writes, (
-                null, null, p_terraform_version,
-                kl_internal.merge_check_results(v_current.rest, p_rest)
-            )
+            v_held.writes, v_head
         ),
         'delta'
     );
@@ -80,8 +102,8 @@ response, unless the run has written those addresses since.
 Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL204, KL206,
 KL301, KL302, KL305, KL306.';
 
--- The instances that a delta writes or deletes, and the objects that are there now. An omitted
--- instance is not deleted: every address needs a payload, or to be in delete_set. Raises: KL001.
+-- Condition 1. Returns the addresses of the instances that a delta writes or deletes, and the IDs
+-- of the objects that are there now, deposed ones included. Raises: KL001.
 create or replace function kl_internal.read_delta(
     p_state_id    uuid,
     p_write_set   text[],
@@ -100,51 +122,58 @@ begin
     perform kl_internal.require_addresses(p_write_set, '/delta/write_set/%s', false);
     perform kl_internal.require_addresses(p_delete_set, '/delta/delete_set/%s', false);
 
-    with staged as materialized (
+    with payloads as materialized (
         select distinct
-            s.address, kl_internal.block_address(b.module, b.mode, b.type, b.name) as resource
-        from kl_internal.staged_objects as s
-        join kl_internal.staged_blocks as b on b.xact = pg_current_xact_id() and b.digest = s.block
-        where s.xact = pg_current_xact_id() and b.mode <> 'output'
+            staged.address,
+            kl_internal.block_address(block.module, block.mode, block.type, block.name) as resource
+        from kl_internal.staged_objects as staged
+        join kl_internal.staged_blocks as block
+            on block.xact = pg_current_xact_id() and block.digest = staged.block
+        where staged.xact = pg_current_xact_id() and block.mode <> 'output'
     ),
     touched as materialized (
-        select s.address from staged as s union select unnest(p_delete_set)
+        select payloads.address from payloads union select unnest(p_delete_set)
     ),
-    -- An address without a key means the instance without a key, or all instances if there is none.
+    -- The objects at or below each name in the two sets. A name without a key means the instance
+    -- without a key, or all instances if there is none.
     stored as materialized (
         select
-            o.name, o.id, o.address,
-            o.name in (select s.address from staged as s)
-                or bool_or(o.address = o.name) over (partition by o.name) as is_instance
-        from kl_internal.objects_below(p_state_id, p_write_set || p_delete_set) as o
+            object.name, object.id, object.address,
+            object.name in (select payloads.address from payloads)
+                or bool_or(object.address = object.name) over (partition by object.name)
+                as names_one_instance
+        from kl_internal.objects_below(p_state_id, p_write_set || p_delete_set) as object
+    ),
+    replaced as (
+        select distinct stored.id from stored where stored.address in (table touched)
+    ),
+    without_payload as (
+        -- Stored instances that a name means, but that the delta neither writes nor deletes.
+        select stored.address
+        from stored
+        where (stored.address = stored.name or not stored.names_one_instance)
+            and stored.address not in (table touched)
+        union
+        -- Names that match neither a payload nor a stored object.
+        select named.address
+        from unnest(p_write_set) as named (address)
+        where named.address not in (
+                select payloads.address from payloads union select payloads.resource from payloads
+            )
+            and named.address not in (select stored.name from stored)
+    ),
+    unnamed as (
+        select payloads.address
+        from payloads
+        where payloads.address not in (select unnest(p_write_set))
+            and payloads.resource not in (select unnest(p_write_set))
+    ),
+    written_and_deleted as (
+        select payloads.address from payloads intersect select unnest(p_delete_set)
     )
     select
-        array(select t.address from touched as t),
-        array(
-            select distinct s.id
-            from stored as s
-            where s.address in (select t.address from touched as t)
-        ),
-        array(
-            select s.address
-            from stored as s
-            where (s.address = s.name or not s.is_instance)
-                and s.address not in (select t.address from touched as t)
-            union
-            select w.address
-            from unnest(p_write_set) as w (address)
-            where w.address not in (
-                select s.address from staged as s union select s.resource from staged as s
-            )
-                and w.address not in (select s.name from stored as s)
-        ),
-        array(
-            select s.address
-            from staged as s
-            where s.address not in (select unnest(p_write_set))
-                and s.resource not in (select unnest(p_write_set))
-        ),
-        array(select s.address from staged as s intersect select unnest(p_delete_set))
+        array(table touched), array(table replaced), array(table without_payload),
+        array(table unnamed), array(table written_and_deleted)
     into addresses, closed, v_missing, v_unnamed, v_twice;
 
     if v_missing || v_unnamed || v_twice <> '{}' then
@@ -166,8 +195,9 @@ begin
 end;
 $$;
 
--- The outputs that a delta replaces or deletes. If another client has changed an output since the
--- base, it stays, and the delta must not change it as well. Raises: KL001, KL302.
+-- Condition 4. Returns the IDs of the outputs that a delta replaces or deletes. An output that
+-- another client has changed since the base stays as it is. The delta may repeat its value from the
+-- base or its current one, but any third value is a conflict. Raises: KL001, KL302.
 create or replace function kl_internal.change_outputs(
     p_base       kl_internal.state_versions,
     p_current    kl_internal.state_versions,
@@ -184,49 +214,59 @@ declare
     v_stale  text[];
     v_twice  text[];
 begin
-    with named as (
-        select s.address, s.digest
-        from kl_internal.staged_objects as s
-        where s.xact = pg_current_xact_id() and starts_with(s.address, 'output.')
+    -- A null digest stands for an output that is deleted or absent.
+    with sent as (
+        select staged.address, staged.digest
+        from kl_internal.staged_objects as staged
+        where staged.xact = pg_current_xact_id() and starts_with(staged.address, 'output.')
         union all
-        select 'output.' || d.name, null from unnest(p_delete_set) as d (name)
+        select 'output.' || deleted.name, null from unnest(p_delete_set) as deleted (name)
     ),
     compared as materialized (
         select
-            n.address, n.digest, o.id, v.is_foreign,
-            v.is_foreign and n.digest is distinct from o.digest and n.digest is distinct from (
-                select b.digest
-                from kl_internal.objects_at(
-                    p_base.state_id, p_base.version_no, kl_internal.exact_paths(array[p.path])
-                ) as b
-            ) as is_stale
-        from named as n
-        cross join lateral (select kl_internal.address_path(n.address)) as p (path)
+            sent.address, sent.digest, stored.id, last_write.is_foreign,
+            last_write.is_foreign
+                and sent.digest is distinct from stored.digest
+                and sent.digest is distinct from (
+                    select at_base.digest
+                    from kl_internal.objects_at(
+                        p_base.state_id, p_base.version_no,
+                        kl_internal.exact_paths(array[output.path])
+                    ) as at_base
+                ) as is_stale
+        from sent
+        cross join lateral (select kl_internal.address_path(sent.address)) as output (path)
         left join lateral (
-            select o.id, o.digest, o.opened_no
-            from kl_internal.objects as o
-            where o.state_id = p_base.state_id and o.closed_no is null and o.path = p.path
-            offset 0
-        ) as o on true
+            select object.id, object.digest, object.opened_no
+            from kl_internal.objects as object
+            where object.state_id = p_base.state_id and object.closed_no is null
+                and object.path = output.path
+            offset 0  -- forces an index lookup, whatever the row estimates
+        ) as stored on true
         cross join lateral (
             -- Whether another client was the last to write or delete it, after the base.
-            select coalesce(coalesce(o.opened_no, (
-                select max(c.closed_no)
-                from kl_internal.objects as c
-                where c.state_id = p_base.state_id and c.closed_no is not null and c.path = p.path
+            select coalesce(coalesce(stored.opened_no, (
+                select max(closed.closed_no)
+                from kl_internal.objects as closed
+                where closed.state_id = p_base.state_id and closed.closed_no is not null
+                    and closed.path = output.path
             )) = any (v_others), false)
-        ) as v (is_foreign)
+        ) as last_write (is_foreign)
     ),
     left_alone as (
-        delete from kl_internal.staged_objects as s
-        where s.xact = pg_current_xact_id() and s.address in (
-            select c.address from compared as c where c.is_foreign
+        delete from kl_internal.staged_objects as staged
+        where staged.xact = pg_current_xact_id() and staged.address in (
+            select compared.address from compared where compared.is_foreign
         )
     )
     select
-        array(select c.id from compared as c where c.id is not null and not c.is_foreign),
-        array(select c.address from compared as c where c.is_stale),
-        array(select c.address from compared as c group by 1 having count(*) > 1)
+        array(
+            select compared.id
+            from compared
+            where compared.id is not null and not compared.is_foreign
+        ),
+        array(select compared.address from compared where compared.is_stale),
+        array(select compared.address from compared group by 1 having count(*) > 1)
     into v_closed, v_stale, v_twice;
 
     if v_twice <> '{}' then

@@ -1,3 +1,9 @@
+-- The rule: a client that has lost a response can repeat its commit, and nothing is written twice.
+-- Each version stores the digest of its request.
+--
+-- Example: a run commits size = 1 twice, which gives one version. If it commits 1, 2 and 1, the
+-- last request is no retry, and gives a third version.
+
 -- The response that the run got when it last sent this request. Null: the request is new, or the
 -- run may have overwritten a part of it since, so it is not a retry.
 -- p_addresses, p_rest: what a delta changes besides the staged objects.
@@ -17,31 +23,36 @@ declare
     v_paths   kl_internal.paths;
     v_checks  boolean;
 begin
-    select v.* into v_version
-    from kl_internal.state_versions as v
-    where v.state_id = p_run.state_id and v.run_id = p_run.id::text and v.request = p_request
-    order by v.version_no + 0 desc  -- by the index of requests, not backwards through all versions
+    select version.* into v_version
+    from kl_internal.state_versions as version
+    where version.state_id = p_run.state_id and version.run_id = p_run.id::text
+        and version.request = p_request
+    order by version.version_no + 0 desc  -- + 0 forces the index of requests
     limit 1;
     if not found then
         return null;
     end if;
 
     v_paths := kl_internal.paths_below(p_addresses || array(
-        select s.address from kl_internal.staged_objects as s where s.xact = pg_current_xact_id()
+        select staged.address
+        from kl_internal.staged_objects as staged
+        where staged.xact = pg_current_xact_id()
     ));
     v_checks := kl_internal.projected(p_rest) -> 'check_results' -> 0 is not null;
+    -- Has a later commit of the run changed the same objects, or the check results?
     if exists (
         select
-        from kl_internal.state_versions as v
-        where v.state_id = p_run.state_id and v.run_id = p_run.id::text
-            and v.version_no > v_version.version_no
+        from kl_internal.state_versions as version
+        where version.state_id = p_run.state_id and version.run_id = p_run.id::text
+            and version.version_no > v_version.version_no
             and (
-                p_mode = 'snapshot' or v.pruned or v_version.pruned
-                or (v_checks and v.rest_no = v.version_no)
+                p_mode = 'snapshot' or version.pruned or v_version.pruned
+                or (v_checks and version.rest_no = version.version_no)
                 or exists (
                     select
-                    from kl_internal.touched_objects(v.state_id, array[v.version_no]) as o
-                    where v_paths @> o.path
+                    from kl_internal.touched_objects(version.state_id, array[version.version_no])
+                        as object
+                    where v_paths @> object.path
                 )
             )
     ) then

@@ -1,4 +1,16 @@
--- Stage objects under their new addresses, with their shared rows, and dependents with new lists.
+-- The rule: a move changes addresses, and never attributes. An object's digest covers its address
+-- and its dependency lists, so each moved object and each dependent is staged as a new object. The
+-- caller (move_resources.sql) closes the old ones, and write_version stores the result.
+--
+-- An object has up to two lists. dependencies names resources, without keys. OpenTofu's depends_on
+-- names instances. Example: web depends on a.old[0], which moves to a.new[0].
+--
+--     web's list    before    after
+--     depends_on    a.old[0]  a.new[0]
+--     dependencies  a.old     a.new; and also a.old, if a.old[1] stays there
+
+-- p_ids, p_addresses: the objects to move, and the new address of each.
+-- p_dependents: the other objects whose dependency lists name a moved one.
 create or replace function kl_internal.stage_moved(
     p_state_id   uuid,
     p_ids        bigint[],
@@ -11,105 +23,131 @@ set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_custom_plan  -- a generic plan expects ten objects
 as $$
 begin
+    -- Step 1: the new address and resource block of each moved object.
     with moved as materialized (
         select
-            o.id, o.address as old_address, b.config_path as old_path, m.address, a.*, b.provider,
-            b.extra, kl_internal.path_address(kl_internal.config_path(m.address)) as config_address,
-            kl_internal.block_digest(a.mode, a.type, a.name, a.module, b.provider, b.extra) as block
-        from unnest(p_ids, p_addresses) as m (id, address)
-        join kl_internal.objects as o on o.state_id = p_state_id and o.id = m.id
-        join kl_internal.blocks as b on b.state_id = p_state_id and b.digest = o.block
-        cross join lateral kl_internal.parse_address(m.address) as a
+            object.id, object.address as old_address, block.config_path as old_path, move.address,
+            target.*, block.provider, block.extra,
+            kl_internal.path_address(kl_internal.config_path(move.address)) as config_address,
+            kl_internal.block_digest(
+                target.mode, target.type, target.name, target.module, block.provider, block.extra
+            ) as block
+        from unnest(p_ids, p_addresses) as move (id, address)
+        join kl_internal.objects as object on object.state_id = p_state_id and object.id = move.id
+        join kl_internal.blocks as block
+            on block.state_id = p_state_id and block.digest = object.block
+        cross join lateral kl_internal.parse_address(move.address) as target
     ),
-    renamed as materialized (
-        -- Dependents keep the old address as well if some instances stay there.
-        select distinct m.old_path, m.config_address from moved as m
+
+    -- Step 2: what replaces each old name in a list. A resource is replaced by all resources that
+    -- get its instances, and by itself if some instances stay.
+    successors as materialized (
+        select distinct moved.old_path, moved.config_address from moved
         union
-        select m.old_path, kl_internal.path_address(m.old_path)
-        from (select distinct m.old_path from moved as m) as m
+        select source.old_path, kl_internal.path_address(source.old_path)
+        from (select distinct moved.old_path from moved) as source
         where exists (
             select
-            from kl_internal.instances_of(p_state_id, m.old_path) as o
-            where o.id not in (select unnest(p_ids))
+            from kl_internal.instances_of(p_state_id, source.old_path) as instance
+            where instance.id not in (select unnest(p_ids))
         )
     ),
-    -- Maps, because a join would scan all moved objects once for each list.
+    -- These are JSON maps, because a join would scan all moved objects once for each list.
     new_resources (map) as materialized (
-        select jsonb_object_agg(r.old_path, r.addresses)
+        select jsonb_object_agg(resource.old_path, resource.addresses)
         from (
-            select r.old_path, jsonb_agg(r.config_address) as addresses from renamed as r group by 1
-        ) as r
+            select successors.old_path, jsonb_agg(successors.config_address) as addresses
+            from successors
+            group by successors.old_path
+        ) as resource
     ),
     new_instances (map) as materialized (
-        select jsonb_object_agg(m.old_address, m.address) from moved as m
+        select jsonb_object_agg(moved.old_address, moved.address) from moved
     ),
-    opened as materialized (
-        select o.*, m.address as new_address, m.block as new_block, m.index_key as new_key
-        from kl_internal.objects as o
-        left join moved as m on m.id = o.id
-        where o.state_id = p_state_id and o.id = any (p_ids || p_dependents)
-    ),
-    lists as materialized (
+
+    -- Step 3: rewrite each distinct list of the moved objects and their dependents.
+    affected as materialized (
         select
-            d.digest as old, n.dependencies, n.depends_on,
-            kl_internal.lists_digest(n.dependencies, n.depends_on) as digest
-        from (select distinct o.dependencies as digest from opened as o) as o
-        join kl_internal.dependency_sets as d on d.state_id = p_state_id and d.digest = o.digest
+            object.*,
+            coalesce(moved.address, object.address) as new_address,
+            coalesce(moved.block, object.block) as new_block,
+            case when moved.id is null then object.index_key else moved.index_key end as new_key
+        from kl_internal.objects as object
+        left join moved on moved.id = object.id
+        where object.state_id = p_state_id and object.id = any (p_ids || p_dependents)
+    ),
+    new_lists as materialized (
+        select
+            stored.digest as old_digest, rewritten.dependencies, rewritten.depends_on,
+            kl_internal.lists_digest(rewritten.dependencies, rewritten.depends_on) as digest
+        from (select distinct affected.dependencies as digest from affected) as used
+        join kl_internal.dependency_sets as stored
+            on stored.state_id = p_state_id and stored.digest = used.digest
         cross join lateral (
             select
                 (
                     select kl_internal.address_list(
-                        array_agg(coalesce(r.config_address, a.address))
+                        array_agg(coalesce(successor.address, entry.address))
                     )
-                    from json_array_elements_text(d.dependencies) as a (address)
+                    from json_array_elements_text(stored.dependencies) as entry (address)
                     left join lateral jsonb_array_elements_text(
-                        (select n.map from new_resources as n) -> kl_internal.config_path(a.address)
-                    ) as r (config_address) on true
+                        (table new_resources) -> kl_internal.config_path(entry.address)
+                    ) as successor (address) on true
                 ) as dependencies,
                 (
-                    select kl_internal.address_list(array_agg(coalesce(
-                        (select n.map from new_instances as n) ->> a.address, a.address
-                    )))
-                    from json_array_elements_text(d.depends_on) as a (address)
+                    select kl_internal.address_list(
+                        array_agg(coalesce((table new_instances) ->> entry.address, entry.address))
+                    )
+                    from json_array_elements_text(stored.depends_on) as entry (address)
                 ) as depends_on
             offset 0  -- compute each list once
-        ) as n
+        ) as rewritten
     ),
-    kept_lists as (
+
+    -- Step 4: stage the rows that the new objects share.
+    stage_lists as (
         insert into kl_internal.staged_lists (digest, list, depends_on)
-        select distinct on (l.digest) l.digest, l.dependencies, l.depends_on from lists as l
+        select distinct on (list.digest) list.digest, list.dependencies, list.depends_on
+        from new_lists as list
     ),
-    kept_marks as (
-        -- A schema that was cached for this state does not apply in another one.
+    -- A schema that was cached only for this state would mask nothing after a move to another
+    -- state. So its sensitive attributes become marks of the new address.
+    stage_marks as (
         insert into kl_internal.staged_lists (digest, config_address, list)
         select
-            kl_internal.text_digest(m.config_address || E'\n' || s.marks), m.config_address, s.marks
-        from (select distinct m.type, m.config_address from moved as m) as m
-        join kl_internal.state_schemas as s
-            on s.state_id = p_state_id and s.type = m.type and s.marks <> '[]'
+            kl_internal.text_digest(target.config_address || E'\n' || cached.marks),
+            target.config_address, cached.marks
+        from (select distinct moved.type, moved.config_address from moved) as target
+        join kl_internal.state_schemas as cached
+            on cached.state_id = p_state_id and cached.type = target.type and cached.marks <> '[]'
     ),
-    kept_blocks as (
+    stage_blocks as (
         insert into kl_internal.staged_blocks (
             digest, mode, type, name, module, provider, extra, config_address
         )
-        select distinct on (m.block)
-            m.block, m.mode, m.type, m.name, m.module, m.provider, m.extra, m.config_address
-        from moved as m
+        select distinct on (moved.block)
+            moved.block, moved.mode, moved.type, moved.name, moved.module, moved.provider,
+            moved.extra, moved.config_address
+        from moved
     )
+
+    -- Step 5: stage the objects. One whose sensitive marks are incomplete stays flagged as
+    -- unmarked.
     insert into kl_internal.staged_objects (
         digest, block, dependencies, address, index_key, deposed, provider, body, unmarked
     )
     select
-        kl_internal.object_digest(n.address, n.block, o.deposed, o.provider, l.digest, o.body),
-        n.block, l.digest, n.address,
-        case when o.new_address is null then o.index_key else o.new_key end,
-        o.deposed, o.provider, o.body, u.unmarked
-    from opened as o
-    cross join lateral kl_internal.unmarked(o.state_id, o.opened_no, o.unmarked) as u
-    left join lists as l on l.old = o.dependencies
-    cross join lateral (
-        select coalesce(o.new_address, o.address), coalesce(o.new_block, o.block)
-    ) as n (address, block);
+        kl_internal.object_digest(
+            object.new_address, object.new_block, object.deposed, object.provider, list.digest,
+            object.body
+        ),
+        object.new_block, list.digest, object.new_address, object.new_key, object.deposed,
+        object.provider, object.body, flag.unmarked
+    from affected as object
+    cross join lateral kl_internal.unmarked(
+        object.state_id, object.opened_no, object.unmarked
+    ) as flag
+    left join new_lists as list on list.old_digest = object.dependencies;
 end;
 $$;
 
@@ -121,10 +159,10 @@ set search_path = pg_catalog, pg_temp
 as $$
     select ('[' || string_agg(
         replace(replace(replace(
-            to_json(a.address)::text, '&', '\u0026'), '<', '\u003c'), '>', '\u003e'
+            to_json(entry.address)::text, '&', '\u0026'), '<', '\u003c'), '>', '\u003e'
         ),
-        ',' order by a.address collate "C"
+        ',' order by entry.address collate "C"
     ) || ']')::json
-    from (select distinct unnest(p_addresses)) as a (address)
-    where a.address is not null;
+    from (select distinct unnest(p_addresses)) as entry (address)
+    where entry.address is not null;
 $$;
