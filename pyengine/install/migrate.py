@@ -11,7 +11,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from pyengine import db
 from pyengine.db.retry import Failure, is_conflict, retried
 from pyengine.errors import KilolockError
-from pyengine.install import format_1, tree
+from pyengine.install import _blockers, format_1, tree
 from pyengine.install.roles import prepare
 from pyengine.install.tree import SqlTree, Statement
 
@@ -54,7 +54,10 @@ async def migrate(
             with suppress(KilolockError):  # kl_internal.connect_databases reports the problem
                 await migrate(make_conninfo(conninfo, **conninfo_to_dict(other)), sql=files)
 
+        holders: dict[str, str] = {}
+
         async def attempt() -> Outcome:
+            holders.update(await _blockers.find_holders(conn))
             async with conn.transaction():
                 await db.apply_settings(conn)
                 await conn.execute(f"set local lock_timeout = {lock_timeout_ms}")
@@ -67,7 +70,7 @@ async def migrate(
                 raise
             raise _failed(
                 f"other sessions kept Kilolock's tables or views locked for {wait_seconds} s."
-                " Nothing was changed. Try again, or find these sessions in pg_stat_activity",
+                f" Nothing was changed. {await _blockers.advise(conn, holders)}",
                 exc.sqlstate,
             ) from exc
 

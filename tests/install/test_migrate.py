@@ -179,6 +179,23 @@ def test_readers_and_writers_only_delay_the_installation(database: Database) -> 
     _migrate(database)
 
 
+def test_the_blocking_session_is_named(database: Database) -> None:
+    with (
+        database.connect("kl_query", autocommit=False) as analyst,
+        database.connect("kl_query", autocommit=False) as bystander,
+    ):
+        analyst.execute("set application_name = dbt")
+        analyst.execute("select 'a value' from kl.resources")
+        bystander.execute("select from pg_class")
+        with pytest.raises(KilolockError) as raised:
+            _migrate(database, wait_seconds=0, lock_timeout_ms=50)
+        message = raised.value.message
+        session = "role kl_query, application dbt, idle in transaction"
+        assert f"process {analyst.info.backend_pid} ({session}" in message
+        assert f"process {bystander.info.backend_pid} " not in message
+        assert "a value" not in message
+
+
 def test_an_analyst_cannot_stop_the_installation(database: Database) -> None:
     with database.connect("kl_query") as analyst:
         # Everybody may take advisory locks. An earlier release waited for this one.
