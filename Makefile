@@ -16,7 +16,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PROGRAMS := .venv/.kilolock-programs
 STAMP := .venv/.kilolock-setup
 
-.PHONY: help setup db serve test test-slow test-matrix test-lowest test-wheel chaos lint lint-python format proto verify demo big-demo drift-demo roots-demo bench shots docs surface dist constraints clean
+.PHONY: help setup db serve test test-slow test-matrix test-lowest test-wheel chaos lint lint-python format proto catalog verify demo big-demo drift-demo roots-demo bench shots docs surface dist constraints clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 13
@@ -74,6 +74,9 @@ format: setup ## rewrite files into the house format
 
 proto: setup ## generate the protobuf messages again
 	$(BIN)/python -m grpc_tools.protoc -I . --python_out=. --pyi_out=. pyengine/provider/proto/*.proto cli/terraform/*.proto
+
+catalog: setup ## generate the catalog of provider schemas again; needs terraform and micromamba
+	$(BIN)/python -m pyengine.install._generate_catalog build/catalog
 
 verify: lint test ## run the lint checks and the quick tests
 

@@ -1,4 +1,4 @@
-"""kl provider: stored provider configurations, which refreshes use.
+"""kl provider: stored provider configurations, which refreshes use, and schemas for masking.
 
 `kl refresh` starts provider plugins itself. A state names the provider block of each resource, but
 lacks its arguments, such as a region. These commands store the arguments in the database, for each
@@ -31,6 +31,7 @@ from pyengine import textfile
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.provider.address import config_address
 from pyengine.provider.discovery import SearchPath
+from pyengine.wording import count
 
 _source = click.argument("source", type=TEXT)
 _alias = click.option("-alias", metavar="NAME", help="Select the provider block with this alias.")
@@ -51,7 +52,7 @@ class _Checked(Struct):
 
 @click.group(cls=Group)
 def provider() -> None:
-    """Store provider configurations, for refreshes that run outside the root module.
+    """Store provider configurations for refreshes, and provider schemas for masking.
 
     SOURCE is hashicorp/aws, HOST/NAMESPACE/TYPE, or the complete address in the state, such as
     'module.net.provider["registry.terraform.io/hashicorp/aws"].west'. With OpenTofu's for_each, the
@@ -60,6 +61,7 @@ def provider() -> None:
     Examples:
       kl provider configure -from .    # store this root module's provider blocks
       kl provider verify prod          # check that each provider starts
+      kl provider import schemas.json  # unmask the states of old Terraform
     """
 
 
@@ -284,6 +286,33 @@ def verify(
             ],
         )
     return EXIT_FAILED if any(item.problem for item in found) else 0
+
+
+@provider.command("import")
+@click.argument("file", type=click.File("rb"))
+@shared_options
+@click.pass_context
+def import_(ctx: click.Context, file: BinaryIO) -> None:
+    """Import provider schemas, so that queries can read states from Terraform before 1.8.
+
+    FILE is the output of terraform providers schema -json, or - for standard input. Attributes that
+    a schema knows and does not call sensitive become visible in all states, and this cannot be
+    undone. It needs state:write for the whole installation.
+
+    Examples:
+      terraform providers schema -json | kl provider import -
+    """
+    from pyengine._shapes import read_shapes
+
+    types = read_shapes(textfile.read_stream(file, code="invalid_request"), file.name)
+    imported = call(ctx, "import_provider_schemas", types=types)
+    if format_of(ctx) == "json":
+        print_json(imported)
+        return
+    for row in imported:
+        resources = count(row["resource_types"], "resource type")
+        data_sources = count(row["data_sources"], "data source")
+        click.echo(f"{cell(row['source'])}: imported {resources} and {data_sources}")
 
 
 def _print_done(ctx: click.Context, state: str, address: str, outcome: str) -> None:

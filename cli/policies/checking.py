@@ -8,7 +8,6 @@ request covers the plans of one environment.
 turns such a failure into a result.
 """
 
-import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import AsyncExitStack, aclosing
@@ -36,12 +35,6 @@ from pyengine.state_url import StateUrl, environment_prefix
 from pyengine.wording import count, listed
 
 _CACHE_KEY: Final = "kilolock.policies"
-# The Terraform versions that do not mark every sensitive value, as in kl_internal.omits_marks.
-_OMITS_MARKS: Final = re.compile(r"0\.|1\.[0-7]\.")
-_ALL_MASKED: Final = (
-    "with Terraform before 1.8, policies see no string of a resource type until kl refresh has"
-    " cached its schema"
-)
 
 
 def stored_policies(settings: Settings, *, only_mandatory: bool = False) -> list[str]:
@@ -128,16 +121,14 @@ def run_check(
     else:
         response = client.run(lambda: _check_in_database(settings, request))
 
-    limits = _describe_limits(response, plans, decoded)
+    limits = _describe_limits(response, plans)
     secrets: list[object] = []
     for plan in plans:
         secrets += plan.secrets
     return Report([_mask_keys(result, secrets) for result in response.policies], limits)
 
 
-def _describe_limits(
-    response: CheckResponse, plans: Sequence[StatePlan], decoded: Sequence[EncodedPlan]
-) -> list[str]:
+def _describe_limits(response: CheckResponse, plans: Sequence[StatePlan]) -> list[str]:
     """Return the notices about states, changes and values that no policy could see."""
     limits = list(response.notices)
     for plan in plans:
@@ -146,15 +137,7 @@ def _describe_limits(
         if plan.deferred_count:
             deferred = count(plan.deferred_count, "deferred change")
             limits.append(f"policies cannot read {deferred} of {plan.state}")
-
-    has_masked = any(map(_has_masked_values, response.policies))
-    if has_masked and any(_OMITS_MARKS.match(plan.terraform_version) for plan in decoded):
-        limits.append(_ALL_MASKED)
     return limits
-
-
-def _has_masked_values(result: PolicyResult) -> bool:
-    return any(value.reason == "masked" for value in result.unchecked)
 
 
 async def _check_in_database(settings: Settings, request: CheckRequest) -> CheckResponse:

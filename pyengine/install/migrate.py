@@ -11,7 +11,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from pyengine import db
 from pyengine.db.retry import Failure, is_conflict, retried
 from pyengine.errors import KilolockError
-from pyengine.install import _blockers, format_1, tree
+from pyengine.install import _blockers, _catalog, format_1, tree
 from pyengine.install.roles import prepare
 from pyengine.install.tree import SqlTree, Statement
 
@@ -129,7 +129,10 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
     if is_format_1 or has_flagged:  # it first ran without these versions or flags
         repair = "migrations/0010_repair_masks.sql"
         await _run(conn, repair, sql.migrations[repair])
+    if has_states and "0036_type_shapes" in applied:
+        await conn.execute("select kl_internal.flag_stored_untraced()")
     if applied or deployed.rowcount:  # this release may mask differently
+        await _catalog.install(conn)
         await conn.execute(
             "select kl_internal.invalidate_states(array(select s.id from kl_internal.states as s))"
         )

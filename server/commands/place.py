@@ -52,6 +52,11 @@ _SCHEMAS: Final = """
     ), p.version
     from kl_internal.provider_schemas as p
 """
+_IMPORTED_TYPES: Final = """
+    select coalesce(jsonb_agg(known), '[]')::text
+    from kl_internal.type_shapes as known
+    where known.is_imported
+"""
 
 
 class _Environment(Struct):
@@ -268,6 +273,8 @@ async def _copy(source: db.Connection, target: db.Connection, environment_id: UU
                 resources=resources,
                 version=version,
             )
+        imported = await db.fetch_value(source, _IMPORTED_TYPES)
+        await target.execute("select kl_internal.add_shapes(%s, true)", (imported,))
     problems = await target.execute(
         "select c.state, c.problem from kl_internal.finish_copy(%s) as c", (environment_id,)
     )

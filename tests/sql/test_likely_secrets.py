@@ -13,7 +13,7 @@ pytestmark = pytest.mark.slow
 
 MASK = "(sensitive value)"
 OTHER = resource("other", instance({"id": "i-1", "pin": "unheard-of"}), type="acme_lock")
-_CACHE = "select kl.cache_provider_schema('a/b/c', '1', %s, %s, p_state => %s)"
+_CACHE = "select kl.cache_provider_schema('terraform.io/builtin/terraform', '1', %s, %s, '', %s)"
 
 
 @pytest.fixture
@@ -60,6 +60,9 @@ def test_attributes_named_like_secrets_are_masked_until_the_schema_is_known(data
     assert shown(database, "a") == public | hidden
     with database.connect() as conn:
         conn.execute(_CACHE, ("{}", json.dumps({"acme_db": {"block": {}}}), "s"))
+        assert shown(database, "a") == public | hidden
+        block = {"attributes": [{"name": name} for name in values]}
+        conn.execute(_CACHE, ("{}", json.dumps({"acme_db": {"block": block}}), None))
     assert shown(database, "a") == values
 
 

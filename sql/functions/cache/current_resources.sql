@@ -48,7 +48,8 @@ select
     case
         when c.mode = 'data' and c.type = 'terraform_remote_state'
         then kl_internal.external_location(c.state_id, c.document)
-    end as reads_location
+    end as reads_location,
+    c.hidden_cause
 from kl_internal.contents as c
 where c.closed_no is null and c.mode <> 'output';
 

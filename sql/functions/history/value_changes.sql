@@ -2,19 +2,26 @@
 
 -- The paths where the attributes differ: [{"path": "a.b[0]", "old": ..., "new": ...}]. old or new
 -- is missing if that side does not have the path. Call it with column compared of
--- kl_internal.contents, whose masks differ if the secrets differ.
+-- kl_internal.contents, so that it compares the real values, and reports the masked ones.
 create or replace function kl_internal.value_changes(p_type text, p_old jsonb, p_new jsonb)
 returns jsonb
 language sql immutable parallel safe
 security definer  -- analysts call it through views, and may not call its helper
 set search_path = pg_catalog, pg_temp
 as $$
-    select kl_internal.without_digests(
-        kl_internal.changes_below(case p_type when '' then 'value' else '' end, p_old, p_new)
+    select kl_internal.changes_below(
+        case p_type when '' then 'value' else '' end, p_old -> 0, p_new -> 0, p_old -> 1, p_new -> 1
     );
 $$;
 
-create or replace function kl_internal.changes_below(p_path text, p_old jsonb, p_new jsonb)
+-- It descends only where both sides are shown, so a path never has a key of a masked value.
+create or replace function kl_internal.changes_below(
+    p_path     text,
+    p_real_old jsonb,
+    p_real_new jsonb,
+    p_old      jsonb,
+    p_new      jsonb
+)
 returns jsonb
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
@@ -41,18 +48,20 @@ begin
                     when p_path = '' then k.key
                     else '.' || k.key
                 end,
-                p_old -> k.key, p_new -> k.key
+                p_real_old -> k.key, p_real_new -> k.key, p_old -> k.key, p_new -> k.key
             from jsonb_object_keys(case v_type when 'object' then p_old || p_new end) as k (key)
-            where p_old -> k.key is distinct from p_new -> k.key
+            where p_real_old -> k.key is distinct from p_real_new -> k.key
             union all
-            select i.no, p_path || '[' || i.no || ']', p_old -> i.no, p_new -> i.no
+            select
+                i.no, p_path || '[' || i.no || ']',
+                p_real_old -> i.no, p_real_new -> i.no, p_old -> i.no, p_new -> i.no
             from generate_series(0, case v_type
                 when 'array' then greatest(jsonb_array_length(p_old), jsonb_array_length(p_new))
             end - 1) as i (no)
-            where p_old -> i.no is distinct from p_new -> i.no
-        ) as m (no, path, old, new)
+            where p_real_old -> i.no is distinct from p_real_new -> i.no
+        ) as m (no, path, real_old, real_new, old, new)
         cross join lateral jsonb_array_elements(
-            kl_internal.changes_below(m.path, m.old, m.new)
+            kl_internal.changes_below(m.path, m.real_old, m.real_new, m.old, m.new)
         ) with ordinality as c (change, no)
     );
 end;

@@ -94,6 +94,10 @@ as $$
     ),
     types as materialized (
         select t.type, kl_internal.dynamic_attributes(t.type) as dynamic, array(
+            select known.marks
+            from kl_internal.type_shapes as known
+            where known.type = t.type and known.mode = 'managed'
+            union all
             select r.marks from kl_internal.resource_schemas as r where r.type = t.type
             union all
             select r.marks
@@ -125,13 +129,7 @@ as $$
         'previous_address', o.previous_address, 'deposed_key', o.deposed_key, 'module', o.module,
         'type', o.type, 'name', o.name, 'index_key', o.index_key,
         'config_address', kl_internal.path_address(o.config_path),
-        'provider', coalesce(o.provider, (
-            select coalesce(s.provider, b.provider)
-            from kl_internal.objects as s
-            cross join lateral kl_internal.block_of(p_state_id, s.block) as b
-            where s.state_id = p_state_id and s.closed_no is null and s.path =
-                kl_internal.object_path(coalesce(o.previous_address, o.address), o.deposed_key)
-        )),
+        'provider', provider.address,
         'actions', coalesce(o.actions, '{}'), 'is_import', o.is_import,
         'before', masked.before, 'after', masked.after,
         'unknown_paths', kl_internal.unknown_paths(o.unknown, masked.after, t.dynamic)
@@ -139,19 +137,60 @@ as $$
     from objects as o
     join types as t on t.type = o.type
     join resources as r on r.config_path = o.config_path
-    cross join kl_internal.omits_marks(p_plan ->> 'terraform_version') as u (unmarked)
+    cross join lateral (
+        select coalesce(o.provider, (
+            select coalesce(s.provider, b.provider)
+            from kl_internal.objects as s
+            cross join lateral kl_internal.block_of(p_state_id, s.block) as b
+            where s.state_id = p_state_id and s.closed_no is null and s.path =
+                kl_internal.object_path(coalesce(o.previous_address, o.address), o.deposed_key)
+        ))
+        offset 0
+    ) as provider (address)
+    cross join concat(p_plan ->> 'terraform_version') as terraform (version)
     cross join lateral (
         select
-            kl_internal.masked_attributes(
-                kl_internal.as_stored(o.before, t.dynamic), o.type, u.unmarked, r.marks,
-                t.schema_marks
+            kl_internal.mask_planned(
+                kl_internal.as_stored(o.before, t.dynamic), p_state_id, provider.address, o.type,
+                r.marks || t.schema_marks, terraform.version
             ) as before,
-            kl_internal.masked_attributes(
-                kl_internal.as_stored(o.after, t.dynamic), o.type, u.unmarked, r.marks,
-                t.schema_marks
+            kl_internal.mask_planned(
+                kl_internal.as_stored(o.after, t.dynamic), p_state_id, provider.address, o.type,
+                r.marks || t.schema_marks, terraform.version
             ) as after
         offset 0  -- masks each value once
     ) as masked;
+$$;
+
+-- One side of a change. Unlike a state, a plan has the marks of the provider's schema from
+-- Terraform 1.5 on. Older releases dropped the nested ones.
+create or replace function kl_internal.mask_planned(
+    p_document          jsonb,
+    p_state_id          uuid,
+    p_provider          text,
+    p_type              text,
+    p_marks             jsonb[],
+    p_terraform_version text
+)
+returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_unmarked constant boolean := kl_internal.omits_marks(p_terraform_version)
+        and p_terraform_version !~ '^v?1\.[5-7]\.';
+    v_value    constant jsonb := kl_internal.masked_attributes(
+        p_document, p_state_id, p_provider, 'managed', p_type, p_marks, v_unmarked
+    );
+begin
+    if not v_unmarked then
+        return v_value;
+    end if;
+    return kl_internal.mask_unknown(
+        v_value, p_state_id, p_provider, 'managed', p_type,
+        kl_internal.omits_copies(p_terraform_version)
+    );
+end;
 $$;
 
 -- The secrets of the states that a state has read so far, or that its plan reads.

@@ -60,6 +60,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_state_id uuid;
+    v_types    text[];
 begin
     if (jsonb_typeof(p_provider), jsonb_typeof(p_resources)) is distinct from ('object', 'object')
     then
@@ -67,6 +68,7 @@ begin
             errcode = 'KL001', detail = '{}',
             message = 'provider and resources must be JSON objects';
     end if;
+    v_types := array(select jsonb_object_keys(p_resources));
     if p_state is not null then
         v_state_id := (kl_internal.lock_state_row(p_state)).id;
         insert into kl_internal.state_schemas (state_id, type, source, hash, version, schema, marks)
@@ -77,8 +79,7 @@ begin
         from jsonb_each(p_resources || jsonb_build_object('', p_provider)) as r
         on conflict (state_id, type, source, hash) do nothing;
         if found then
-            perform kl_internal.invalidate_states(array[v_state_id]);
-            perform kl_internal.follow_schemas(v_state_id, p_resources);
+            perform kl_internal.follow_schemas(v_state_id, v_types);
         end if;
         perform kl_internal.classify_again(v_state_id);
         perform kl_internal.explain_drift(v_state_id);
@@ -97,12 +98,7 @@ begin
     from jsonb_each(p_resources) as r
     on conflict (source, hash, type) do nothing;
     if found then
-        perform kl_internal.invalidate_states(array(
-            select distinct c.state_id
-            from kl_internal.resource_cache as c
-            where c.type in (select jsonb_object_keys(p_resources))
-        ));
-        perform kl_internal.follow_schemas(null, p_resources);
+        perform kl_internal.follow_schemas(null, v_types);
     end if;
 end;
 $$;
@@ -163,8 +159,7 @@ as $$
         from kl_internal.state_schemas as s
         where s.state_id = p_state_id and s.type = p_type
     ) as c
-    where kl_internal.common_name(c.source)
-        = kl_internal.common_name(substring(p_provider from 'provider\["([^"]+)"\]'))
+    where kl_internal.common_name(c.source) = kl_internal.provider_source(p_provider)
     order by c.fetched_at desc
     limit 1;
 $$;
@@ -188,7 +183,7 @@ as $$
                 p_state_id, o.body, n.body, b.type, coalesce(n.provider, b.provider)
             )
             from kl_internal.object_of(p_state_id, d.before_id) as o
-            cross join kl_internal.object_of(p_state_id, d.after_id) as n
+            cross join kl_internal.object_of(p_state_id, coalesce(d.reported_id, d.after_id)) as n
             cross join lateral kl_internal.block_of(p_state_id, n.block) as b
         ) = 'computed'
     end;

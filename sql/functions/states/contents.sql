@@ -1,46 +1,81 @@
 -- Every content that an object ever had, with its masked form for analysts. All views, readers and
 -- diffs of objects start from here.
--- compared: the attributes for a comparison. Its masks carry digests, which must not be shown.
+-- compared: the real and the masked attributes, only for kl_internal.value_changes.
+-- hidden_cause: why strings are masked that are not known to be secrets, or null. It is no_schema
+-- (unknown_strings.sql) or old_terraform (untraced_secrets.sql). hidden_paths: those strings.
 create or replace view kl_internal.contents as
 select
     o.state_id, o.id, o.opened_no, o.closed_no, o.digest, o.path, o.address, o.index_key, o.deposed,
-    o.dependencies, coalesce(o.provider, b.provider) as provider,
+    o.dependencies, given.provider,
     b.config_path, b.module, b.mode, b.type, b.name,
     v.serial, v.created_at, v.source, v.actor, v.run_id,
-    d.document, d.attributes,
-    kl_internal.masked_attributes(
-        d.document, b.type, o.unmarked or kl_internal.omits_marks(v.terraform_version),
-        d.marks, d.schema_marks, p_digests => true
+    shown.document, shown.attributes,
+    jsonb_build_array(
+        shown.document -> case b.type when '' then 'value' else 'attributes' end, shown.attributes
     ) as compared,
-    d.marks, d.schema_marks
+    given.marks, shown.hidden_cause, shown.hidden_paths
 from kl_internal.objects as o
 join kl_internal.blocks as b on b.state_id = o.state_id and b.digest = o.block
 left join kl_internal.state_versions as v on v.state_id = o.state_id and v.version_no = o.opened_no
 cross join lateral (
-    -- Parsed and masked once for all columns, and only if one is read.
-    select p.*, kl_internal.masked_attributes(
-        p.document, b.type, o.unmarked or kl_internal.omits_marks(v.terraform_version),
-        p.marks, p.schema_marks
-    ) as attributes
+    -- Only names for expressions: each is evaluated where it is used.
+    select
+        coalesce(o.provider, b.provider) as provider,
+        o.unmarked or o.untraced or kl_internal.omits_marks(v.terraform_version) as is_unmarked,
+        coalesce(o.abbreviated, kl_internal.projected(o.body)) as document,
+        -- A schema masks a type whichever provider the object has.
+        array(
+            select stored.marks
+            from kl_internal.sensitive_marks as stored
+            where stored.state_id = o.state_id and stored.config_path = b.config_path
+            union all
+            select known.marks
+            from kl_internal.type_shapes as known
+            where known.type = b.type and known.mode = b.mode
+            union all
+            select shared.marks
+            from kl_internal.resource_schemas as shared
+            where shared.type = b.type
+            union all
+            select own.marks
+            from kl_internal.state_schemas as own
+            where own.state_id = o.state_id and own.type = b.type
+        ) as marks
+) as given
+-- Each level computes a column once, and only if it is read. Objects without trustworthy marks have
+-- columns of their own, so that hidden_cause parses no other objects.
+cross join lateral (
+    select
+        unmarked.document,
+        case when unmarked.is_unmarked then unmarked.attributes else kl_internal.masked_attributes(
+            unmarked.document, o.state_id, given.provider, b.mode, b.type, given.marks, false
+        ) end as attributes,
+        case when unmarked.attributes <> unmarked.without_secrets then
+            case when o.untraced then 'old_terraform' else 'no_schema' end
+        end as hidden_cause,
+        kl_internal.hidden_paths(unmarked.without_secrets, unmarked.attributes) as hidden_paths
     from (
-        select
-            coalesce(o.abbreviated, kl_internal.projected(o.body)) as document,
-            array(
-                select m.marks
-                from kl_internal.sensitive_marks as m
-                where m.state_id = o.state_id and m.config_path = b.config_path
-            ) as marks,
-            array(
-                select r.marks from kl_internal.resource_schemas as r where r.type = b.type
-                union all
-                select r.marks
-                from kl_internal.state_schemas as r
-                where r.state_id = o.state_id and r.type = b.type
-            ) as schema_marks
+        select masked.*, case when masked.is_unmarked then kl_internal.mask_unknown(
+            masked.without_secrets, o.state_id, given.provider, b.mode, b.type, o.untraced
+        ) end as attributes
+        from (
+            select
+                parsed.is_unmarked, coalesce(parsed.document, given.document) as document,
+                case when parsed.is_unmarked then kl_internal.masked_attributes(
+                    parsed.document, o.state_id, given.provider, b.mode, b.type, given.marks, true
+                ) end as without_secrets
+            from (
+                select
+                    given.is_unmarked,
+                    case when given.is_unmarked then given.document end as document
+                offset 0
+            ) as parsed
+            offset 0
+        ) as masked
         offset 0
-    ) as p
+    ) as unmarked
     offset 0
-) as d;
+) as shown;
 
 -- Forces an index lookup, whatever the row estimates. Inlined.
 create or replace function kl_internal.content_of(p_state_id uuid, p_id bigint)

@@ -1,6 +1,6 @@
 -- terraform state pull and init -migrate-state write their own version number into a state of
 -- Terraform before 1.8, and add no marks. So the number does not prove that the marks are complete.
--- Until a provider's schema is cached, the objects themselves are the only evidence.
+-- The objects themselves are the only evidence.
 
 -- Common resource types, each with an attribute that its provider calls sensitive. Inlined.
 create or replace function kl_internal.known_secrets()
@@ -91,7 +91,7 @@ end;
 $$;
 
 -- Mask the known secret of a type, and the strings whose attribute is named like a secret.
-create or replace function kl_internal.mask_likely(p_value jsonb, p_type text, p_digests boolean)
+create or replace function kl_internal.mask_likely(p_value jsonb, p_type text)
 returns jsonb
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
@@ -107,7 +107,7 @@ begin
     if v_known is not null then
         p_value := kl_internal.mask_path(p_value, jsonb_build_array(
             jsonb_build_object('type', 'get_attr', 'value', v_known)
-        ), p_digests);
+        ));
     end if;
     v_text := replace(p_value::text, ': "(sensitive value)', ':');
     -- The regular expression alone would take as long as all other masking.
@@ -115,7 +115,7 @@ begin
         + strpos(v_text, 'private_key') + strpos(v_text, '_key": "') + strpos(v_text, '_token": "')
         + strpos(v_text, 'connection_string') > 0 and v_text ~ (v_key || '"[^"]')
     then
-        return kl_internal.mask_values(p_value, p_digests, jsonb_build_object('values', array(
+        return kl_internal.mask_values(p_value, jsonb_build_object('values', array(
             select m.found[1]::jsonb
             from regexp_matches(v_text, v_key || '("(?:[^"\\]|\\.)+")', 'g') as m (found)
         )));

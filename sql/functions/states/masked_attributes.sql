@@ -1,94 +1,90 @@
 -- The masked form of an object, for analysts. A mask replaces any value that was ever marked
 -- sensitive: by a document, in any version, or by the schema of a provider. Null stays null.
 
--- The attributes of an object, or the value of an output.
+-- The attributes of an object, or the value of an output, with its known and likely secrets masked.
 -- p_document: the body of the object. p_marks: lists of sensitive paths, in the form that Terraform
--- writes. p_schema_marks: those of the cached schemas of the type; none: no schema is cached.
--- p_unmarked: Terraform before 1.8 wrote it, so without a schema any string may be a secret.
--- p_digests: add a digest to each mask, so that hidden values can be compared.
+-- writes. p_unmarked: Terraform before 1.8 wrote it, so its marks are incomplete, and the caller
+-- must pass the result to kl_internal.mask_unknown.
 create or replace function kl_internal.masked_attributes(
-    p_document     jsonb,
-    p_type         text,
-    p_unmarked     boolean,
-    p_marks        jsonb[],
-    p_schema_marks jsonb[],
-    p_digests      boolean default false
+    p_document jsonb,
+    p_state_id uuid,
+    p_provider text,
+    p_mode     text,
+    p_type     text,
+    p_marks    jsonb[],
+    p_unmarked boolean
 )
 returns jsonb
-language plpgsql immutable parallel safe
+language plpgsql stable parallel safe
 security definer  -- analysts call it through views, and may not call its helpers
 set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_clear  constant jsonb := p_document -> case p_type when '' then 'value' else 'attributes' end;
     v_value  jsonb := v_clear;
+    v_likely jsonb;
     v_marks  jsonb;
     v_path   jsonb;
 begin
-    foreach v_marks in array p_marks || p_schema_marks loop
+    foreach v_marks in array p_marks loop
         for v_no in 0 .. jsonb_array_length(v_marks) - 1 loop
             v_path := v_marks -> v_no;
             if v_path = '[]' or jsonb_typeof(v_path) <> 'array' then
                 -- Everything is sensitive: the whole output, or each attribute.
                 v_path := case p_type when '' then '[]' else '[{}]' end;
             end if;
+            -- Most sensitive attributes of a schema are unset, or Terraform has marked them too.
+            continue when v_path #>> '{0,type}' = 'get_attr'
+                and v_value -> (v_path #>> '{0,value}') in ('null', '"(sensitive value)"');
             v_value := case
                 -- A sensitive password must not hide which state is read.
                 when p_type = 'terraform_remote_state' and v_path #>> '{0,value}' = 'config'
                     and jsonb_typeof(v_value #> '{config,value}') = 'object'
                 then jsonb_set(v_value, '{config,value}', kl_internal.mask_path(
-                    v_value #> '{config,value}', v_path - 0, p_digests
+                    v_value #> '{config,value}', v_path - 0
                 ))
-                else kl_internal.mask_path(v_value, v_path, p_digests)
+                else kl_internal.mask_path(v_value, v_path)
             end;
         end loop;
     end loop;
     if p_type = 'terraform_remote_state' then
-        v_value := kl_internal.mask_remote_state(v_value, p_digests);
+        v_value := kl_internal.mask_remote_state(v_value);
     elsif p_type <> '' then
-        if p_schema_marks = '{}' and p_type <> 'terraform_data' then  -- which has no secrets
-            v_value := kl_internal.mask_likely(v_value, p_type, p_digests);
+        if p_unmarked or p_type <> 'terraform_data' then  -- which has no secrets of its own
+            v_likely := kl_internal.mask_likely(v_value, p_type);
+        end if;
+        -- Only complete marks, and a plugin's schema that knows the whole object, overrule a name.
+        if v_likely <> v_value and (p_unmarked or kl_internal.unknown_to_plugins(
+            v_value, p_state_id, p_provider, p_mode, p_type
+        ) is not null) then
+            v_value := v_likely;
         end if;
         if v_value <> v_clear then
-            v_value := kl_internal.mask_copies(v_clear, v_value, p_digests);
-        end if;
-        if p_unmarked and p_schema_marks = '{}' then
-            v_value := kl_internal.mask_values(v_value, p_digests);
+            v_value := kl_internal.mask_copies(
+                v_value, array(select kl_internal.hidden_values(v_clear, v_value))
+            );
         end if;
     end if;
-    if p_document ? '(abbreviated)' and not p_digests then
+    if p_document ? '(abbreviated)' then
         return kl_internal.without_digests(v_value);
     end if;
     return v_value;
 end;
 $$;
 
--- Remove the digests from masks and placeholders: they would confirm a guessed secret. Inlined.
+-- Remove the digests from placeholders: they would confirm a guessed secret. Inlined.
 create or replace function kl_internal.without_digests(p_value jsonb)
 returns jsonb
 language sql immutable parallel safe
 as $$
     select regexp_replace(
-        p_value::text, '("\((?:sensitive value|abbreviated \w+: \d+ bytes)\))#[0-9a-f-]{36}"',
-        '\1"', 'g'
+        p_value::text, '("\(abbreviated \w+: \d+ bytes\))#[0-9a-f-]{36}"', '\1"', 'g'
     )::jsonb;
-$$;
-
--- Inlined.
-create or replace function kl_internal.mask(p_value jsonb, p_digests boolean)
-returns jsonb
-language sql immutable parallel safe
-as $$
-    select case
-        when p_digests then
-            ('"(sensitive value)#' || kl_internal.text_digest(p_value::text)::text || '"')::jsonb
-        else '"(sensitive value)"'
-    end;
 $$;
 
 -- Mask the value at a path. Any element of a list counts, since their order changes. Where the
 -- value does not have the shape of the path, all of it is masked.
-create or replace function kl_internal.mask_path(p_value jsonb, p_path jsonb, p_digests boolean)
+create or replace function kl_internal.mask_path(p_value jsonb, p_path jsonb)
 returns jsonb
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
@@ -108,24 +104,24 @@ begin
         or v_type not in ('array', 'object')
         or kl_internal.is_dynamic(p_value)  -- its paths begin below "value"
     then
-        return kl_internal.mask(p_value, p_digests);
+        return '"(sensitive value)"';
     elsif v_type = 'array' then
         return (
             select coalesce(
-                jsonb_agg(kl_internal.mask_path(e.value, p_path - 0, p_digests) order by e.no), '[]'
+                jsonb_agg(kl_internal.mask_path(e.value, p_path - 0) order by e.no), '[]'
             )
             from jsonb_array_elements(p_value) with ordinality as e (value, no)
         );
     elsif v_key is null then
         return (
             select coalesce(
-                jsonb_object_agg(m.key, kl_internal.mask_path(m.value, p_path - 0, p_digests)), '{}'
+                jsonb_object_agg(m.key, kl_internal.mask_path(m.value, p_path - 0)), '{}'
             )
             from jsonb_each(p_value) as m
         );
     elsif p_value ? v_key then
         return jsonb_set(
-            p_value, array[v_key], kl_internal.mask_path(p_value -> v_key, p_path - 0, p_digests)
+            p_value, array[v_key], kl_internal.mask_path(p_value -> v_key, p_path - 0)
         );
     end if;
     return p_value;
@@ -135,24 +131,23 @@ $$;
 -- Providers copy secrets to attributes that are not marked: tags to tags_all, a password into a
 -- URL. Mask the values that equal a hidden value, and the strings that contain one of 8 or more
 -- characters.
-create or replace function kl_internal.mask_copies(p_clear jsonb, p_shown jsonb, p_digests boolean)
+create or replace function kl_internal.mask_copies(p_shown jsonb, p_hidden jsonb[])
 returns jsonb
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_hidden  constant jsonb[] := array(select kl_internal.hidden_values(p_clear, p_shown));
     v_text    constant text := p_shown::text;
     v_copies  jsonb[] := '{}';
     v_secret  jsonb;
     v_form    text;
 begin
-    foreach v_secret in array v_hidden loop
+    foreach v_secret in array p_hidden loop
         v_form := v_secret #>> '{}';
-        if cardinality(v_hidden)::bigint * octet_length(v_text) > 200000000
+        if cardinality(p_hidden)::bigint * octet_length(v_text) > 200000000
             or v_form like '(abbreviated array:%' or v_form like '(abbreviated object:%'
         then  -- too many secrets to search for, or unknown ones
-            return kl_internal.mask_path(p_shown, '[{}]', p_digests);
+            return kl_internal.mask_path(p_shown, '[{}]');
         elsif jsonb_typeof(v_secret) = 'number'
             or (length(v_form) < 8 and strpos(v_text, v_secret::text) > 0)
         then
@@ -171,9 +166,9 @@ begin
     if v_copies = '{}' then
         return p_shown;
     elsif cardinality(v_copies)::bigint * octet_length(v_text) > 200000000 then
-        return kl_internal.mask_path(p_shown, '[{}]', p_digests);
+        return kl_internal.mask_path(p_shown, '[{}]');
     end if;
-    return kl_internal.mask_values(p_shown, p_digests, jsonb_build_object('values', v_copies));
+    return kl_internal.mask_values(p_shown, jsonb_build_object('values', v_copies));
 end;
 $$;
 
@@ -204,7 +199,6 @@ $$;
 -- deeply than providers nest is masked as a whole.
 create or replace function kl_internal.mask_values(
     p_value   jsonb,
-    p_digests boolean,
     p_only    jsonb default null,
     p_levels  integer default 50
 )
@@ -215,12 +209,13 @@ set plan_cache_mode = force_generic_plan  -- planning would take longer than the
 as $$
 begin
     return case
+        when coalesce(p_value, 'null') = 'null' then p_value
         when not kl_internal.has_any(p_value, p_only) then p_value
-        when p_levels = 0 then kl_internal.mask(p_value, p_digests)
+        when p_levels = 0 then '"(sensitive value)"'
         when jsonb_typeof(p_value) = 'array' then (
             select coalesce(
                 jsonb_agg(
-                    kl_internal.mask_values(e.value, p_digests, p_only, p_levels - 1) order by e.no
+                    kl_internal.mask_values(e.value, p_only, p_levels - 1) order by e.no
                 ),
                 '[]'
             )
@@ -230,15 +225,15 @@ begin
             select coalesce(
                 jsonb_object_agg(m.key, case  -- the first two cases save a call for most fields
                     when not kl_internal.has_any(m.value, p_only) then m.value
-                    when jsonb_typeof(m.value) = 'string' then kl_internal.mask(m.value, p_digests)
-                    else kl_internal.mask_values(m.value, p_digests, p_only, p_levels - 1)
+                    when jsonb_typeof(m.value) = 'string' then '"(sensitive value)"'
+                    else kl_internal.mask_values(m.value, p_only, p_levels - 1)
                 end),
                 '{}'
             )
             from jsonb_each(p_value) as m
         )
         when p_only is null and jsonb_typeof(p_value) <> 'string' then p_value
-        else kl_internal.mask(p_value, p_digests)
+        else '"(sensitive value)"'
     end;
 end;
 $$;
@@ -293,7 +288,7 @@ $$;
 
 -- terraform_remote_state: mask the outputs of the other state, and its credentials. The location of
 -- that state stays visible.
-create or replace function kl_internal.mask_remote_state(p_value jsonb, p_digests boolean)
+create or replace function kl_internal.mask_remote_state(p_value jsonb)
 returns jsonb
 language sql immutable parallel safe
 set search_path = pg_catalog, pg_temp
@@ -301,7 +296,7 @@ as $$
     select jsonb_object_agg(m.key, case
         when m.key in ('backend', 'workspace') or m.value = 'null' then m.value
         when m.key = 'config' and jsonb_typeof(m.value -> 'value') = 'object' then jsonb_set(
-            m.value, '{value}', kl_internal.mask_values(m.value -> 'value', p_digests) || (
+            m.value, '{value}', kl_internal.mask_values(m.value -> 'value') || (
                 select coalesce(jsonb_object_agg(c.key, case c.key
                     when 'address' then to_jsonb(regexp_replace(
                         substring(c.value #>> '{}' from '^[^?#]*'), '//[^/]*@', '//'
@@ -316,7 +311,7 @@ as $$
                 )
             )
         )
-        else kl_internal.mask(m.value, p_digests)
+        else '"(sensitive value)"'
     end)
     from jsonb_each(case jsonb_typeof(p_value) when 'object' then p_value end) as m;
 $$;

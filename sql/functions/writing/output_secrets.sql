@@ -234,7 +234,7 @@ as $$
         where content.type not in ('', 'terraform_remote_state')
             and (
                 kl_internal.known_secrets() ? content.type
-                or '[]' <> any (content.marks || content.schema_marks)
+                or '[]' <> any (content.marks)
             )
         offset 0  -- parse no other objects
     ) as object
@@ -250,7 +250,7 @@ as $$
     ) as attributes (clear)
     cross join lateral kl_internal.hidden_values(attributes.clear, kl_internal.masked_attributes(
         jsonb_build_object('attributes', attributes.clear),
-        content.type, false, content.marks, content.schema_marks
+        p_state_id, content.provider, content.mode, content.type, content.marks, false
     )) as hidden (value)
     cross join lateral kl_internal.long_strings('', to_jsonb(hidden.value #>> '{}')) as string
     where string.is_secret;
@@ -271,19 +271,24 @@ as $$
     );
 $$;
 
--- Apply new schemas to the stored objects of a state, or of all states if p_state_id is null. A
--- value that they mask can make a candidate a secret.
-create or replace function kl_internal.follow_schemas(p_state_id uuid, p_schemas jsonb)
+-- Apply new schemas of some types to a state, or to all states if p_state_id is null. They change
+-- the masks of past objects too, and a value that they mask can make a candidate a secret.
+create or replace function kl_internal.follow_schemas(p_state_id uuid, p_types text[])
 returns void
 language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
+    select kl_internal.invalidate_states(array(
+        select distinct block.state_id
+        from kl_internal.blocks as block
+        where block.type = any (p_types) and block.state_id = coalesce(p_state_id, block.state_id)
+    ));
     select kl_internal.mark_secrets(state.id, array(
         select object.id
         from kl_internal.blocks as block
         join kl_internal.objects as object
             on object.state_id = block.state_id and object.block = block.digest
-        where block.state_id = state.id and p_schemas ? block.type
+        where block.state_id = state.id and block.type in (select unnest(p_types))
     ))
     from (
         select distinct candidate.state_id as id

@@ -1,0 +1,109 @@
+"""Generate the catalog from the providers on conda-forge: `make catalog`.
+
+It needs `terraform`, and `micromamba` or `conda`. Providers only report their schemas, and are not
+configured. The argument is a directory that keeps the downloads and schemas for the next run.
+"""
+
+import gzip
+import json
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterable
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+import msgspec
+
+from pyengine._shapes import Shape, TypeShapes, read_shapes
+from pyengine.install import _catalog
+from pyengine.provider.discovery import os_arch
+
+# The newest release of each major version, newest first.
+RELEASES: Final = {
+    "archive": ("2.8.0", "1.3.0"),
+    "aws": ("6.46.0", "5.100.0", "4.67.0"),
+    "azurerm": ("4.74.0", "3.62.1"),
+    "google": ("7.33.0", "6.49.2", "5.42.0", "4.84.0", "3.90.0"),
+    "kubernetes": ("3.1.0", "2.38.0", "1.13.3"),
+    "local": ("2.9.0", "1.4.0"),
+    "null": ("3.3.0", "2.1.2"),
+    "random": ("3.9.0", "2.3.0"),
+    "time": ("0.14.0",),
+    "tls": ("4.3.0", "3.1.0", "2.2.0"),
+}
+
+
+def main(downloads: Path) -> None:
+    """Write the catalog. The same releases give the same contents."""
+    builtin = _schemas({"resource": {"terraform_data": {"any": {}}}})
+    types = [each for each in read_shapes(builtin, "terraform") if each.mode == "managed"]
+    for name, versions in RELEASES.items():
+        for version in versions:
+            print(name, version, flush=True)
+            types += read_shapes(_schemas_of_release(name, version, downloads), name)
+    encoded = msgspec.json.encode(join(types), order="sorted")
+    _catalog.path().write_bytes(gzip.compress(encoded, mtime=0))
+
+
+def join(types: Iterable[TypeShapes]) -> list[TypeShapes]:
+    """Return each type once, with its first shape and what each later one adds."""
+    joined: dict[tuple[str, str, str], list[Shape]] = {}
+    for each in types:
+        shapes = joined.setdefault((each.source, each.mode, each.type), [])
+        added: Shape | None = each.shapes[0]
+        for known in shapes:
+            added = _without(added, known)
+        if added is not None:
+            shapes.append(added)
+    return [TypeShapes(*key, joined[key]) for key in sorted(joined)]
+
+
+def _without(shape: Shape | None, known: Shape | None) -> Shape | None:
+    """Return the part of a shape that differs from `known`, or None."""
+    if isinstance(shape, dict) and isinstance(known, dict):
+        parts = {name: _without(part, known.get(name)) for name, part in shape.items()}
+        return {name: part for name, part in parts.items() if part is not None} or None
+    if isinstance(shape, list) and isinstance(known, list):
+        element = _without(shape[0], known[0])
+        return None if element is None else [element]
+    return None if shape == known else shape
+
+
+def _schemas_of_release(name: str, version: str, downloads: Path) -> str:
+    prefix = downloads.resolve() / f"{name}-{version}"
+    saved = prefix / "schemas.json"
+    if saved.exists():
+        return saved.read_text(encoding="utf-8")
+    package = f"terraform-provider-{name}"
+    if not (prefix / "conda-meta/history").exists():
+        conda = shutil.which("micromamba") or "conda"
+        options = ("--yes", "--no-deps", "--override-channels", "--channel=conda-forge")
+        _run(conda, "create", *options, f"--prefix={prefix}", f"{package}={version}")
+
+    # Old packages are not laid out as a mirror.
+    plugin = next(prefix.rglob(f"{package}_v*"))
+    required = {"terraform": {"required_providers": {name: {"source": f"hashicorp/{name}"}}}}
+    with TemporaryDirectory() as mirror:
+        directory = Path(mirror, "registry.terraform.io/hashicorp", name, version, os_arch())
+        directory.mkdir(parents=True)
+        shutil.copy(plugin, directory)
+        schemas = _schemas(required, f"-plugin-dir={mirror}")
+    saved.write_text(schemas, encoding="utf-8")
+    return schemas
+
+
+def _schemas(configuration: object, *init_flags: str) -> str:
+    with TemporaryDirectory() as directory:
+        Path(directory, "main.tf.json").write_text(json.dumps(configuration), encoding="utf-8")
+        _run("terraform", f"-chdir={directory}", "init", *init_flags)
+        return _run("terraform", f"-chdir={directory}", "providers", "schema", "-json")
+
+
+def _run(*command: str) -> str:
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, encoding="utf-8").stdout
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))

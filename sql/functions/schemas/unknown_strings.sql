@@ -1,0 +1,176 @@
+-- In an object without trustworthy marks, a string shows only if a schema knows its attribute, and
+-- no schema calls it sensitive. masked_attributes.sql applies the second half. This is the first.
+--
+-- A shape is a schema reduced to names and nesting; kl.import_provider_schemas has its grammar.
+-- Each shape of the object's provider and type takes away the part of the value that it knows, and
+-- the strings that remain are masked. So the schemas of different releases need not agree.
+
+-- Mask the unknown strings of attributes whose secrets are masked already.
+-- p_untraced: no schema counts (untraced_secrets.sql).
+create or replace function kl_internal.mask_unknown(
+    p_value    jsonb,
+    p_state_id uuid,
+    p_provider text,
+    p_mode     text,
+    p_type     text,
+    p_untraced boolean
+)
+returns jsonb
+language plpgsql stable parallel safe
+security definer  -- analysts call it through views, and may not call its helpers
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set jit = off
+as $$
+declare
+    v_source  constant text := kl_internal.provider_source(p_provider);
+    v_unknown jsonb := p_value;
+    v_shapes  jsonb;
+begin
+    if p_value is null or p_type in ('', 'terraform_remote_state') then
+        return p_value;
+    elsif p_untraced then
+        return kl_internal.mask_values(p_value);
+    end if;
+    for v_shapes in
+        select known.shapes || '[]'  -- decompresses it only once
+        from kl_internal.type_shapes as known
+        where known.type = p_type and known.mode = p_mode and known.source = v_source
+    loop
+        for v_no in 0 .. jsonb_array_length(v_shapes) - 1 loop
+            v_unknown := kl_internal.unknown_part(v_unknown, v_shapes -> v_no);
+            if v_unknown is null then
+                return p_value;
+            end if;
+        end loop;
+    end loop;
+    v_unknown := kl_internal.unknown_to_plugins(v_unknown, p_state_id, p_provider, p_mode, p_type);
+    if v_unknown is null then
+        return p_value;
+    elsif v_unknown = p_value then
+        return kl_internal.mask_values(p_value);
+    end if;
+    -- An unknown string may be a secret, and have copies. Short ones would match by chance.
+    return kl_internal.mask_copies(kl_internal.mask_part(p_value, v_unknown), array(
+        select string.value
+        from jsonb_path_query(v_unknown, 'strict $.** ? (@.type() == "string")') as string (value)
+        where length(string.value #>> '{}') >= 8 and string.value <> '"(sensitive value)"'
+    ));
+end;
+$$;
+
+-- The part of a value with the strings that a shape does not know, or null if there are none.
+-- Arrays keep their length, with null for a known element.
+create or replace function kl_internal.unknown_part(p_value jsonb, p_shape jsonb)
+returns jsonb
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_kind    constant text := jsonb_typeof(p_value);
+    v_element jsonb;
+    v_unknown jsonb;
+begin
+    if kl_internal.is_known(p_value, p_shape) then
+        return null;
+    elsif v_kind = 'string' or v_kind is distinct from jsonb_typeof(p_shape) then
+        return p_value;
+    elsif v_kind = 'object' then
+        v_element := p_shape -> '*';
+        select jsonb_object_agg(part.key, part.value) into v_unknown
+        from (
+            select field.key, kl_internal.unknown_part(
+                field.value, coalesce(v_element, p_shape -> field.key)
+            )
+            from jsonb_each(p_value) as field
+            -- This saves a call for most fields.
+            where not kl_internal.is_known(field.value, coalesce(v_element, p_shape -> field.key))
+            offset 0
+        ) as part (key, value)
+        where part.value is not null;
+        return v_unknown;
+    end if;
+    v_element := p_shape -> 0;
+    select jsonb_agg(part.value order by part.no) into v_unknown
+    from (
+        select element.no, kl_internal.unknown_part(element.value, v_element)
+        from jsonb_array_elements(p_value) with ordinality as element (value, no)
+        offset 0
+    ) as part (no, value)
+    having count(part.value) > 0;
+    return v_unknown;
+end;
+$$;
+
+-- Whether it is evident, without descending, that a value has no unknown string. Inlined.
+create or replace function kl_internal.is_known(p_value jsonb, p_shape jsonb)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select case
+        when jsonb_typeof(p_value) = 'string' then
+            p_shape in ('false', '"any"') is true or p_value = '"(sensitive value)"'
+        when not p_value @? 'strict $.** ? (@.type() == "string")' then true
+        when p_shape = '[false]' then
+            p_value @? 'strict $[*] ? (@.type() != "string")' is false
+        when p_shape = '{"*": false}' then
+            p_value @? 'strict $.* ? (@.type() != "string")' is false
+        else (p_shape = '"any"') is true
+    end;
+$$;
+
+-- Mask the strings of a part that kl_internal.unknown_part has returned.
+create or replace function kl_internal.mask_part(p_value jsonb, p_part jsonb)
+returns jsonb
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if p_part = 'null' then
+        return p_value;
+    elsif p_part = p_value then
+        return kl_internal.mask_values(p_value);
+    elsif jsonb_typeof(p_value) = 'object' then
+        return p_value || (
+            select jsonb_object_agg(part.key, kl_internal.mask_part(p_value -> part.key, part.value))
+            from jsonb_each(p_part) as part
+        );
+    end if;
+    return (
+        select jsonb_agg(kl_internal.mask_part(element.value, element.part) order by element.no)
+        from rows from (jsonb_array_elements(p_value), jsonb_array_elements(p_part))
+            with ordinality as element (value, part, no)
+    );
+end;
+$$;
+
+-- The paths of the strings that kl_internal.mask_unknown has masked, each as an array for #>.
+create or replace function kl_internal.hidden_paths(p_before jsonb, p_after jsonb)
+returns jsonb
+language sql immutable parallel safe strict
+security definer  -- analysts call it through views, and may not call its helper
+set search_path = pg_catalog, pg_temp
+as $$
+    with recursive parts (path, shown) as (
+        select '{}'::text[], p_after where p_before <> p_after
+        union all
+        select child.path, member.value
+        from parts as part
+        cross join lateral kl_internal.members(part.shown)
+            with ordinality as member (key, value, no)
+        cross join array_append(part.path, coalesce(member.key, (member.no - 1)::text))
+            as child (path)
+        where member.value <> p_before #> child.path
+    )
+    select jsonb_agg(to_jsonb(part.path) order by part.path)
+    from parts as part
+    where part.shown = '"(sensitive value)"';
+$$;
+
+-- HOST/NAMESPACE/TYPE of a provider's address in a state, under one registry's name. Inlined.
+create or replace function kl_internal.provider_source(p_provider text)
+returns text
+language sql immutable parallel safe
+as $$
+    select kl_internal.common_name(split_part(split_part(p_provider, 'provider["', -1), '"', 1));
+$$;
