@@ -131,6 +131,10 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
         await _run(conn, repair, sql.migrations[repair])
     if has_states and "0036_type_shapes" in applied:
         await conn.execute("select kl_internal.flag_stored_untraced()")
+    if has_states and "0037_inventory" in applied:
+        await conn.execute(
+            "select kl_internal.record_stored_predecessors(), kl_internal.mark_stored_namesakes()"
+        )
     if applied or deployed.rowcount:  # this release may mask differently
         await _catalog.install(conn)
         await conn.execute(

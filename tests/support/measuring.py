@@ -54,6 +54,7 @@ def settle(conn: Connection) -> None:
     """Finish the background work after an upload, which would count as that of later requests."""
     pending = (
         "select from kl_internal.cache_backlog"
+        " union all select from kl_internal.change_backlog"
         " union all select from kl_internal.identifier_cache where identifier is null limit 1"
     )
 

@@ -49,7 +49,11 @@ select
         when c.mode = 'data' and c.type = 'terraform_remote_state'
         then kl_internal.external_location(c.state_id, c.document)
     end as reads_location,
-    c.hidden_cause
+    c.hidden_cause,
+    kl_internal.object_account(c.mode, c.type, c.attributes) as account,
+    kl_internal.object_region(c.mode, c.type, c.attributes) as region,
+    kl_internal.object_tags(c.type, c.attributes) as tags,
+    kl_internal.tags_status(c.type, c.attributes) as tags_status
 from kl_internal.contents as c
 where c.closed_no is null and c.mode <> 'output';
 

@@ -20,26 +20,30 @@ begin
     end if;
     perform kl_internal.require_read_committed();
     for v_state in
-        select b.state_id as id, b.is_cached, s.environment_id
+        select b.state_id as id, b.step, s.environment_id
         from (
-            select b.state_id, false as is_cached from kl_internal.cache_backlog as b
+            select b.state_id, 1 as step from kl_internal.cache_backlog as b
             union
-            select i.state_id, true
+            select i.state_id, 2
             from kl_internal.identifier_cache as i
             where i.identifier is null
+            union
+            select backlog.state_id, 3 from kl_internal.change_backlog as backlog
         ) as b
         left join kl_internal.states as s on s.id = b.state_id  -- a backlog can outlive its state
-        order by b.is_cached, random()  -- several servers then work on different states
+        order by b.step, random()  -- several servers then work on different states
         limit 50
     loop
         exit when v_batches + v_indexed > 0 and clock_timestamp() > v_until;
         continue when v_state.environment_id is not null and not pg_try_advisory_xact_lock_shared(
             kl_internal.environment_key(v_state.environment_id)
         );
-        if v_state.is_cached then
+        if v_state.step = 1 then
+            v_batches := v_batches + kl_internal.fill_state(v_state.id, v_until);
+        elsif v_state.step = 2 then
             v_indexed := v_indexed + kl_internal.index_identifiers(v_state.id, v_until);
         else
-            v_batches := v_batches + kl_internal.fill_state(v_state.id, v_until);
+            v_indexed := v_indexed + kl_internal.index_changes(v_state.id, v_until);
         end if;
     end loop;
     if v_batches > 0 and not exists (select from kl_internal.cache_backlog as b) and (
@@ -47,12 +51,20 @@ begin
     ) then  -- autovacuum would come too late for the next query
         analyze (skip_locked) kl_internal.resource_cache;
     end if;
+    if v_indexed > 0 and (
+        select pg_relation_size(index.oid) / 8192 > 1.5 * index.relpages + 20
+        from pg_class as index
+        where index.oid = 'kl_internal.change_index'::regclass
+    ) then  -- it has grown by half since its statistics were taken
+        analyze (skip_locked) kl_internal.change_index, kl_internal.location_counts,
+            kl_internal.predecessors;
+    end if;
     return v_batches + v_indexed;
 end;
 $$;
 
 comment on function kl.fill_cache() is
-'Bring the cache behind kl.resources up to date, for about half a second.
+'Bring the cache behind kl.resources and the history views up to date, for about half a second.
 
 Returns the number of batches finished: call it in new transactions until it returns 0. kld serve
 does this in the background. The cache affects only the speed of queries. A token needs admin.
@@ -84,7 +96,8 @@ begin
 end;
 $$;
 
--- Invalidate the current objects of configuration paths in the same way.
+-- Invalidate the current objects of configuration paths in the same way, and the versions that
+-- wrote or ended any of their objects.
 create or replace function kl_internal.invalidate_paths(p_state_id uuid, p_paths text[])
 returns void
 language sql volatile
@@ -95,6 +108,22 @@ as $$
         from (select distinct unnest(p_paths)) as p (path)
         cross join lateral kl_internal.instances_of(p_state_id, p.path) as o
     ));
+    select kl_internal.invalidate_versions(p_state_id, (
+        select range_agg(int8range(written.version_no, written.version_no, '[]'))
+        from (select distinct unnest(p_paths)) as marked (path)
+        cross join lateral (
+            select block.digest
+            from kl_internal.blocks as block
+            where block.state_id = p_state_id and block.config_path = marked.path
+            offset 0  -- forces an index lookup, whatever the row estimates
+        ) as block
+        cross join lateral (
+            select unnest(array[object.opened_no, object.closed_no])
+            from kl_internal.objects as object
+            where object.state_id = p_state_id and object.block = block.digest
+        ) as written (version_no)
+        where written.version_no is not null
+    ));
 $$;
 
 -- Needs no lock.
@@ -104,6 +133,8 @@ language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
     insert into kl_internal.cache_backlog (state_id) select distinct unnest(p_state_ids);
+    insert into kl_internal.change_backlog (state_id, versions)
+    select distinct unnest(p_state_ids), int8multirange(int8range(1, null));
 $$;
 
 -- For values that must be deleted from the database, not only hidden from the views.
@@ -115,6 +146,7 @@ as $$
     select pg_advisory_xact_lock(kl_internal.filler_key(p_state_id));
     delete from kl_internal.resource_cache as c where c.state_id = p_state_id;
     delete from kl_internal.identifier_cache as i where i.state_id = p_state_id;
+    select kl_internal.drop_changes(p_state_id, null);
     select kl_internal.invalidate_states(array[p_state_id]);
 $$;
 

@@ -9,7 +9,11 @@ select
         select string_agg(quote_ident(a.attname), ', ' order by a.attnum)
         from pg_attribute as a
         where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped and a.attgenerated = ''
-    ) as columns
+    ) as columns,
+    c.relname in (
+        'resource_cache', 'identifier_cache', 'cache_backlog',
+        'change_index', 'location_counts', 'change_backlog'
+    ) as is_cache
 from pg_class as c
 join pg_attribute as k
     on k.attrelid = c.oid and k.attname = case c.relname when 'states' then 'id' else 'state_id' end
@@ -32,7 +36,7 @@ as $$
         ),
         format('copy kl_internal.%I (%s) from stdin (format binary)', t.name, t.columns)
     from kl_internal.state_tables as t
-    where t.name not in ('resource_cache', 'identifier_cache', 'cache_backlog');
+    where not t.is_cache;
 $$;
 
 create or replace function kl_internal.delete_states(p_environment_id uuid)

@@ -88,7 +88,6 @@ returns table (
     path           text
 )
 language plpgsql stable
-security definer  -- analysts call it through kl.resource_changes
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 as $$
@@ -105,39 +104,52 @@ begin
             when c.new_id is null then 'removed'
             else 'changed'
         end,
-        c.address, c.deposed, b.type, p.parts,
-        case when 'attributes' = any (p.parts) then
-            kl_internal.value_changes(b.type, o.compared, n.compared)
+        c.address, c.deposed, b.type, difference.*, c.path
+    from kl_internal.own_changes(p_state_id, p_from_no, p_to_no, p_others) as c
+    cross join lateral kl_internal.block_of(p_state_id, c.block) as b
+    left join lateral kl_internal.compare_contents(p_state_id, c.old_id, c.new_id) as difference
+        on true
+    where difference.changed_parts is distinct from '{}'
+    order by c.path collate "C";
+end;
+$$;
+
+-- The differences between two contents of an object. No row if an ID is null. Inlined.
+create or replace function kl_internal.compare_contents(
+    p_state_id uuid,
+    p_old_id   bigint,
+    p_new_id   bigint
+)
+returns table (changed_parts text[], changes jsonb, other_changes jsonb)
+language sql stable rows 1
+as $$
+    select
+        changed.parts,
+        case when 'attributes' = any (changed.parts) then
+            kl_internal.value_changes(later.type, earlier.compared, later.compared)
         end,
         (
             select jsonb_agg(jsonb_strip_nulls(jsonb_build_object(
-                'path', m.part,
+                'path', part.name,
                 'old', kl_internal.shown_part(
-                    m.part, o.document, o.provider, p_state_id, o.dependencies
+                    part.name, earlier.document, earlier.provider, p_state_id, earlier.dependencies
                 ),
                 'new', kl_internal.shown_part(
-                    m.part, n.document, n.provider, p_state_id, n.dependencies
+                    part.name, later.document, later.provider, p_state_id, later.dependencies
                 )
             )))
-            from unnest(p.parts) as m (part)
-            where m.part <> 'attributes'
-        ),
-        c.path
-    from kl_internal.own_changes(p_state_id, p_from_no, p_to_no, p_others) as c
-    cross join lateral kl_internal.block_of(p_state_id, c.block) as b
-    left join lateral kl_internal.content_of(
-        p_state_id, case when c.new_id is not null then c.old_id end
-    ) as o on true
-    left join lateral kl_internal.content_of(
-        p_state_id, case when c.old_id is not null then c.new_id end
-    ) as n on true
+            from unnest(changed.parts) as part (name)
+            where part.name <> 'attributes'
+        )
+    from kl_internal.content_of(p_state_id, p_old_id) as earlier
+    cross join kl_internal.content_of(p_state_id, p_new_id) as later
     cross join lateral (
-        select case when o.id is not null then kl_internal.changed_parts(
-            o.document, o.provider, o.dependencies, n.document, n.provider, n.dependencies
-        ) end
+        select kl_internal.changed_parts(
+            earlier.document, earlier.provider, earlier.dependencies,
+            later.document, later.provider, later.dependencies
+        )
         offset 0
-    ) as p (parts)
-    where p.parts is distinct from '{}'
-    order by c.path collate "C";
-end;
+    ) as changed (parts)
+    where p_old_id is not null and p_new_id is not null
+    offset 0;
 $$;

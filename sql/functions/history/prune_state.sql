@@ -146,6 +146,10 @@ as $$
             -- Open drift still refers to the object's previous content.
             and o.id not in (
                 select d.before_id from kl_internal.drift as d where d.open_state = p_state.id
+                union all
+                select d.reported_id
+                from kl_internal.drift as d
+                where d.open_state = p_state.id and d.reported_id is not null
             )
         )
     );
@@ -186,6 +190,11 @@ begin
     where o.state_id = p_state_id and o.id = any (p_objects);
     delete from kl_internal.known_objects as k
     where k.state_id = p_state_id and k.id = any (p_objects);
+    delete from kl_internal.predecessors as link
+    where link.state_id = p_state_id and link.id = any (p_objects);
+    if p_versions || p_objects <> '{}' then
+        perform kl_internal.drop_changes(p_state_id, p_first_no);
+    end if;
     perform kl_internal.forget_secrets(p_state_id);
     delete from kl_internal.blocks as b
     where b.state_id = p_state_id and not exists (

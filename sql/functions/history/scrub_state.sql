@@ -236,9 +236,7 @@ begin
         from kl_internal.state_tables as t
         join pg_attribute as a on a.attrelid = ('kl_internal.' || t.name)::regclass
         where t.key = 'state_id' and a.attnum > 0 and not a.attisdropped
-            and t.name not in (
-                'objects', 'resource_cache', 'identifier_cache', 'cache_backlog', 'output_secrets'
-            )
+            and not t.is_cache and t.name not in ('objects', 'output_secrets')
             and a.atttypid <> all ('{uuid,bytea,timestamptz}'::regtype[])
         group by t.name
         order by t.name

@@ -54,7 +54,12 @@ as $$
         ),
         case when p_version.identity ? 'username' then p_version.identity ->> 'person' end
     from (select kl_internal.uuid_or_null(p_version.run_id)) as r (id)
-    left join kl_internal.apply_runs as a on a.state_id = p_version.state_id and a.id = r.id;
+    left join kl_internal.apply_runs as a on a.state_id = p_version.state_id and a.id = r.id
+    where not p_version.imported
+    union all
+    -- The token and the identity of an imported version are those of its importer.
+    select null, p_version.actor, null, null, '{}', null
+    where p_version.imported;
 $$;
 
 create or replace function kl_internal.uuid_or_null(p_text text)

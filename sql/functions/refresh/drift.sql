@@ -54,6 +54,23 @@ manage. normalized: only the representation, private data or schema version. ign
 that ignore_changes or a rule in kl.drift_rules covers.';
 comment on column kl.drift.is_older is
 'Whether an apply has run since and left the object unchanged.';
+comment on column kl.drift.state_id is 'The ID of the state. Join views on it.';
+comment on column kl.drift.state_name is 'The name of the state within its environment.';
+comment on column kl.drift.address is 'The address of the resource instance.';
+comment on column kl.drift.deposed_key is 'Null for the current object of the address.';
+comment on column kl.drift.type is 'The resource type, such as aws_instance.';
+comment on column kl.drift.changes is
+'The attributes that differ, masked: [{"path", "old", "new"}]. Null for a deleted object.';
+comment on column kl.drift.current_attributes is
+'The attributes that the provider reported, masked. Null for a deleted object.';
+comment on column kl.drift.previous_attributes is 'The attributes before the drift, masked.';
+comment on column kl.drift.detected_at is
+'When the drift was recorded. The change itself happened earlier.';
+comment on column kl.drift.detected_at_serial is 'The serial of the version that recorded it.';
+comment on column kl.drift.detected_at_version_id is 'The ID of the version that recorded it.';
+comment on column kl.drift.refresh_run_id is
+'The run in kl.refresh_runs that found the drift. Null if kl apply found it.';
+comment on column kl.drift.path is 'Sorts in document order; see kl.address_path.';
 
 -- No join with the objects, so that counting and paging do not read them.
 create or replace view kl.drift_history
@@ -88,11 +105,22 @@ select
         where run.state_id = state.id and run.to_no = drift.found_no
         limit 1
     ) as refresh_run_id,
-    drift.settled_by, drift.settled_at, drift.settled_no as settled_version_no,
+    coalesce(drift.settled_by, case when state.deleted_at is not null then 'delete' end)
+        as settled_by,
+    drift.ended_at as settled_at, drift.settled_no as settled_version_no,
     coalesce(drift.actor, settled_in.actor) as settled_actor, drift.reason, state.id as state_id,
     drift.path
-from kl_internal.visible_states as state
-join kl_internal.drift as drift on drift.state_id = state.id
+from kl_internal.permitted_states as state
+join (
+    -- The deletion of a state ends its drift. Two branches keep the index of open drift usable.
+    select drift.*, drift.settled_at as ended_at, false as is_deleted
+    from kl_internal.drift as drift
+    union all
+    select drift.*, coalesce(drift.settled_at, deleted.deleted_at), true
+    from kl_internal.states as deleted
+    join kl_internal.drift as drift on drift.state_id = deleted.id
+    where deleted.deleted_at is not null
+) as drift on drift.state_id = state.id and drift.is_deleted = (state.deleted_at is not null)
 left join kl_internal.state_versions as found_in
     on found_in.state_id = drift.state_id and found_in.version_no = drift.found_no
 left join kl_internal.state_versions as settled_in
@@ -108,8 +136,9 @@ comment on column kl.drift_history.previous_attributes is
 'The attributes as of the last write before the drift. A refresh counts as a write only if its drift
 was of kind computed or normalized.';
 comment on column kl.drift_history.settled_by is
-'What resolved the drift: "refresh" (a refresh found the previous values), "accepted", or the source
-of the version that wrote, created or removed the object. Null: the drift is still open.';
+'What resolved the drift: "refresh" (a refresh found the previous values), "accepted", the source
+of the version that wrote, created or removed the object, or "delete" if the state was deleted.
+Null: the drift is still open.';
 
 create or replace function kl.list_drift(p_state text default null, p_all boolean default false)
 returns setof kl.drift

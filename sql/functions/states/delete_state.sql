@@ -18,3 +18,23 @@ comment on function kl.delete_state(text) is
 'Delete an unlocked state. Its name becomes available, and its history is kept.
 
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL303.';
+
+-- For the history views, the deletion of a state is like one more version, which has no objects.
+create or replace view kl_internal.deletions as
+select
+    state.id as state_id, state.version_no + 1 as version_no,
+    (
+        select version.serial + 1
+        from kl_internal.state_versions as version
+        where version.state_id = state.id and version.version_no = state.version_no
+    ) as serial,
+    'delete' as source,
+    coalesce((
+        select event.actor
+        from kl_internal.events as event
+        where event.state_id = state.id and event.kind = 'delete'
+        order by event.id desc
+        limit 1
+    ), 'unknown') as actor
+from kl_internal.states as state
+where state.deleted_at is not null;

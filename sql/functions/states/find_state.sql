@@ -208,14 +208,18 @@ begin
 end;
 $$;
 
--- The states that the caller may read. All public views start from here. version_no is 0 for a name
--- that was locked but never written. The subqueries run once. The planner assumes that "is not
--- null" keeps nearly all rows; for the bare conditions it would expect one state, and choose nested
--- loops.
+-- The states that the caller may read. All views of the present start from here. version_no is 0
+-- for a name that was locked but never written.
 create or replace view kl_internal.visible_states as
+select state.* from kl_internal.permitted_states as state where state.deleted_at is null;
+
+-- The same with the deleted states, for the views of the past. The subqueries run once. The planner
+-- assumes that "is not null" keeps nearly all rows; for the bare conditions it would expect one
+-- state, and choose nested loops.
+create or replace view kl_internal.permitted_states as
 select s.*
 from kl_internal.states as s
-where s.deleted_at is null and exists (select from kl_internal.readable_places() as r) and case
+where exists (select from kl_internal.readable_places() as r) and case
     when s.name ^@ any ((select r.prefixes from kl_internal.readable_places() as r)::text[])
         or (s.environment_id || s.name) ^@ any (
             (select r.placed_prefixes from kl_internal.readable_places() as r)::text[]

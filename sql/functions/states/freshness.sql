@@ -14,7 +14,7 @@ join kl_internal.state_versions as w on w.state_id = s.id and w.version_no = s.v
 left join lateral (
     select v.created_at, v.version_no, v.actor
     from kl_internal.state_versions as v
-    where v.state_id = s.id and v.source = 'apply'
+    where v.state_id = s.id and (v.source = 'apply' or v.imported)
     order by v.version_no desc
     limit 1
 ) as a on true
@@ -35,4 +35,16 @@ comment on view kl.freshness is
 'When each state was last written, applied and refreshed.
 
 age: the time since the last apply or refresh. Null if there was neither. A refresh of a single
-slice does not count.';
+slice does not count. A version that was imported from another backend counts as an apply, with its
+original date.';
+comment on column kl.freshness.state_id is 'The ID of the state. Join views on it.';
+comment on column kl.freshness.state_name is 'The name of the state within its environment.';
+comment on column kl.freshness.last_write_at is 'When the current version was written.';
+comment on column kl.freshness.last_write_source is 'How the current version was written.';
+comment on column kl.freshness.last_apply_at is 'When the last apply saved the state.';
+comment on column kl.freshness.last_apply_version_no is 'The version that the last apply saved.';
+comment on column kl.freshness.last_apply_actor is 'Who ran the last apply.';
+comment on column kl.freshness.last_refresh_at is 'When the whole state was last refreshed.';
+comment on column kl.freshness.last_refresh_version_no is 'The version of the last refresh.';
+comment on column kl.freshness.last_refresh_actor is 'Who ran the last refresh.';
+comment on column kl.freshness.age is 'The time since the last apply or refresh.';

@@ -10,7 +10,7 @@ select
     case when k.was_killed then 'the client was killed' else r.error_summary end as error_summary,
     r.actor, r.folder, r.providers, r.id, r.started_at as created_at,
     nullif(r.slice, '') as slice
-from kl_internal.visible_states as s
+from kl_internal.permitted_states as s
 join kl_internal.refresh_runs as r on r.state_id = s.id
 left join kl_internal.state_versions as f on f.state_id = r.state_id and f.version_no = r.from_no
 left join kl_internal.state_versions as t on t.state_id = r.state_id and t.version_no = r.to_no

@@ -1,37 +1,206 @@
-create or replace view kl.resource_changes
-with (security_barrier)
-as
+-- The security barrier is listed_changes, so that conditions and limits apply before any diff is
+-- computed. This view must therefore join no table: a reader's condition could see all its rows.
+create or replace view kl.resource_changes as
 select
-    v.state_id, s.name as state_name, v.version_no, v.created_at, v.source, v.actor, v.run_id,
-    d.change, d.address, d.deposed_key, d.type, d.changed_parts, d.changes,
-    d.other_changes, d.path,
+    listed.state_id, listed.state_name, listed.version_no, listed.created_at,
     (
-        select o.opened_no
-        from kl_internal.objects as o
-        where o.state_id = v.state_id and o.path = d.path and o.closed_no = v.version_no
+        select version.source
+        from kl_internal.state_versions as version
+        where version.state_id = listed.state_id and version.version_no = listed.version_no
+    ) as source,
+    (
+        select version.actor
+        from kl_internal.state_versions as version
+        where version.state_id = listed.state_id and version.version_no = listed.version_no
+    ) as actor,
+    (
+        select version.run_id
+        from kl_internal.state_versions as version
+        where version.state_id = listed.state_id and version.version_no = listed.version_no
+    ) as run_id,
+    listed.change, listed.address, listed.deposed as deposed_key, listed.type,
+    kl_internal.changed_parts_of(listed.state_id, listed.old_id, listed.new_id) as changed_parts,
+    kl_internal.attribute_changes_of(listed.state_id, listed.old_id, listed.new_id) as changes,
+    kl_internal.other_changes_of(listed.state_id, listed.old_id, listed.new_id) as other_changes,
+    (
+        select object.path
+        from kl_internal.objects as object
+        where object.state_id = listed.state_id
+            and object.id = coalesce(listed.new_id, listed.old_id)
+    ) collate "default" as path,
+    (
+        select object.opened_no
+        from kl_internal.objects as object
+        where object.state_id = listed.state_id and object.id = listed.old_id
     ) as old_create_version_no,
-    case when d.change <> 'added' then v.version_no end as old_delete_version_no,
-    case when d.change <> 'removed' then v.version_no end as new_create_version_no,
+    case when listed.change <> 'added' then listed.version_no end as old_delete_version_no,
+    case when listed.change <> 'removed' then listed.version_no end as new_create_version_no,
     (
-        select o.closed_no
-        from kl_internal.objects as o
-        where o.state_id = v.state_id and o.path = d.path and o.opened_no = v.version_no
-            and o.closed_no is not null
+        select coalesce(object.closed_no, deletion.version_no)
+        from kl_internal.objects as object
+        left join kl_internal.deletions as deletion on deletion.state_id = object.state_id
+        where object.state_id = listed.state_id and object.id = listed.new_id
     ) as new_delete_version_no,
-    coalesce(v.identity ->> 'git_commit', (
-        select a.git_commit
-        from kl_internal.apply_runs as a
-        where a.state_id = v.state_id and a.id = kl_internal.uuid_or_null(v.run_id)
-    )) as git_commit
-from kl_internal.visible_states as s
-join kl_internal.state_versions as v on v.state_id = s.id
-cross join lateral kl_internal.compare_versions(v.state_id, v.version_no - 1, v.version_no) as d
-where d.type <> '';
+    (
+        select coalesce(version.identity ->> 'git_commit', run.git_commit)
+        from kl_internal.state_versions as version
+        left join kl_internal.apply_runs as run
+            on run.state_id = version.state_id and run.id = kl_internal.uuid_or_null(version.run_id)
+        where version.state_id = listed.state_id and version.version_no = listed.version_no
+            and not version.imported
+    ) as git_commit,
+    listed.action, listed.resource_id,
+    (
+        select link.previous_address
+        from kl_internal.predecessors as link
+        where link.state_id = listed.state_id and link.id = listed.new_id
+    ) as previous_address,
+    (
+        select state.deleted_at from kl_internal.states as state where state.id = listed.state_id
+    ) as state_deleted_at
+from kl_internal.listed_changes as listed;
 
 comment on view kl.resource_changes is
 'Who changed what: one row for each resource object that a version added, removed or changed.
 
-The columns are those of kl.diff_versions. Filter by state or time, because every version is
-compared with the one before it. Versions with the same run_id belong to one change. The columns
-old_... and new_... are the versions that created and ended the old and the new content. git_commit:
-as in kl.version_author.';
+For the changes of infrastructure, each once, select the rows that have an action. A state cannot
+tell a destroyed object from one that Terraform was told to forget. Deleted states keep their rows.
+A version has none if it or the version before it is pruned or encrypted.';
+comment on column kl.resource_changes.state_id is 'The ID of the state. Join views on it.';
+comment on column kl.resource_changes.state_name is 'The name of the state within its environment.';
+comment on column kl.resource_changes.version_no is
+'Kilolock''s version number: 1, 2, 3 and so on for each state.';
+comment on column kl.resource_changes.created_at is
+'When the version was written. An imported version has its original date.';
+comment on column kl.resource_changes.source is
+'The kind of write: apply, http_backend, import, refresh, move, remove, rollback or edit.';
+comment on column kl.resource_changes.actor is
+'Who wrote the version. unknown for a version that was imported from another backend.';
+comment on column kl.resource_changes.run_id is
+'The ID of Terraform''s lock, or of a run. All versions that one apply saved share it.';
+comment on column kl.resource_changes.change is
+'added, changed or removed, as in kl.diff_versions. It compares addresses; see action for objects.';
+comment on column kl.resource_changes.address is 'The address of the resource instance.';
+comment on column kl.resource_changes.deposed_key is 'Null for the current object of the address.';
+comment on column kl.resource_changes.type is 'The resource type, such as aws_instance.';
+comment on column kl.resource_changes.changed_parts is
+'The fields that differ, such as attributes or status. Null unless change is changed.';
+comment on column kl.resource_changes.changes is
+'The attributes that differ, with secrets masked: [{"path", "old", "new"}]. Null unless change is
+changed.';
+comment on column kl.resource_changes.other_changes is
+'The same for the fields other than attributes.';
+comment on column kl.resource_changes.path is 'Sorts in document order; see kl.address_path.';
+comment on column kl.resource_changes.old_create_version_no is
+'The version that wrote the old content.';
+comment on column kl.resource_changes.old_delete_version_no is
+'The version that ended the old content.';
+comment on column kl.resource_changes.new_create_version_no is
+'The version that wrote the new content.';
+comment on column kl.resource_changes.new_delete_version_no is
+'The version that ended the new content, as in kl.resource_history. Null if it is current.';
+comment on column kl.resource_changes.git_commit is 'The git commit, as in kl.version_author.';
+comment on column kl.resource_changes.action is
+'What happened to the managed object: added, updated, replaced, moved or removed. Null for a data
+source, for Terraform''s bookkeeping such as dependencies, and for the further rows of a move or a
+replacement.';
+comment on column kl.resource_changes.resource_id is
+'The attribute id after the change, or before a removal, masked. Indexed for equality.';
+comment on column kl.resource_changes.previous_address is
+'The address from which the object has moved here.';
+comment on column kl.resource_changes.state_deleted_at is
+'When the state was deleted. Null if it exists.';
+
+-- Newest first, because a reader's "order by" does not pass a security barrier. With this order, a
+-- query for the latest changes stops after its limit.
+create or replace view kl_internal.listed_changes
+with (security_barrier)
+as
+select changed.*
+from (
+    (
+        select indexed.*
+        from kl_internal.indexed_changes as indexed
+        order by indexed.created_at desc
+    )
+    union all
+    (
+        select computed.*
+        from kl_internal.unindexed_changes as computed
+        order by computed.created_at desc
+    )
+) as changed
+where changed.change is not null and case
+    when (changed.state_id, changed.version_no) in (
+        select
+            case when repeat.lacks_history then repeat.new_id else repeat.deleted_id end,
+            case when repeat.lacks_history then repeat.new_no else repeat.deleted_no end
+        from kl_internal.repeated_versions() as repeat
+    ) then null
+    else true
+end is not null  -- keeps the condition out of the row estimate
+order by changed.created_at desc;
+
+-- One function for each column of compare_contents, so that a query computes only those it reads.
+create or replace function kl_internal.changed_parts_of(
+    p_state_id uuid,
+    p_old_id   bigint,
+    p_new_id   bigint
+)
+returns text[]
+language plpgsql stable strict
+security definer  -- analysts call it through kl.resource_changes
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return (
+        select difference.changed_parts
+        from kl_internal.compare_contents(p_state_id, p_old_id, p_new_id) as difference
+    );
+end;
+$$;
+
+create or replace function kl_internal.attribute_changes_of(
+    p_state_id uuid,
+    p_old_id   bigint,
+    p_new_id   bigint
+)
+returns jsonb
+language plpgsql stable strict
+security definer  -- analysts call it through kl.resource_changes
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return (
+        select difference.changes
+        from kl_internal.compare_contents(p_state_id, p_old_id, p_new_id) as difference
+    );
+end;
+$$;
+
+create or replace function kl_internal.other_changes_of(
+    p_state_id uuid,
+    p_old_id   bigint,
+    p_new_id   bigint
+)
+returns jsonb
+language plpgsql stable strict
+security definer  -- analysts call it through kl.resource_changes
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return (
+        select difference.other_changes
+        from kl_internal.compare_contents(p_state_id, p_old_id, p_new_id) as difference
+    );
+end;
+$$;

@@ -14,14 +14,17 @@ select
     ) as dependencies,
     c.create_before_destroy, c.opened_no as create_version_no, v.serial as create_serial,
     v.created_at, v.actor as create_actor,
-    kl_internal.path_address(c.config_path) as config_address, c.path, c.resource_id, c.arn
+    kl_internal.path_address(c.config_path) as config_address, c.path, c.resource_id, c.arn,
+    coalesce(link.first_seen_at, v.created_at) as first_seen_at
 from kl_internal.current_resources as c
+left join kl_internal.predecessors as link on link.state_id = c.state_id and link.id = c.id
 left join kl_internal.state_versions as v on v.state_id = c.state_id and v.version_no = c.opened_no;
 
 comment on view kl.resources is
-'One row for each resource object of each state, with secrets masked. Start here.
+'One row for each resource object of each state, including data sources, with secrets masked.
 
-A deposed object has the address of the current one, so count(distinct address) counts instances.';
+To count infrastructure, use kl.inventory. A deposed object has the address of the current one, so
+count(distinct address) counts instances.';
 comment on column kl.resources.index_key is 'The key of count (a number) or for_each (a string).';
 comment on column kl.resources.deposed_key is 'Null for the current object of the address.';
 comment on column kl.resources.provider is 'The provider configuration, with its alias and module.';
@@ -36,6 +39,29 @@ comment on column kl.resources.resource_id is
 'The attribute id, masked like attributes. Indexed for equality. Null beyond 2,500 bytes.';
 comment on column kl.resources.arn is
 'The attribute arn, masked and indexed like resource_id.';
+comment on column kl.resources.state_id is 'The ID of the state. Join views on it.';
+comment on column kl.resources.state_name is 'The name of the state within its environment.';
+comment on column kl.resources.address is 'The address of the resource instance.';
+comment on column kl.resources.module is 'The module instance. Null in the root module.';
+comment on column kl.resources.mode is 'managed, or data for a data source.';
+comment on column kl.resources.type is 'The resource type, such as aws_instance.';
+comment on column kl.resources.name is 'The name of the resource block.';
+comment on column kl.resources.tainted is 'Whether the next apply replaces the object.';
+comment on column kl.resources.schema_version is
+'The version of the provider''s schema for the attributes.';
+comment on column kl.resources.attributes is 'The attributes, with secrets masked.';
+comment on column kl.resources.sensitive_attributes is
+'The paths that Terraform marked as sensitive.';
+comment on column kl.resources.create_before_destroy is
+'The lifecycle argument, as Terraform stored it.';
+comment on column kl.resources.create_serial is 'The serial of create_version_no.';
+comment on column kl.resources.created_at is
+'When the object''s current content was written, so each edit moves it. See first_seen_at.';
+comment on column kl.resources.create_actor is
+'Who wrote the object''s current content: its last editor, not its creator.';
+comment on column kl.resources.first_seen_at is
+'When the object first appeared. An edit, a move and a prune keep this time; a replacement does
+not.';
 
 create or replace view kl.resource_history
 with (security_barrier)
@@ -51,18 +77,72 @@ select
     coalesce(c.document -> 'sensitive_attributes', '[]') as sensitive_attributes,
     c.opened_no as create_version_no, c.serial as create_serial, c.created_at,
     c.source as create_source, c.actor as create_actor, c.run_id as create_run_id,
-    c.closed_no as delete_version_no, e.serial as delete_serial, e.created_at as deleted_at,
-    e.source as delete_source, e.actor as delete_actor, c.path
-from kl_internal.visible_states as s
+    coalesce(c.closed_no, deletion.version_no) as delete_version_no,
+    coalesce(e.serial, deletion.serial)::numeric(20, 0) as delete_serial,
+    least(
+        coalesce(e.created_at, s.deleted_at),
+        case when c.created_at < repeat.repeated_from then repeat.repeated_from end
+    ) as deleted_at,
+    coalesce(e.source, deletion.source) as delete_source,
+    coalesce(e.actor, deletion.actor) as delete_actor, c.path, s.deleted_at as state_deleted_at
+from kl_internal.permitted_states as s
+left join kl_internal.deletions as deletion on deletion.state_id = s.id
+left join (
+    select
+        repeat.deleted_id, min(repeat.repeated_from) as repeated_from,
+        range_agg(repeat.own_period) as own_period
+    from kl_internal.repeated_imports() as repeat
+    group by repeat.deleted_id
+) as repeat on repeat.deleted_id = s.id
 join kl_internal.contents as c on c.state_id = s.id and c.mode <> 'output'
-left join kl_internal.state_versions as e on e.state_id = c.state_id and e.version_no = c.closed_no;
+left join kl_internal.state_versions as e on e.state_id = c.state_id and e.version_no = c.closed_no
+where case
+    when c.created_at >= repeat.repeated_from and not repeat.own_period @> c.created_at then null
+    else true
+end is not null;  -- keeps the condition out of the row estimate
 
 comment on view kl.resource_history is
 'The history of all resource objects: one row for each content that an object has had, with secrets
 masked.
 
 The content was current from create_version_no until delete_version_no (null if it still is). A
-change ends one row and starts another.';
+change ends one row and starts another. The deletion of a state ends all its rows.';
+comment on column kl.resource_history.state_id is 'The ID of the state. Join views on it.';
+comment on column kl.resource_history.state_name is 'The name of the state within its environment.';
+comment on column kl.resource_history.address is 'The address of the resource instance.';
+comment on column kl.resource_history.module is 'The module instance. Null in the root module.';
+comment on column kl.resource_history.mode is 'managed, or data for a data source.';
+comment on column kl.resource_history.type is 'The resource type, such as aws_instance.';
+comment on column kl.resource_history.name is 'The name of the resource block.';
+comment on column kl.resource_history.index_key is
+'The key of count (a number) or for_each (a string).';
+comment on column kl.resource_history.deposed_key is 'Null for the current object of the address.';
+comment on column kl.resource_history.provider is
+'The provider configuration, with its alias and module.';
+comment on column kl.resource_history.tainted is 'Whether the next apply replaces the object.';
+comment on column kl.resource_history.schema_version is
+'The version of the provider''s schema for the attributes.';
+comment on column kl.resource_history.attributes is 'The attributes, with secrets masked.';
+comment on column kl.resource_history.sensitive_attributes is
+'The paths that Terraform marked as sensitive.';
+comment on column kl.resource_history.create_version_no is 'The version that wrote this content.';
+comment on column kl.resource_history.create_serial is 'The serial of that version.';
+comment on column kl.resource_history.created_at is 'When this content was written.';
+comment on column kl.resource_history.create_source is 'The source of create_version_no.';
+comment on column kl.resource_history.create_actor is 'Who wrote this content.';
+comment on column kl.resource_history.create_run_id is 'The run that wrote this content.';
+comment on column kl.resource_history.delete_version_no is
+'The version that ended this content. Null if it is current. The deletion of a state counts as one
+more version.';
+comment on column kl.resource_history.delete_serial is 'The serial of delete_version_no.';
+comment on column kl.resource_history.deleted_at is
+'When this content ended, also by an edit. Null if it is current.';
+comment on column kl.resource_history.delete_source is
+'The source of delete_version_no, or delete for the deletion of the state.';
+comment on column kl.resource_history.delete_actor is 'Who ended this content.';
+comment on column kl.resource_history.path is 'Sorts in document order; see kl.address_path.';
+comment on column kl.resource_history.state_deleted_at is
+'When the state was deleted. Null if it exists.';
 
 create or replace view kl.resource_dependencies
 with (security_barrier)

@@ -4,13 +4,22 @@ as
 select
     v.id as version_id, v.state_id, s.name as state_name, v.version_no, v.serial, v.lineage,
     v.source, v.operation, v.actor, v.principal, v.run_id, v.terraform_version, v.object_count,
-    v.output_count, v.encrypted, v.pruned, v.created_at, v.version_no = s.version_no as is_current,
-    v.id, v.encrypted as opaque
-from kl_internal.visible_states as s
-join kl_internal.state_versions as v on v.state_id = s.id;
+    v.output_count, v.encrypted, v.pruned, v.created_at,
+    v.version_no = s.version_no and s.deleted_at is null as is_current,
+    v.id, v.encrypted as opaque, s.deleted_at as state_deleted_at
+from kl_internal.permitted_states as s
+join kl_internal.state_versions as v on v.state_id = s.id
+where case
+    when s.deleted_at is not null and (v.state_id, v.version_no) in (
+        select repeat.deleted_id, repeat.deleted_no
+        from kl_internal.repeated_versions() as repeat
+        where repeat.has_its_date
+    ) then null
+    else true
+end is not null;  -- keeps the condition out of the row estimate
 
 comment on view kl.state_versions is
-'One row for each version of each state: who wrote it, when, and how.
+'One row for each version of each state, also of a deleted one: who wrote it, when, and how.
 
 "select v.raw_state from state_versions as v" gives the documents, with secrets masked.';
 comment on column kl.state_versions.version_no is
@@ -26,6 +35,28 @@ comment on column kl.state_versions.operation is
 terraform import.';
 comment on column kl.state_versions.run_id is
 'The ID of Terraform''s lock, or of a run. All versions that one apply saved share it.';
+comment on column kl.state_versions.version_id is 'The ID of the version.';
+comment on column kl.state_versions.state_id is 'The ID of the state. Join views on it.';
+comment on column kl.state_versions.state_name is 'The name of the state within its environment.';
+comment on column kl.state_versions.created_at is
+'When the version was written. An imported version has its original date.';
+comment on column kl.state_versions.source is
+'The kind of write: apply, http_backend, import, refresh, move, remove, rollback or edit.';
+comment on column kl.state_versions.actor is
+'Who wrote the version. unknown for a version that was imported from another backend.';
+comment on column kl.state_versions.lineage is 'Terraform''s ID of the state document.';
+comment on column kl.state_versions.terraform_version is
+'The release of Terraform or OpenTofu that wrote the version.';
+comment on column kl.state_versions.object_count is
+'The number of resource objects, including data sources and deposed objects.';
+comment on column kl.state_versions.output_count is 'The number of outputs.';
+comment on column kl.state_versions.principal is
+'The token or database role that stored the version, which for an import is not its author.';
+comment on column kl.state_versions.encrypted is 'Whether the client encrypted the version.';
+comment on column kl.state_versions.is_current is
+'Whether this is the latest version of a state that is not deleted.';
+comment on column kl.state_versions.state_deleted_at is
+'When the state was deleted. Null if it exists.';
 
 create or replace function kl.raw_state(p_version kl.state_versions)
 returns jsonb
@@ -38,7 +69,7 @@ begin
     -- A caller can forge the row, so only its id is trusted.
     select v.* into v_version
     from kl_internal.state_versions as v
-    join kl_internal.visible_states as s on s.id = v.state_id
+    join kl_internal.permitted_states as s on s.id = v.state_id
     where v.id = p_version.version_id;
     if not found or v_version.pruned then
         raise exception using

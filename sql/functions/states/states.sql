@@ -6,7 +6,8 @@ select
     w.public_id || '/' || e.public_id || '/' || s.name as state,
     w.public_id as workspace_id, e.public_id as env_public_id, v.id as version_id, v.version_no,
     v.serial, v.lineage, v.terraform_version, v.object_count, v.output_count, v.encrypted, v.source,
-    v.actor, s.created_at, v.created_at as updated_at, s.id, v.encrypted as opaque,
+    v.actor, least(s.created_at, oldest.created_at) as created_at,
+    v.created_at as updated_at, s.id, v.encrypted as opaque,
     case when e.is_default then '' else w.public_id || '/' || e.public_id || '/' end || s.name
         as short_name
 from kl_internal.visible_states as s
@@ -14,6 +15,7 @@ from kl_internal.visible_states as s
 left join kl_internal.environments as e on e.id = s.environment_id
 left join kl_internal.workspaces as w on w.id = e.workspace_id
 left join kl_internal.state_versions as v on v.state_id = s.id and v.version_no = s.version_no
+left join kl_internal.state_versions as oldest on oldest.state_id = s.id and oldest.version_no = 1
 where s.version_no > 0;
 
 comment on view kl.states is
@@ -21,13 +23,30 @@ comment on view kl.states is
 
 Pass the column state (ws_.../env_.../NAME) to functions: that name works in every environment.';
 comment on column kl.states.object_count is
-'The number of resource objects, including deposed objects.';
+'The number of resource objects, including data sources and deposed objects.';
 comment on column kl.states.encrypted is
 'Whether the client encrypts the state. If so, its resources cannot be queried.';
 comment on column kl.states.short_name is
 'The name in kl list: state_name in the default environment, otherwise state.';
 comment on column kl.states.id is 'The same as state_id.';
 comment on column kl.states.opaque is 'An older name for encrypted.';
+comment on column kl.states.state_id is 'The ID of the state. Join views on it.';
+comment on column kl.states.state_name is 'The name of the state within its environment.';
+comment on column kl.states.state is 'The qualified name, ws_.../env_.../NAME.';
+comment on column kl.states.workspace_id is 'The ID of the Kilolock workspace.';
+comment on column kl.states.env_public_id is 'The ID of the Kilolock environment.';
+comment on column kl.states.version_id is 'The ID of the current version.';
+comment on column kl.states.version_no is 'The number of the current version.';
+comment on column kl.states.serial is 'Terraform''s counter in the state document.';
+comment on column kl.states.lineage is 'Terraform''s ID of the state document.';
+comment on column kl.states.terraform_version is
+'The release of Terraform or OpenTofu that wrote the version.';
+comment on column kl.states.output_count is 'The number of outputs.';
+comment on column kl.states.source is 'How the current version was written; see kl.state_versions.';
+comment on column kl.states.actor is 'Who wrote the current version.';
+comment on column kl.states.created_at is
+'When the state was created. For an imported state, the date of its oldest version.';
+comment on column kl.states.updated_at is 'When the current version was written.';
 
 create or replace function kl.list_states()
 returns table (

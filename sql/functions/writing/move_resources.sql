@@ -18,6 +18,7 @@ declare
     v_moved      record := kl_internal.plan_moves(v_from.id, v_to.id, p_moves);
     v_dependents bigint[] := kl_internal.dependents_of(v_from.id, v_moved.ids);
     v_head       kl_internal.document_head;
+    v_source     jsonb;
     v_target     jsonb;
     v_preview    jsonb;
 begin
@@ -86,11 +87,16 @@ begin
         'warnings', (v_preview -> 'warnings') || (v_target #> '{preview,warnings}')
             || kl_internal.left_behind(v_from.id, v_moved.ids)
     );
-    return kl_internal.finish_operation(v_from, 'move', v_moved.ids, p_apply, v_preview)
-        || jsonb_build_object(
-            'to_committed_serial', v_target -> 'committed_serial',
-            'to_version_id', v_target -> 'new_version_id'
+    v_source := kl_internal.finish_operation(v_from, 'move', v_moved.ids, p_apply, v_preview);
+    if v_target ->> 'new_version_id' is not null then
+        perform kl_internal.record_arrivals(
+            kl_internal.current_version(v_from.id), kl_internal.current_version(v_to.id)
         );
+    end if;
+    return v_source || jsonb_build_object(
+        'to_committed_serial', v_target -> 'committed_serial',
+        'to_version_id', v_target -> 'new_version_id'
+    );
 end;
 $$;
 

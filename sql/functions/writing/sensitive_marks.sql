@@ -66,6 +66,7 @@ declare
         where r.state_id = p_state_id
     );
 begin
+    perform kl_internal.mark_deleted_namesakes(p_state_id, p_paths);
     if v_crosses_states is null then
         return p_paths;
     elsif v_crosses_states then

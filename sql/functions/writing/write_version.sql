@@ -56,7 +56,7 @@ begin
     perform kl_internal.keep_encrypted(p_state_id, v_version_no);
     update kl_internal.states as state set version_no = v_version_no where state.id = p_state_id;
 
-    -- Update all that derives from the objects: statistics, masks, drift and the cache of queries.
+    -- Update all that derives from the objects: statistics, masks, drift, history and the caches.
     perform kl_internal.refresh_statistics(
         p_state_id, v_version_no, v_opened.instances, coalesce(v_base.object_count, 0),
         v_version.object_count
@@ -65,6 +65,10 @@ begin
         v_version, p_scopes, p_closed, v_opened.ids, v_opened.remote_state_ids
     );
     perform kl_internal.settle_drift(p_state_id, v_version_no, p_origin.source, p_scopes);
+    perform kl_internal.record_predecessors(v_version);
+    perform kl_internal.invalidate_versions(
+        p_state_id, int8multirange(int8range(v_version_no, v_version_no, '[]'))
+    );
     perform kl_internal.invalidate_objects(p_state_id, v_closed.ids || v_opened.ids);
     perform kl_internal.fill_if_small(p_state_id);
     return v_version;
@@ -293,6 +297,8 @@ begin
     if v_is_document and p_opened is not null then
         perform kl_internal.flag_unmarked(v_state_id, p_version.version_no, p_version.version_no);
     end if;
+    -- Terraform before 0.15 did not mark the copies of a secret (untraced_secrets.sql).
+    perform kl_internal.flag_untraced(p_version, p_scopes);
 
     -- Objects may hold the secrets of other states that this one reads (upstream_secrets.sql).
     if p_remote_state_ids is not null then

@@ -1,0 +1,195 @@
+-- The tables change_index and location_counts spare the history views from comparing and masking
+-- every version. They are safe for the same reasons as the cache of resources (fill_cache.sql):
+-- 1. A transaction that changes a version's objects or their masks adds it to change_backlog.
+-- 2. Views ignore the stored rows of the versions in that backlog, and compute them instead.
+-- 3. A filler removes the backlog first, and computes its rows in a later snapshot.
+
+-- Work through a state's backlog until p_until. Returns 1, or 0 if that was not possible.
+create or replace function kl_internal.index_changes(p_state_id uuid, p_until timestamptz)
+returns integer
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_versions   int8multirange;
+    v_version_no bigint;
+begin
+    if not pg_try_advisory_xact_lock(kl_internal.filler_key(p_state_id)) then
+        return 0;
+    end if;
+    lock table kl_internal.resource_schemas in share mode nowait;  -- as in fill_state
+    with taken as (
+        delete from kl_internal.change_backlog as backlog
+        where backlog.state_id = p_state_id
+        returning backlog.versions
+    )
+    select range_agg(taken.versions) into v_versions from taken;
+
+    for v_version_no in
+        select version.version_no
+        from kl_internal.state_versions as version
+        where version.state_id = p_state_id and version.version_no >= lower(v_versions)
+            and v_versions @> version.version_no
+        order by version.version_no
+    loop
+        delete from kl_internal.change_index as stale
+        where stale.state_id = p_state_id and stale.version_no = v_version_no;
+        delete from kl_internal.location_counts as stale
+        where stale.state_id = p_state_id and stale.version_no = v_version_no;
+
+        insert into kl_internal.change_index
+        select computed.*
+        from kl_internal.computed_changes as computed
+        where computed.state_id = p_state_id and computed.version_no = v_version_no;
+        insert into kl_internal.location_counts
+        select counted.* from kl_internal.count_locations(p_state_id, v_version_no) as counted;
+
+        if clock_timestamp() > p_until then
+            perform kl_internal.invalidate_versions(
+                p_state_id, v_versions * int8multirange(int8range(v_version_no + 1, null))
+            );
+            exit;
+        end if;
+    end loop;
+    return 1;
+exception
+    when lock_not_available then
+        return 0;
+    when others then  -- the other states must still be cached; the message could contain values
+        raise warning 'could not index the changes of state %: SQLSTATE %', p_state_id, sqlstate;
+        return 0;
+end;
+$$;
+
+-- Needs no lock.
+create or replace function kl_internal.invalidate_versions(
+    p_state_id uuid,
+    p_versions int8multirange
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if p_versions <> '{}' then
+        insert into kl_internal.change_backlog (state_id, versions) values (p_state_id, p_versions);
+    end if;
+end;
+$$;
+
+-- Delete the rows of the versions up to p_last_no, or of all versions if that is null.
+create or replace function kl_internal.drop_changes(p_state_id uuid, p_last_no bigint)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_versions constant int8multirange := int8multirange(int8range(1, p_last_no, '[]'));
+begin
+    perform pg_advisory_xact_lock(kl_internal.filler_key(p_state_id));
+    delete from kl_internal.change_index as stale
+    where stale.state_id = p_state_id and v_versions @> stale.version_no;
+    delete from kl_internal.location_counts as stale
+    where stale.state_id = p_state_id and v_versions @> stale.version_no;
+    perform kl_internal.invalidate_versions(p_state_id, v_versions);
+end;
+$$;
+
+-- The valid rows of change_index that the caller may read. Both conditions are filters instead of
+-- joins, so that the index on created_at can give the order.
+create or replace view kl_internal.indexed_changes as
+select indexed.*
+from kl_internal.change_index as indexed
+where case
+    when indexed.state_id in (select state.id from kl_internal.permitted_states as state) and (
+        (
+            (
+                select jsonb_object_agg(queued.state_id, queued.versions)
+                from kl_internal.queued_changes as queued
+            ) ->> indexed.state_id::text
+        )::int8multirange @> indexed.version_no
+    ) is not true
+    then true
+end is not null;  -- keeps the conditions out of the row estimate
+
+-- The rows that indexed_changes lacks.
+create or replace view kl_internal.unindexed_changes as
+select
+    version.state_id, version.version_no, version.created_at, computed.old_id, computed.new_id,
+    version.state_name, computed.address, computed.deposed, computed.type, computed.change,
+    computed.action, computed.is_inventory, computed.is_global, computed.hidden_cause,
+    computed.resource_id
+from kl_internal.unindexed_versions() as version
+cross join lateral (
+    select computed.*
+    from kl_internal.computed_changes as computed
+    where computed.state_id = version.state_id and computed.version_no = version.version_no
+    offset 0  -- only for these versions
+) as computed;
+
+-- The backlog that the caller may read. As a function, it keeps the statistics of a queue out of
+-- the plans.
+create or replace function kl_internal.unindexed_versions()
+returns table (state_id uuid, state_name text, version_no bigint, created_at timestamptz)
+language plpgsql stable rows 5
+security definer  -- analysts call it through views
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+begin
+    return query
+    select state.id, state.name, version.version_no, version.created_at
+    from kl_internal.queued_changes as queued
+    join kl_internal.permitted_states as state on state.id = queued.state_id
+    cross join lateral (
+        select version.version_no, version.created_at
+        from kl_internal.state_versions as version
+        where version.state_id = queued.state_id and version.version_no >= lower(queued.versions)
+            and queued.versions @> version.version_no
+        offset 0  -- forces an index lookup, whatever the row estimates
+    ) as version;
+end;
+$$;
+
+create or replace view kl_internal.queued_changes as
+select backlog.state_id, range_agg(backlog.versions) as versions
+from kl_internal.change_backlog as backlog
+group by backlog.state_id;
+
+-- The expected rows of change_index, in its column order.
+create or replace view kl_internal.computed_changes as
+select
+    version.state_id, version.version_no, version.created_at, changed.old_id, changed.new_id,
+    state.name as state_name, changed.address, changed.deposed, changed.type, changed.change,
+    changed.action, changed.is_inventory,
+    kl_internal.object_region('managed', changed.type, shown.attributes)
+        is not distinct from 'global' as is_global,
+    shown.hidden_cause, kl_internal.indexable(shown.attributes ->> 'id') as resource_id
+from kl_internal.state_versions as version
+left join kl_internal.states as state on state.id = version.state_id
+cross join lateral kl_internal.version_changes(version.state_id, version.version_no) as changed
+cross join lateral (
+    select shown.*
+    from kl_internal.shown_objects as shown
+    where shown.state_id = version.state_id and shown.id = coalesce(changed.new_id, changed.old_id)
+    offset 0  -- masked once for all columns, and only if one is read
+) as shown;
+
+-- The masked form of each past or current object, from the cache if it has the object.
+create or replace view kl_internal.shown_objects as
+select
+    object.state_id, object.id, coalesce(cached.attributes, computed.attributes) as attributes,
+    coalesce(cached.hidden_cause, computed.hidden_cause) as hidden_cause
+from kl_internal.objects as object
+left join kl_internal.resource_cache as cached
+    on cached.state_id = object.state_id and cached.id = object.id
+    and cached.state_id not in (select backlog.state_id from kl_internal.cache_backlog as backlog)
+left join lateral (
+    select content.attributes, content.hidden_cause
+    from kl_internal.contents as content
+    where cached.id is null and content.state_id = object.state_id and content.id = object.id
+    offset 0
+) as computed on true;

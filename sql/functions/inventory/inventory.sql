@@ -1,0 +1,64 @@
+create or replace view kl.inventory
+with (security_barrier)
+as
+select
+    object.state_id, object.state_name, object.address, object.module, object.mode, object.type,
+    object.name, object.index_key, object.deposed as deposed_key, object.provider,
+    kl_internal.path_address(object.config_path) as config_address, object.path,
+    object.resource_id, object.arn, object.attributes,
+    coalesce(object.account, agreed.account) as account,
+    coalesce(object.region, agreed.region) as region,
+    object.tags, object.tags_status,
+    object.account is null and agreed.account is not null as account_inferred,
+    object.region is null and agreed.region is not null as region_inferred,
+    coalesce(link.first_seen_at, version.created_at) as first_seen_at,
+    coalesce(link.changed_at, version.created_at) as changed_at
+from kl_internal.current_resources as object
+-- These joins cost nothing if their columns are not read.
+left join kl_internal.agreed_locations as agreed
+    on agreed.state_id = object.state_id and agreed.provider = object.provider
+    and agreed.state_name = object.state_name  -- passes a condition on the name on
+left join kl_internal.predecessors as link
+    on link.state_id = object.state_id and link.id = object.id
+left join kl_internal.state_versions as version
+    on version.state_id = object.state_id and version.version_no = object.opened_no
+where object.mode = 'managed';
+
+comment on view kl.inventory is
+'One row for each managed object of each state, with its account, region and tags. Start here.
+
+Secrets are masked. Data sources are only in kl.resources. A deposed object still exists, so it has
+a row, with the address of the current object.';
+comment on column kl.inventory.state_id is 'The ID of the state. Join views on it.';
+comment on column kl.inventory.state_name is 'The name of the state within its environment.';
+comment on column kl.inventory.address is 'The address of the resource instance.';
+comment on column kl.inventory.module is 'The module instance. Null in the root module.';
+comment on column kl.inventory.mode is 'Always managed.';
+comment on column kl.inventory.type is 'The resource type, such as aws_instance.';
+comment on column kl.inventory.name is 'The name of the resource block.';
+comment on column kl.inventory.index_key is 'The key of count (a number) or for_each (a string).';
+comment on column kl.inventory.deposed_key is 'Null for the current object of the address.';
+comment on column kl.inventory.provider is 'The provider configuration, with its alias and module.';
+comment on column kl.inventory.config_address is 'The address without instance keys.';
+comment on column kl.inventory.path is 'Sorts in document order; see kl.address_path.';
+comment on column kl.inventory.resource_id is 'The attribute id, masked. Indexed for equality.';
+comment on column kl.inventory.arn is 'The attribute arn, masked.';
+comment on column kl.inventory.attributes is 'The attributes, with secrets masked.';
+comment on column kl.inventory.account is
+'The AWS account, Azure subscription or Google project. Null if it is not known.';
+comment on column kl.inventory.region is
+'The region or location in the cloud''s short spelling, or global. Null if it is not known.';
+comment on column kl.inventory.tags is
+'The effective tags or labels, with the provider''s defaults. {} if there are none. If this is null,
+tags_status says why.';
+comment on column kl.inventory.tags_status is
+'known, or why tags is null: untaggable, masked or unknown.';
+comment on column kl.inventory.account_inferred is
+'Whether the account comes from the other objects of the provider configuration.';
+comment on column kl.inventory.region_inferred is
+'Whether the region comes from the other objects of the provider configuration.';
+comment on column kl.inventory.first_seen_at is
+'When the object first appeared. An edit, a move and a prune keep this time; a replacement does
+not.';
+comment on column kl.inventory.changed_at is
+'The last change of the object''s attributes, taint or address.';

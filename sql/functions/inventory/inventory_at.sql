@@ -1,0 +1,69 @@
+-- Inlined, so that objects are masked only if the query reads their attributes.
+create or replace function kl.inventory_at(p_at timestamptz)
+returns setof kl.inventory
+language sql stable
+as $$
+    select
+        object.state_id, object.state_name, object.address, object.module, object.mode, object.type,
+        object.name, object.index_key, object.deposed_key, object.provider, object.config_address,
+        object.path, object.resource_id, object.arn, object.attributes, object.account,
+        object.region, object.tags, object.tags_status, object.account_inferred,
+        object.region_inferred, object.first_seen_at, object.changed_at
+    from kl.inventory_history as object
+    where object.valid_from <= p_at and (object.valid_to is null or object.valid_to > p_at)
+        and (select count(*) >= 0 from kl.inventory_gaps(p_at));  -- for its warning
+$$;
+
+comment on function kl.inventory_at(timestamptz) is
+'List the managed objects of all states as they were at a moment, with the columns of kl.inventory.
+
+A state that did not exist then has no rows. A warning names the states whose version of that time
+is pruned or encrypted; kl.inventory_gaps lists them.
+Raises: KL101, KL102.';
+
+create or replace function kl.inventory_gaps(p_at timestamptz)
+returns table (state_id uuid, state_name text, cause text)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_most_named constant integer := 10;
+    v_names      text[] := '{}';
+begin
+    for state_id, state_name, cause in
+        select
+            newest.state_id, newest.state_name,
+            case when newest.pruned then 'pruned' else 'encrypted' end
+        from (
+            select distinct on (version.state_id)
+                version.state_id, version.state_name, version.pruned, version.encrypted
+            from kl.state_versions as version
+            where version.created_at <= p_at
+                and (version.state_deleted_at is null or version.state_deleted_at > p_at)
+            order by version.state_id, version.version_no desc
+        ) as newest
+        where newest.pruned or newest.encrypted
+        order by newest.state_name
+    loop
+        v_names := v_names || format('%s (%s)', state_name, cause);
+        return next;
+    end loop;
+    if cardinality(v_names) > v_most_named then
+        v_names := v_names[:v_most_named] || format(
+            'and %s more; see inventory_gaps(TIME)', cardinality(v_names) - v_most_named
+        );
+    end if;
+    if v_names <> '{}' then
+        raise warning using errcode = '01KL1', message = format(
+            'the inventory at %s leaves out these states: %s',
+            date_trunc('second', p_at), array_to_string(v_names, ', ')
+        );
+    end if;
+end;
+$$;
+
+comment on function kl.inventory_gaps(timestamptz) is
+'List the states that kl.inventory_at cannot show for a moment, and name them in a warning.
+
+cause: pruned or encrypted.
+Raises: KL101, KL102.';

@@ -1,0 +1,122 @@
+-- The security barrier is object_periods, so that any condition on an address or a type applies
+-- before an object is masked. This view must therefore join no table.
+create or replace view kl.inventory_history as
+select
+    object.state_id, object.state_name, object.address, object.module, object.mode, object.type,
+    object.name, kl_internal.projected(object.index_key::json) as index_key,
+    object.deposed as deposed_key, object.provider,
+    kl_internal.path_address(object.config_path) as config_address, object.path,
+    object.resource_id, kl_internal.indexable(shown.attributes ->> 'arn') as arn, shown.attributes,
+    -- If all objects agree, this one need not be masked.
+    coalesce(object.agreed_account, kl_internal.object_account(
+        'managed', object.type, kl_internal.attributes_of(object.state_id, object.id)
+    )) as account,
+    coalesce(object.agreed_region, kl_internal.object_region(
+        'managed', object.type, kl_internal.attributes_of(object.state_id, object.id)
+    )) as region,
+    kl_internal.object_tags(object.type, shown.attributes) as tags,
+    kl_internal.tags_status(object.type, shown.attributes) as tags_status,
+    object.agreed_account is not null
+        and kl_internal.object_account('managed', object.type, shown.attributes) is null
+        as account_inferred,
+    object.agreed_region is not null
+        and kl_internal.object_region('managed', object.type, shown.attributes) is null
+        as region_inferred,
+    object.first_seen_at, object.changed_at, object.valid_from, object.valid_to
+from kl_internal.object_periods as object
+cross join lateral (
+    select (
+        select shown.attributes
+        from kl_internal.shown_objects as shown
+        where shown.state_id = object.state_id and shown.id = object.id
+    )
+    offset 0  -- masked once for all columns, and only if one is read
+) as shown (attributes);
+
+comment on view kl.inventory_history is
+'The inventory over time: one row for each period in which a managed object stayed the same.
+
+A deleted state''s objects end at the deletion. A pruned or encrypted period has no rows. To count
+objects, choose a moment, or use kl.inventory_at.';
+comment on column kl.inventory_history.state_id is 'The ID of the state. Join views on it.';
+comment on column kl.inventory_history.state_name is
+'The name of the state within its environment.';
+comment on column kl.inventory_history.address is 'The address of the resource instance.';
+comment on column kl.inventory_history.module is 'The module instance. Null in the root module.';
+comment on column kl.inventory_history.mode is 'Always managed.';
+comment on column kl.inventory_history.type is 'The resource type, such as aws_instance.';
+comment on column kl.inventory_history.name is 'The name of the resource block.';
+comment on column kl.inventory_history.index_key is
+'The key of count (a number) or for_each (a string).';
+comment on column kl.inventory_history.deposed_key is 'Null for the current object of the address.';
+comment on column kl.inventory_history.provider is
+'The provider configuration, with its alias and module.';
+comment on column kl.inventory_history.config_address is 'The address without instance keys.';
+comment on column kl.inventory_history.path is 'Sorts in document order; see kl.address_path.';
+comment on column kl.inventory_history.resource_id is
+'The attribute id, masked. Indexed for equality.';
+comment on column kl.inventory_history.arn is 'The attribute arn, masked.';
+comment on column kl.inventory_history.attributes is 'The attributes, with secrets masked.';
+comment on column kl.inventory_history.account is
+'The AWS account, Azure subscription or Google project. Null if it is not known.';
+comment on column kl.inventory_history.region is
+'The region or location in the cloud''s short spelling, or global. Null if it is not known.';
+comment on column kl.inventory_history.tags is
+'The effective tags or labels, with the provider''s defaults. {} if there are none. If this is null,
+tags_status says why.';
+comment on column kl.inventory_history.tags_status is
+'known, or why tags is null: untaggable, masked or unknown.';
+comment on column kl.inventory_history.account_inferred is
+'Whether the account comes from the other objects of the provider configuration.';
+comment on column kl.inventory_history.region_inferred is
+'Whether the region comes from the other objects of the provider configuration.';
+comment on column kl.inventory_history.first_seen_at is
+'When the object first appeared. An edit, a move and a prune keep this time; a replacement does
+not.';
+comment on column kl.inventory_history.changed_at is
+'The last change of the object''s attributes, taint or address.';
+comment on column kl.inventory_history.valid_from is 'The start of the period, inclusive.';
+comment on column kl.inventory_history.valid_to is
+'The end of the period, exclusive. Null for the present.';
+
+-- The lifetime of each content of a managed object, cut to the known periods of its state, and cut
+-- where the agreed account or region changes. least ignores a null, which here means "no end".
+create or replace view kl_internal.object_periods
+with (security_barrier)
+as
+select
+    written.state_id, written.state_name, written.new_id as id, written.address, block.module,
+    block.mode, written.type, block.name, object.index_key, written.deposed,
+    coalesce(object.provider, block.provider) as provider, block.config_path, object.path,
+    written.resource_id, agreed.account as agreed_account,
+    case when written.is_global then 'global' else agreed.region end as agreed_region,
+    coalesce(link.first_seen_at, written.created_at) as first_seen_at,
+    coalesce(link.changed_at, written.created_at) as changed_at,
+    period.valid_from, period.valid_to
+from (
+    select indexed.* from kl_internal.indexed_changes as indexed
+    union all
+    select computed.* from kl_internal.unindexed_changes as computed
+) as written
+-- As outer joins, those that always match keep the row estimate.
+left join kl_internal.known_periods() as known on known.state_id = written.state_id
+left join kl_internal.objects as object
+    on object.state_id = written.state_id and object.id = written.new_id
+left join kl_internal.blocks as block
+    on block.state_id = written.state_id and block.digest = object.block
+left join kl_internal.state_versions as ending
+    on ending.state_id = written.state_id and ending.version_no = object.closed_no
+left join kl_internal.predecessors as link
+    on link.state_id = written.state_id and link.id = written.new_id
+left join kl_internal.past_agreed_locations as agreed
+    on agreed.state_id = written.state_id
+    and agreed.provider = coalesce(object.provider, block.provider)
+    and agreed.state_name = written.state_name  -- passes a condition on the name on
+cross join lateral (
+    select
+        greatest(written.created_at, known.valid_from, agreed.valid_from) as valid_from,
+        least(ending.created_at, known.valid_to, agreed.valid_to) as valid_to
+) as period
+where written.is_inventory and case
+    when period.valid_from < coalesce(period.valid_to, 'infinity') then true
+end is not null;  -- keeps the condition out of the row estimate

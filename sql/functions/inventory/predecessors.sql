@@ -1,0 +1,371 @@
+-- A state does not say what happened to an object: a write only closes some contents and opens
+-- others. So each write looks for the predecessor of every content that it opens:
+--
+-- 1. The same object at the same address (object_identity.sql). The relation is "updated" if its
+--    attributes or its taint differ, "bookkeeping" if only other fields do, or else "identical".
+-- 2. The same object at another address: "moved". Becoming deposed is "bookkeeping".
+-- 3. The last object that had the address: "restored" if it is the same object, which was only
+--    forgotten, or else "successor". A successor within the same run is a replacement.
+--
+-- Except for a successor, the content inherits the time at which its object was first seen.
+--
+-- Example: v1 has a (ID 1) and b (ID 2). v2 has c (ID 1), and v3 adds b (ID 3). Then c has moved
+-- from a, and was first seen in v1. The new b is the successor of the old b, first seen in v3.
+create or replace function kl_internal.record_predecessors(p_version kl_internal.state_versions)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_closed bigint[];
+    v_opened bigint[];
+    v_paired bigint := 0;
+begin
+    if p_version.version_no = 1 then
+        return;
+    end if;
+    v_opened := kl_internal.opened_ids(p_version);
+    if v_opened = '{}' then
+        return;
+    end if;
+    v_closed := kl_internal.closed_ids(p_version, kl_internal.compared_version(p_version));
+    if v_closed <> '{}' then
+        v_paired := kl_internal.pair_objects(p_version.state_id, v_closed, p_version, v_opened);
+    end if;
+    if v_paired < cardinality(v_opened) then
+        perform kl_internal.record_successors(p_version, v_opened);
+    end if;
+end;
+$$;
+
+-- Step 2 for kl state mv between two states, which writes one version of each.
+create or replace function kl_internal.record_arrivals(
+    p_source kl_internal.state_versions,
+    p_target kl_internal.state_versions
+)
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    delete from kl_internal.predecessors as link
+    where link.state_id = p_target.state_id
+        and link.id in (select unnest(kl_internal.opened_ids(p_target)));
+    select kl_internal.pair_objects(
+        p_source.state_id, kl_internal.closed_ids(p_source, p_source.version_no - 1),
+        p_target, kl_internal.opened_ids(p_target)
+    );
+$$;
+
+-- Apply the rule to the versions that earlier releases have stored.
+create or replace function kl_internal.record_stored_predecessors()
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_version kl_internal.state_versions%rowtype;
+begin
+    delete from kl_internal.predecessors;
+    for v_version in
+        select version.*
+        from kl_internal.state_versions as version
+        -- By time, and within a state by number, even if the clock was set back.
+        order by
+            max(version.created_at) over (
+                partition by version.state_id order by version.version_no
+            ),
+            version.version_no
+    loop
+        perform kl_internal.record_predecessors(v_version);
+        continue when v_version.source <> 'move'
+            or kl_internal.closed_ids(v_version, v_version.version_no - 1) <> '{}';
+        -- The target of a move between states. The source was written right after it.
+        perform kl_internal.record_arrivals(earliest.version, v_version)
+        from (
+            select version
+            from kl_internal.state_versions as version
+            where version.source = 'move' and version.created_at >= v_version.created_at
+                and version.state_id <> v_version.state_id and version.state_id in (
+                    select rename.other_state_id
+                    from kl_internal.renames as rename
+                    where rename.state_id = v_version.state_id
+                )
+            order by version.created_at
+            limit 1
+        ) as earliest;
+    end loop;
+end;
+$$;
+
+-- Steps 1 and 2. Returns the number of pairs.
+create or replace function kl_internal.pair_objects(
+    p_old_state_id uuid,
+    p_closed       bigint[],
+    p_version      kl_internal.state_versions,
+    p_opened       bigint[]
+)
+returns bigint
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = off  -- the planner cannot know the number of objects
+set jit = off
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_is_one_state constant boolean := p_old_state_id = p_version.state_id;
+    v_pairs        bigint := 0;
+    v_moves        bigint := 0;
+begin
+    if v_is_one_state then
+        with compared as materialized (
+            select
+                closed.id as old_id, opened.id as new_id, closed.first_seen_at, closed.changed_at,
+                case when closed.id is not null and opened.id is not null
+                    then kl_internal.relation_in_place(closed, opened, p_version)
+                end as relation
+            from kl_internal.identities_of(p_old_state_id, p_closed) as closed
+            full join kl_internal.identities_of(p_version.state_id, p_opened) as opened
+                on opened.path = closed.path
+        ),
+        recorded as (
+            insert into kl_internal.predecessors
+            select
+                p_version.state_id, pair.new_id, pair.old_id, pair.first_seen_at,
+                case when pair.relation <> 'updated' then pair.changed_at end, pair.relation
+            from compared as pair
+            where pair.relation is not null
+        )
+        select
+            count(pair.relation),
+            array_remove(array_agg(pair.old_id) filter (where pair.relation is null), null),
+            array_remove(array_agg(pair.new_id) filter (where pair.relation is null), null)
+        into v_pairs, p_closed, p_opened
+        from compared as pair;
+    end if;
+    if p_closed <> '{}' and p_opened <> '{}' then
+        insert into kl_internal.predecessors
+        select move.*
+        from kl_internal.find_moves(p_old_state_id, p_closed, p_version.state_id, p_opened) as move;
+        get diagnostics v_moves = row_count;
+    end if;
+    return v_pairs + v_moves;
+end;
+$$;
+
+-- Step 2. If several objects have the same ID, they are paired in the order of their attributes.
+-- Inlined.
+create or replace function kl_internal.find_moves(
+    p_old_state_id uuid,
+    p_closed       bigint[],
+    p_state_id     uuid,
+    p_opened       bigint[]
+)
+returns setof kl_internal.predecessors
+language sql stable
+as $$
+    with ranked as materialized (
+        select
+            side.is_closed, object.id, object.path, object.address, object.kind, object.arn,
+            object.unique_id, object.first_seen_at, object.changed_at, identity.key,
+            row_number() over (
+                partition by side.is_closed, object.kind, identity.key
+                order by object.arn, object.unique_id, object.document -> 'attributes', object.path
+            ) as rank
+        from (values (true, p_old_state_id, p_closed), (false, p_state_id, p_opened))
+            as side (is_closed, state_id, ids)
+        cross join lateral kl_internal.identities_of(side.state_id, side.ids) as object
+        cross join lateral kl_internal.text_digest(
+            coalesce(object.object_id, object.document ->> 'attributes')
+        ) as identity (key)
+    ),
+    candidates as materialized (
+        select closed.*, opened.id as new_id, opened.path as new_path, opened.address as new_address
+        from ranked as closed
+        join ranked as opened
+            on (opened.kind, opened.key, opened.rank) = (closed.kind, closed.key, closed.rank)
+        where closed.is_closed and not opened.is_closed
+            and (p_old_state_id, closed.path) <> (p_state_id, opened.path)
+            and (closed.arn <> opened.arn or closed.unique_id <> opened.unique_id) is not true
+    ),
+    -- Terraform moves nothing onto an object that stays. If a list loses its first name, the other
+    -- names seem to move up, but Terraform has replaced those instances.
+    shifted as (
+        select kl_internal.config_path(candidate.new_address) as config_path
+        from candidates as candidate
+        join ranked as occupant on occupant.is_closed and occupant.path = candidate.new_path
+        where p_old_state_id = p_state_id
+            and not exists (select from candidates as other where other.id = occupant.id)
+    )
+    select
+        p_state_id, move.new_id, case when p_old_state_id = p_state_id then move.id end,
+        move.first_seen_at, case when kept.has_same_address then move.changed_at end,
+        case when kept.has_same_address then 'bookkeeping' else 'moved' end,
+        case when not kept.has_same_address then move.address end
+    from candidates as move
+    cross join lateral (
+        select (p_old_state_id, move.address) = (p_state_id, move.new_address)
+    ) as kept (has_same_address)
+    where not exists (
+        select from shifted where shifted.config_path = kl_internal.config_path(move.new_address)
+    );
+$$;
+
+-- Step 3, for the opened objects that have no predecessor yet.
+create or replace function kl_internal.record_successors(
+    p_version kl_internal.state_versions,
+    p_opened  bigint[]
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_earlier int8multirange;
+begin
+    with pairs as materialized (
+        select opened.id as new_id, previous.id as old_id, previous.closed_no, case
+            when p_version.source = 'rollback' or ending.source in ('remove', 'move')
+                or ending.operation = 'state-rm'
+            then (
+                select forgotten.first_seen_at
+                from kl_internal.identities_of(p_version.state_id, array[previous.id]) as forgotten
+                cross join kl_internal.identities_of(p_version.state_id, array[opened.id]) as back
+                where kl_internal.relation_in_place(forgotten, back, p_version) is not null
+            )
+        end as first_seen_at
+        from unnest(p_opened) as opened (id)
+        cross join lateral (
+            select past.id, past.closed_no
+            from (
+                select past.id, past.closed_no
+                from kl_internal.objects as past
+                where past.state_id = p_version.state_id and past.closed_no is not null
+                    and past.path = (
+                        select object.path
+                        from kl_internal.objects as object
+                        where object.state_id = p_version.state_id and object.id = opened.id
+                    )
+                offset 0  -- by path, not by version
+            ) as past
+            where past.closed_no <= p_version.version_no and not exists (
+                select
+                from kl_internal.predecessors as link
+                where link.state_id = p_version.state_id and link.id = opened.id
+            )
+            order by past.closed_no desc
+            limit 1
+        ) as previous
+        cross join lateral kl_internal.version_of(p_version.state_id, previous.closed_no) as ending
+        where not exists (
+            select
+            from kl_internal.links_from(p_version.state_id, previous.id) as link
+            where link.relation = 'moved'
+        )
+    ),
+    recorded as (
+        insert into kl_internal.predecessors (state_id, id, previous_id, first_seen_at, relation)
+        select
+            p_version.state_id, pair.new_id, pair.old_id, pair.first_seen_at,
+            case when pair.first_seen_at is null then 'successor' else 'restored' end
+        from pairs as pair
+    )
+    select range_agg(int8range(pair.closed_no, pair.closed_no, '[]')) into v_earlier
+    from pairs as pair
+    where pair.closed_no < p_version.version_no;
+    -- A removal in those versions may turn out to be the first half of a replacement.
+    perform kl_internal.invalidate_versions(p_version.state_id, v_earlier);
+end;
+$$;
+
+-- The links to the objects that follow an object. Inlined.
+create or replace function kl_internal.links_from(p_state_id uuid, p_id bigint)
+returns setof kl_internal.predecessors
+language sql stable rows 1
+as $$
+    select link.*
+    from (
+        select link.*
+        from kl_internal.predecessors as link
+        where link.previous_id = p_id
+        offset 0  -- by this index, even if the planner takes the state for empty
+    ) as link
+    where link.state_id = p_state_id;
+$$;
+
+-- Forces an index lookup, whatever the row estimates. Inlined.
+create or replace function kl_internal.version_of(p_state_id uuid, p_version_no bigint)
+returns setof kl_internal.state_versions
+language sql stable rows 1
+as $$
+    select version.*
+    from kl_internal.state_versions as version
+    where version.state_id = p_state_id and version.version_no = p_version_no
+    offset 0;
+$$;
+
+-- The resource objects that a version opened.
+create or replace function kl_internal.opened_ids(p_version kl_internal.state_versions)
+returns bigint[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_sort = off  -- so only the index by version gives the order, whatever statistics say
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return array(
+        select object.id
+        from kl_internal.objects as object
+        where object.state_id = p_version.state_id and not starts_with(object.address, 'output.')
+            and object.opened_no between p_version.version_no and p_version.version_no
+        order by object.opened_no
+    );
+end;
+$$;
+
+-- The resource objects of the version p_from_no that p_version no longer has.
+create or replace function kl_internal.closed_ids(
+    p_version kl_internal.state_versions,
+    p_from_no bigint
+)
+returns bigint[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_sort = off  -- so only the index by version gives the order, whatever statistics say
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return array(
+        select object.id
+        from kl_internal.objects as object
+        where object.state_id = p_version.state_id and not starts_with(object.address, 'output.')
+            and object.opened_no <= p_from_no
+            and object.closed_no > p_from_no and object.closed_no <= p_version.version_no
+        order by object.closed_no
+    );
+end;
+$$;
+
+-- The number of the version from which a version's changes count. The refreshes of a mirror are
+-- skipped: each import undoes them, which would look like changes back and forth.
+create or replace function kl_internal.compared_version(p_version kl_internal.state_versions)
+returns bigint
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_sort = off  -- read backwards by index, whatever statistics say
+as $$
+begin
+    return coalesce((
+        select version.version_no
+        from kl_internal.state_versions as version
+        where version.state_id = p_version.state_id and version.version_no < p_version.version_no
+            and not version.is_mirror_refresh
+        order by version.version_no desc
+        limit 1
+    ), 0);
+end;
+$$;

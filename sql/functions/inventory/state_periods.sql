@@ -1,0 +1,136 @@
+-- When a state counts in the history views.
+
+-- The periods in which the objects of each state are known: from its first version on, except while
+-- it was deleted, pruned or encrypted, or another state stands for it. valid_to is null for the
+-- present.
+create or replace function kl_internal.known_periods()
+returns table (state_id uuid, valid_from timestamptz, valid_to timestamptz)
+language plpgsql stable rows 200
+security definer  -- analysts call it through views
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set jit = off
+as $$
+begin
+    return query
+    with excluded (state_id, period) as (
+        select state.id, tstzmultirange(case
+            when state.deleted_at is null then 'empty' else tstzrange(state.deleted_at, null)
+        end)
+        from kl_internal.states as state
+        union all
+        -- Deletions that were undone.
+        select undone.state_id, tstzmultirange(tstzrange(undone.deleted_at, undone.occurred_at))
+        from (
+            select event.*, lag(event.occurred_at) over (
+                partition by event.state_id order by event.id
+            ) as deleted_at
+            from kl_internal.events as event
+            where event.kind in ('delete', 'undelete')
+        ) as undone
+        where undone.kind = 'undelete' and undone.deleted_at < undone.occurred_at
+        union all
+        select unreadable.state_id, tstzmultirange(unreadable.period)
+        from kl_internal.unreadable_periods as unreadable
+        union all
+        select
+            repeat.deleted_id,
+            tstzmultirange(tstzrange(repeat.repeated_from, null)) - repeat.own_period
+        from kl_internal.repeated_imports() as repeat
+        union all
+        select repeat.new_id, repeat.own_period from kl_internal.repeated_imports() as repeat
+    ),
+    known (state_id, period) as (
+        select
+            excluded.state_id,
+            unnest(tstzmultirange(tstzrange(null, null)) - range_agg(excluded.period))
+        from excluded
+        group by excluded.state_id
+    )
+    select known.state_id, lower(known.period), upper(known.period) from known;
+end;
+$$;
+
+-- The periods in which a pruned or encrypted version was current.
+create or replace view kl_internal.unreadable_periods as
+select series.state_id, tstzrange(least(began.created_at, ended.created_at), ended.created_at)
+    as period
+from (
+    select
+        version.state_id,
+        unnest(range_agg(int8range(version.version_no, version.version_no, '[]'))) as versions
+    from kl_internal.state_versions as version
+    where version.pruned or version.encrypted
+    group by version.state_id
+) as series
+cross join lateral kl_internal.version_of(series.state_id, lower(series.versions)) as began
+left join lateral kl_internal.version_of(series.state_id, upper(series.versions)) as ended on true;
+
+-- Each deleted state whose source was imported again, into a state that the caller may read. The
+-- new state stands for both from repeated_from, the date of its first version. The exception is
+-- own_period, in which the deleted state was written in Kilolock instead of in that source.
+create or replace function kl_internal.repeated_imports()
+returns table (deleted_id uuid, new_id uuid, repeated_from timestamptz, own_period tstzmultirange)
+language plpgsql stable rows 5
+security definer  -- analysts call it through views
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set jit = off
+as $$
+begin
+    return query
+    select deleted.id, again.id, oldest.created_at, (
+        select coalesce(range_agg(tstzrange(own.created_at, deleted.deleted_at)), '{}')
+        from kl_internal.state_versions as own
+        where own.state_id = deleted.id and not own.imported and own.source <> 'refresh'
+            and not own.pruned and own.created_at < deleted.deleted_at
+    )
+    from kl_internal.permitted_states as deleted
+    join kl_internal.permitted_states as again
+        on again.origin = deleted.origin
+        and coalesce(again.deleted_at, 'infinity') > deleted.deleted_at
+    cross join lateral kl_internal.version_of(again.id, 1) as oldest
+    where deleted.deleted_at is not null;
+end;
+$$;
+
+-- The versions that such states have in common. The history views list each once:
+-- - kl.state_versions leaves out the deleted state's version if the new one has_its_date. A copied
+--   file may have a later date.
+-- - kl.resource_changes leaves out the deleted state's changes, unless the new state lacks_history.
+--   Its first version then only seems to add all objects, and is left out instead.
+create or replace function kl_internal.repeated_versions()
+returns table (
+    deleted_id    uuid,
+    deleted_no    bigint,
+    new_id        uuid,
+    new_no        bigint,
+    has_its_date  boolean,
+    lacks_history boolean
+)
+language plpgsql stable rows 20
+security definer  -- analysts call it through views
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set jit = off
+as $$
+begin
+    return query
+    select
+        deleted.state_id, deleted.version_no, again.state_id, again.version_no,
+        again.created_at <= deleted.created_at,
+        again.version_no = 1 and (deleted.version_no > 1 or again.created_at > deleted.created_at)
+    from kl_internal.repeated_imports() as repeat
+    join kl_internal.state_versions as deleted
+        on deleted.state_id = repeat.deleted_id and deleted.imported
+    cross join lateral (
+        select again.*
+        from kl_internal.state_versions as again
+        where again.state_id = repeat.new_id and again.imported
+            and (again.serial, again.lineage) = (deleted.serial, deleted.lineage)
+        -- A forced push can repeat a serial.
+        order by abs(extract(epoch from again.created_at - deleted.created_at))
+        limit 1
+    ) as again;
+end;
+$$;

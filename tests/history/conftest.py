@@ -1,0 +1,8 @@
+import pytest
+
+from tests.support.histories import History
+
+
+@pytest.fixture
+def history(each_service):
+    return History(each_service.backend())

@@ -1,0 +1,169 @@
+"""The history tells edits, moves and replacements apart, and dates each object."""
+
+import pytest
+
+from tests.support.documents import instance, resource
+from tests.support.histories import AWS, History, day, queue, queues
+from tests.support.readers import marks
+
+MASK = "(sensitive value)"
+_OLD, _NEW = instance({"id": "1"}), instance({"id": "2"})
+_DEPOSED = _OLD | {"deposed": "00c0ffee"}
+
+
+def test_one_apply_with_every_action(history):
+    between = history.apply([queue("a", "1"), queue("b", "2"), queue("c", "3"), queue("d", "4")])
+    history.apply([queue("z", "1"), queue("b", "5"), queue("c", "3", size=2), queue("e", "6")])
+    assert history.actions("action, resource_id, previous_address") == [
+        ("added", "6", None),
+        ("moved", "1", "aws_sqs_queue.a"),
+        ("removed", "4", None),
+        ("replaced", "5", None),
+        ("updated", "3", None),
+    ]
+    for view in ("inventory", "resources"):
+        older = history.select("name", view, "first_seen_at < %(time)s", time=between)
+        assert older == [("c",), ("z",)]
+    assert history.select("name", "inventory", "changed_at < %(time)s", time=between) == []
+
+
+@pytest.mark.parametrize(
+    "saves",
+    [
+        [[], [_NEW]],
+        [[_NEW, _DEPOSED], [_NEW]],
+        [[_DEPOSED], [_NEW, _DEPOSED], [_NEW]],
+        [[_DEPOSED], [_NEW]],
+    ],
+)
+def test_a_replacement_in_several_saves_counts_once(history, saves):
+    history.apply([queues("a", _OLD)])
+    history.apply(*([queues("a", *objects)] if objects else [] for objects in saves))
+    assert history.actions() == [("replaced", "2")]
+
+
+def test_an_indexed_removal_becomes_half_of_a_replacement(history):
+    history.import_version(1, day(1), [queue("a", "1")])
+    history.import_version(2, day(2), [])
+    assert history.actions() == [("removed", "1")]
+    history.import_version(3, day(2.01), [queue("a", "2")])
+    assert history.actions() == [("replaced", "2")]
+
+
+def test_a_later_apply_creates_another_object_of_the_same_name(history):
+    history.apply([queue("a", "jobs")])
+    gone = history.apply([])
+    history.apply([queue("a", "jobs")])
+    assert history.actions() == [("added", "jobs"), ("removed", "jobs")]
+    assert history.select("first_seen_at > %(time)s", "inventory", time=gone) == [(True,)]
+
+
+def _one(kind, attributes, name="a", **fields):
+    return [resource(name, instance(attributes, **fields), type=kind, provider=AWS)]
+
+
+def _counted(*ids):
+    return [queues("a", *(instance({"id": id_}, index_key=n) for n, id_ in enumerate(ids)))]
+
+
+_SITUATIONS = {
+    "a role of the same name": (
+        _one("aws_iam_role", {"id": "ci", "unique_id": "A"}),
+        _one("aws_iam_role", {"id": "ci", "unique_id": "B"}),
+        ["replaced"],
+    ),
+    "a renamed user": (
+        _one("aws_iam_user", {"id": "ci", "unique_id": "A"}),
+        _one("aws_iam_user", {"id": "cd", "unique_id": "A"}),
+        ["updated"],
+    ),
+    "a new format of the ID": (
+        _one("aws_db_instance", {"id": "shop"}, schema_version=1),
+        _one("aws_db_instance", {"id": "db-ABC"}, schema_version=2),
+        ["updated"],
+    ),
+    "a tainted bucket": (
+        _one("aws_s3_bucket", {"id": "logs"}, status="tainted"),
+        _one("aws_s3_bucket", {"id": "logs"}),
+        ["replaced"],
+    ),
+    "two passwords": (
+        _one("random_password", {"id": "none", "result": "x"}),
+        _one("random_password", {"id": "none", "result": "y"}, "b"),
+        ["added", "removed"],
+    ),
+    "two settings of a bucket": (
+        _one("aws_s3_bucket_acl", {"id": "logs"}),
+        _one("aws_s3_bucket_policy", {"id": "logs"}),
+        ["added", "removed"],
+    ),
+    "a move to another type": (
+        _one("null_resource", {"id": "1"}),
+        _one("terraform_data", {"id": "1"}),
+        ["moved"],
+    ),
+    "a new count": ([queue("a", "1")], _counted("1", "2"), ["added", "moved"]),
+    "a shorter list": (_counted(*"xyz"), _counted(*"yz"), ["removed", "replaced", "replaced"]),
+    "a reused address": ([queue("a", "1")], [queue("a", "2"), queue("b", "1")], ["added", "moved"]),
+    "a dependency": ([queues("a", _OLD)], [queues("a", _OLD | {"dependencies": ["x.y"]})], []),
+    "a data source": ([resource("a", mode="data")], [], []),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("situation", _SITUATIONS)
+def test_an_id_alone_would_mislead(history, situation):
+    before, after, expected = _SITUATIONS[situation]
+    history.apply(before)
+    history.apply(after)
+    assert [action for action, _ in history.actions()] == expected
+
+
+def test_first_seen_survives_operations_and_a_prune(history):
+    server, other = history.server, History(history.server.backend())
+    history.apply([queue("a", "1")])
+    born = history.select("first_seen_at", "inventory")
+    history.apply([queue("a", "1", size=2)])
+    server.call("remove_resources", state=history.name, addresses=["aws_sqs_queue.a"], apply=True)
+    server.call("rollback_state", state=history.name, to="v2", apply=True)
+    moves = [{"address": "aws_sqs_queue.a", "to": "aws_sqs_queue.b"}]
+    other.apply([])
+    server.call("move_resources", state=history.name, moves=moves, to_state=other.name, apply=True)
+    assert history.actions("version_no, action")[-1] == (5, "moved")
+    assert other.actions("action, previous_address") == [("moved", "aws_sqs_queue.a")]
+
+    links = "select * from kl_internal.predecessors where state_id = kl.state_id(%(name)s)"
+    recorded = server.rows(links, name=other.name)
+    with server.superuser.transaction(force_rollback=True):
+        server.rows("select kl_internal.record_stored_predecessors()")  # as in an upgrade
+        assert server.rows(links, name=other.name) == recorded
+
+    other.apply([queue("b", "1", size=3)])
+    for name in (history.name, other.name):
+        server.call("prune_state", state=name, keep="0s", apply=True)
+    assert other.select("first_seen_at", "inventory") == born
+
+
+def test_a_later_mark_hides_the_indexed_id_and_account(history):
+    arn = "arn:aws:sqs:eu-west-1:111111111111:jobs"
+    then = history.apply([queue("a", "first", arn=arn), queue("b", "b")])
+    history.apply([queue("a", "second"), queue("b", "b")])
+    assert history.at(then, "account") == [("111111111111",)] * 2
+    marked = instance({"id": "third"}, sensitive_attributes=marks("id", "arn"))
+    history.apply([queues("a", marked), queue("b", "b")])
+    assert history.actions() == [("replaced", MASK)] * 2
+    assert set(history.at(then, "resource_id, account")) == {(MASK, None), ("b", None)}
+
+
+@pytest.mark.parametrize(
+    "removal", ["scrub_state(%(name)s, 'hunter22', true)", "prune_state(%(name)s, '0s', true)"]
+)
+def test_scrub_and_prune_leave_no_id_in_the_index(history, removal):
+    history.apply([queue("a", "hunter22")])
+    history.apply([])
+    assert history.actions() == [("removed", "hunter22")]
+    copies = "select from kl_internal.change_index as row where row::text ~ 'hunter22'"
+    assert history.server.rows(copies)
+    with history.server.superuser.transaction():
+        history.server.rows(f"select kl.{removal}", name=history.name)
+        assert not history.server.rows(copies)
