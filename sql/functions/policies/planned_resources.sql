@@ -9,15 +9,36 @@
 create or replace view kl.planned_resources
 with (security_barrier)  -- a policy's casts must not fail on rows that the view leaves out
 as
-select u.*  -- a union at the top level would compute even the columns that are not read
+with agreed as materialized (  -- computed once, and only if account or region is read
+    select kl_internal.planned_locations() as locations
+)
+select
+    u.state_id, u.state_name, u.address, u.module, u.mode, u.type, u.name, u.index_key,
+    u.deposed_key, u.provider, u.attributes, u.config_address, u.resource_id, u.arn, u.is_planned,
+    u.unknown_paths,
+    -- A plan can establish or end an agreement, also for the objects that it does not touch.
+    case
+        when u.lacks_account and (select agreed.locations from agreed) ? u.state_name
+        then (select agreed.locations from agreed) -> u.state_name -> u.provider ->> 'account'
+        else u.account
+    end as account,
+    case
+        when u.lacks_region and (select agreed.locations from agreed) ? u.state_name
+        then (select agreed.locations from agreed) -> u.state_name -> u.provider ->> 'region'
+        else u.region
+    end as region,
+    u.tags, u.tags_status
 from (
     select
         r.state_id, r.state_name, r.address, r.module, r.mode, r.type, r.name, r.index_key,
         r.deposed_key, r.provider, r.attributes, r.config_address, r.resource_id, r.arn,
-        false as is_planned, '{}'::text[] as unknown_paths
-    from kl.resources as r
+        false as is_planned, '{}'::text[] as unknown_paths,
+        r.account, r.account is null or r.account_inferred as lacks_account,
+        r.region, r.region is null or r.region_inferred as lacks_region,
+        r.tags, r.tags_status
+    from kl.inventory as r
     -- "is not null" keeps these conditions out of the row estimate.
-    where r.mode = 'managed' and case
+    where case
         when (r.state_id, r.address, coalesce(r.deposed_key, '')) in (
             select o.state_id, o.address, o.deposed_key
             from jsonb_to_recordset(nullif(current_setting('kl.replaced', true), '')::jsonb)
@@ -37,11 +58,25 @@ from (
         o.state_id, o.state_name, o.address, o.module, 'managed', o.type, o.name, o.index_key,
         o.deposed_key, o.provider, a.attributes, o.config_address collate "C",
         a.attributes ->> 'id', a.attributes ->> 'arn', o.is_planned,
-        case when o.is_planned then o.unknown_paths else '{}' end
+        case when o.is_planned then o.unknown_paths else '{}' end,
+        own.account, own.account is null,
+        own.region, own.region is null,
+        case when not own.has_unknown_tags then kl_internal.object_tags(o.type, a.attributes) end,
+        case
+            when own.has_unknown_tags then 'unknown'
+            else kl_internal.tags_status(o.type, a.attributes)
+        end
     from kl_internal.plan_objects as o
     cross join lateral (
         select case when o.is_planned then o.after else o.before end
     ) as a (attributes)
+    cross join lateral (
+        select
+            kl_internal.object_account('managed', o.type, a.attributes) as account,
+            kl_internal.object_region('managed', o.type, a.attributes) as region,
+            o.is_planned and kl_internal.has_unknown_tags(o.type, o.after, o.unknown_paths)
+                as has_unknown_tags
+    ) as own
     where a.attributes is not null
 ) as u;
 
@@ -49,10 +84,17 @@ comment on view kl.planned_resources is
 'One row for each managed object of each state, as it will be after the plans that are checked.
 
 Without a plan, it shows the current objects. A policy sees only the states of its environment.
-The columns are named and masked as in kl.resources.';
+The columns are named and masked as in kl.inventory.';
 comment on column kl.planned_resources.state_id is 'Null if the state does not exist yet.';
 comment on column kl.planned_resources.is_planned is 'Whether kl.planned_changes has the object.';
 comment on column kl.planned_resources.unknown_paths is 'As in kl.planned_changes.';
+comment on column kl.planned_resources.account is
+'As in kl.inventory. It is inferred from the stored and the planned objects together.';
+comment on column kl.planned_resources.region is 'As in kl.inventory, and inferred like account.';
+comment on column kl.planned_resources.tags is
+'As in kl.inventory. Null if any tag is unknown until the apply.';
+comment on column kl.planned_resources.tags_status is
+'known, or why tags is null: untaggable, masked or unknown.';
 
 create or replace view kl.planned_changes
 with (security_barrier)
@@ -88,3 +130,114 @@ from jsonb_to_recordset(nullif(current_setting('kl.plan', true), '')::jsonb) as 
     module text, type text, name text, index_key jsonb, config_address text, provider text,
     actions text[], is_import boolean, before jsonb, after jsonb, unknown_paths text[]
 );
+
+-- The account and the region on which each provider configuration agrees, in the states that have a
+-- plan: {STATE: {PROVIDER: {"account": ..., "region": ...}}}. Null without a plan.
+--
+-- The objects that a plan destroys still count. Otherwise replacing a state's only object would
+-- make its account unknown.
+create or replace function kl_internal.planned_locations()
+returns jsonb
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- also applies kl.local
+set jit = off
+as $$
+declare
+    v_state_ids constant uuid[] := array(
+        select distinct planned.state_id from kl_internal.plan_objects as planned
+    );
+begin
+    if v_state_ids = '{}' then
+        return null;
+    end if;
+    return (
+        with others as (
+            select source.state_name, source.provider, source.mode, source.type, source.attributes
+            from kl.resources as source
+            where source.state_id = any (v_state_ids) and source.mode = 'data'
+            union all
+            select
+                planned.state_name, planned.provider, 'managed', planned.type,
+                case when planned.is_planned then planned.after else planned.before end
+            from kl_internal.plan_objects as planned
+        ),
+        named as materialized (
+            select
+                stored.state_name, stored.provider, stored.account,
+                nullif(stored.region, 'global') as region
+            from kl.inventory as stored
+            where stored.state_id = any (v_state_ids)
+            union all
+            select
+                other.state_name, other.provider,
+                kl_internal.object_account(other.mode, other.type, other.attributes),
+                nullif(
+                    kl_internal.object_region(other.mode, other.type, other.attributes), 'global'
+                )
+            from others as other
+        ),
+        by_provider as (
+            select named.state_name, named.provider, jsonb_build_object(
+                'account', case when count(distinct named.account) = 1 then min(named.account) end,
+                'region', case when count(distinct named.region) = 1 then min(named.region) end
+            ) as location
+            from named
+            where named.provider is not null
+            group by named.state_name, named.provider
+        ),
+        by_state as (
+            select
+                agreed.state_name, jsonb_object_agg(agreed.provider, agreed.location) as providers
+            from by_provider as agreed
+            group by agreed.state_name
+        )
+        select jsonb_object_agg(state.state_name, state.providers) from by_state as state
+    );
+end;
+$$;
+
+-- Whether only the apply will show some of an object's effective tags.
+create or replace function kl_internal.has_unknown_tags(
+    p_type          text,
+    p_attributes    jsonb,
+    p_unknown_paths text[]
+)
+returns boolean
+language plpgsql immutable parallel safe
+security definer  -- analysts call it through views, and may not call its helpers
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_path text;
+begin
+    foreach v_path in array coalesce(p_unknown_paths, '{}') loop
+        -- Providers leave these unknown if a new object has no tags or labels at all.
+        continue when v_path = 'tags_all' and p_attributes -> 'tags' in ('null', '{}');
+        continue when v_path in ('effective_labels', 'terraform_labels')
+            and kl_internal.object_tags(p_type, p_attributes) = '{}';
+        if kl_internal.affects_tags(p_type, v_path) then
+            return true;
+        end if;
+    end loop;
+    return false;
+end;
+$$;
+
+-- Whether a dotted path leads to an object's tags, to one of them, or to the block that has them.
+create or replace function kl_internal.affects_tags(p_type text, p_path text)
+returns boolean
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_tags text;
+begin
+    foreach v_tags in array kl_internal.tag_paths(p_type) loop
+        if starts_with(p_path || '.', v_tags || '.') or starts_with(v_tags, p_path || '.') then
+            return true;
+        end if;
+    end loop;
+    return false;
+end;
+$$;

@@ -1,5 +1,6 @@
 -- Every new object has unknown values, so a list of all would be noise. PostgreSQL cannot say which
 -- JSON fields a query has read, but a policy has to spell them out in its string literals.
+-- The columns account, region and tags count if the policy has those words outside its literals.
 create or replace function kl.unchecked_values(p_statement text, p_visible text[], p_limit integer)
 returns json
 language plpgsql stable security definer
@@ -23,6 +24,11 @@ declare
             where c.type = any (v_words) and c.attributes is not null
         )
     );
+    v_code          constant text := case when p_statement ~* 'planned_resources' then
+        regexp_replace(
+            p_statement, $pattern$--[^\n\r]*|/\*(?:[^*]|\*+[^*/])*\*+/|'[^']*'$pattern$, ' ', 'g'
+        )
+    end;
     v_result        json;
 begin
     with objects as (
@@ -54,6 +60,11 @@ begin
         -- In a nested block, as in ingress.0.description, the policy must also name the argument.
         where split_part(v.path, '.', 1) = any (v_names)
             and coalesce(substring(v.path from '\.\d+\.([a-z]\w*)') = any (v_names), true)
+        union
+        select gap.state_name, gap.address, gap.path, gap.reason, gap.is_planned
+        from kl_internal.unchecked_columns(
+            v_code, case when v_selects_types then v_words end, v_reads_stored
+        ) as gap
     )
     select json_build_object('unchecked_count', count(*), 'unchecked', array(
         select json_build_object(
@@ -74,6 +85,47 @@ comment on function kl.unchecked_values(text, text[], integer) is
 'List the unknown and masked values in the attributes that a policy names. For servers.
 
 The arguments are those of kl.run_policy. The statement is not run.';
+
+-- The objects that lack a value in a derived column of kl.planned_resources which a policy reads.
+-- p_code: the policy without comments and literals. p_types: null for all.
+create or replace function kl_internal.unchecked_columns(
+    p_code         text,
+    p_types        text[],
+    p_reads_stored boolean
+)
+returns table (state_name text, address text, path text, reason text, is_planned boolean)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- to use the index on type
+as $$
+begin
+    if p_code !~* '\m(account|region|tags)\M' or p_code is null then
+        return;
+    end if;
+    return query
+    select object.state_name, object.address, gap.path, gap.reason, object.is_planned
+    from kl.planned_resources as object
+    cross join lateral (
+        select object.type ^@ any ('{aws_,awscc_,azurerm_,azapi_,google_}')
+    ) as cloud (has_locations)
+    cross join lateral (
+        select 'account', 'unknown'
+        where p_code ~* '\maccount\M' and cloud.has_locations and object.account is null
+        union all
+        select 'region', 'unknown'
+        where p_code ~* '\mregion\M' and cloud.has_locations and object.region is null
+        union all
+        select 'tags', object.tags_status
+        where p_code ~* '\mtags\M' and object.tags_status in ('masked', 'unknown')
+        union all
+        select 'tags.' || tag.key, 'masked'
+        from jsonb_each_text(object.tags) as tag
+        where p_code ~* '\mtags\M' and tag.value = '(sensitive value)'
+    ) as gap (path, reason)
+    where (p_reads_stored or object.is_planned)
+        and (p_types is null or object.type = any (p_types));
+end;
+$$;
 
 -- The words in a statement's keys, arrays and JSON paths, but not in its comments and sentences.
 create or replace function kl_internal.quoted_words(p_statement text)
