@@ -52,7 +52,6 @@ PAGES = {
     "free-text search": "/ui/find?q=vpc",
 }
 LIMITS = {
-    "filter / plain table": 4,
     "join / plain table": 10,
     "join after two filters / plain table": 10,
     "steepest query or search / states": 1.5,

@@ -73,7 +73,7 @@ def document(no, serial=1):
 
 
 def test_references():
-    table = SizeTable("", {"users / filter": 1})
+    table = SizeTable()
     with (
         running_cluster(durable=True) as cluster,
         cluster.clone() as database,

@@ -1,4 +1,4 @@
-"""The CPU time of everyday requests in a filled database, beside release 0.5.2 and PostgreSQL 15.
+"""The CPU time of everyday requests in a filled database, beside old releases and PostgreSQL 15.
 
 It counts kld and the sessions that serve the requests, but not the indexer. The installations take
 turns, so that a slow phase of the machine affects all of them.
@@ -16,6 +16,7 @@ import pytest
 from tests.bench.table import Table
 from tests.support import aws_like
 from tests.support.clusters import NEWEST, VERSIONS, running_cluster
+from tests.support.dated_estate import DatedState, versions
 from tests.support.documents import encoded
 from tests.support.measuring import (
     Writer,
@@ -33,6 +34,8 @@ from tests.support.waiting import wait_for
 pytestmark = pytest.mark.bench
 
 BEFORE, NOW, OLDEST = "0.5.2", "now", "PostgreSQL 15"
+WITHOUT_INVENTORY = "0.7.1"
+COMMITS = {BEFORE: "dc19124", WITHOUT_INVENTORY: "68f1387"}
 WRITERS, WRITING_SECONDS = 24, 10
 _SESSIONS = """
     select pid from pg_stat_activity
@@ -57,8 +60,8 @@ _FORGET = {
 
 
 @contextmanager
-def running_release(cluster, directory):
-    release = Checkout("dc19124", directory)
+def running_release(cluster, commit, directory):
+    release = Checkout(commit, directory)
     with cluster.empty_database() as database:
         release.run("kld migrate", directory, KL_DATABASE_URL=database.conninfo("postgres"))
         with (
@@ -74,7 +77,8 @@ def servers(tmp_path_factory):
     with ExitStack() as stack:
         newest = stack.enter_context(running_cluster(durable=True))
         running = {NOW: stack.enter_context(running_server(stack.enter_context(newest.clone())))}
-        running[BEFORE] = stack.enter_context(running_release(newest, tmp_path_factory.mktemp("r")))
+        release = running_release(newest, COMMITS[BEFORE], tmp_path_factory.mktemp("r"))
+        running[BEFORE] = stack.enter_context(release)
         if 15 in VERSIONS and NEWEST != 15:
             oldest = stack.enter_context(running_cluster(15, durable=True))
             running[OLDEST] = stack.enter_context(
@@ -114,10 +118,10 @@ def both_releases(servers):
     return {name: servers[name] for name in (BEFORE, NOW)}
 
 
-def compare(table, title, used, limit):
-    for name in (BEFORE, NOW):
+def compare(table, title, used, limit, release=BEFORE):
+    for name in (release, NOW):
         table.note(f"{title}: {name}, CPU ms", used[name].total())
-    table.ratio(f"{title}: now / 0.5.2", used[NOW].total() / used[BEFORE].total(), limit)
+    table.ratio(f"{title}: now / {release}", used[NOW].total() / used[release].total(), limit)
 
 
 def test_download(servers):
@@ -166,6 +170,33 @@ def test_uploads(servers):
     compare(table, "POST of one change among 100 objects", used, 0.9)
     used = measure(both_releases(servers), upload, 3, 4)
     compare(table, "first upload of 100 objects", used, 0.5)
+    table.show()
+
+
+def test_uploads_with_the_inventory(tmp_path):
+    table = Table()
+    changes = [version.body for version in versions(DatedState(13))]
+    # Not of Terraform 1.5, whose objects the two releases mask differently.
+    new_states = [list(versions(DatedState(2 * no)))[-1].body for no in range(66)]
+
+    def change(server, number):
+        request(server, "POST", "changing", changes[number])
+
+    def upload(server, number):
+        request(server, "POST", f"new/{number}", new_states[number])
+
+    with (
+        running_cluster(durable=True) as cluster,
+        cluster.clone() as database,
+        running_server(database) as current,
+        running_release(cluster, COMMITS[WITHOUT_INVENTORY], tmp_path) as earlier,
+    ):
+        both = {WITHOUT_INVENTORY: earlier, NOW: current}
+        for server in both.values():
+            server.superuser.execute(_STOP_THE_INDEXER)
+            fill_database(server)
+        compare(table, "a later upload", measure(both, change, 11, 20), 1.1, WITHOUT_INVENTORY)
+        compare(table, "a first upload", measure(both, upload, 10, 6), 1.1, WITHOUT_INVENTORY)
     table.show()
 
 

@@ -1,0 +1,182 @@
+"""The questions of analysts, and every view, on an estate with two years of history.
+
+The figures are CPU time of the analyst's session. KL_BENCH_STATES=30,1000 sets other sizes.
+"""
+
+import json
+import subprocess
+from collections import defaultdict
+from contextlib import ExitStack, contextmanager
+from itertools import pairwise
+from pathlib import Path
+from statistics import median
+
+import pytest
+
+from cli.output import print_table
+from pyengine import programs
+from tests.bench.table import SizeTable
+from tests.support.clusters import VERSIONS, running_cluster
+from tests.support.dated_estate import DatedState, upload
+from tests.support.documents import lock_info
+from tests.support.measuring import IS_LARGE, settle, sizes
+from tests.support.questions import QUESTIONS
+from tests.support.service import running_server
+from tests.support.writing import put
+
+pytestmark = pytest.mark.bench
+
+SIZES = sizes(30, 300, setting="KL_BENCH_STATES")
+FILTER = """
+    select state_name, address from resources where attributes @> '{"instance_type": "m7g.xlarge"}'
+"""
+LOOKUPS = {
+    "the latest 20 changes": "select * from resource_changes order by created_at desc limit 20",
+    "who ever had an ID": QUESTIONS["who ever had an ID"],
+}
+MOST_FILTERS = {
+    **dict.fromkeys(QUESTIONS, 30),
+    **dict.fromkeys(("count by account", "count by region", "count by tag"), 3),
+    **dict.fromkeys(LOOKUPS, 2),
+}
+# Linear growth is 1, and quadratic growth is 10. Sorting and the CPU's caches account for the rest.
+MOST_GROWTH = 1.5
+_ROUNDS = 5
+_ENOUGH_MILLISECONDS = 2000
+
+
+@pytest.fixture(scope="module")
+def clusters():
+    with ExitStack() as stack:
+        yield {each: stack.enter_context(running_cluster(each, durable=True)) for each in VERSIONS}
+
+
+@pytest.fixture(scope="module")
+def uploaded(clusters):
+    """A database for each size on the oldest PostgreSQL, whose dumps the others can read."""
+    with ExitStack() as stack:
+        databases = {}
+        for before, size in pairwise([0, *SIZES]):
+            copy = clusters[min(VERSIONS)].clone(databases.get(before))
+            databases[size] = stack.enter_context(copy)
+            fill(databases[size], [DatedState(no) for no in range(before, size)])
+        yield databases
+
+
+@pytest.fixture(scope="module", params=VERSIONS, ids="pg{}".format)
+def estates(request, clusters, uploaded):
+    with ExitStack() as stack:
+        yield {
+            size: stack.enter_context(copied(database, clusters[request.param]))
+            for size, database in uploaded.items()
+        }
+
+
+def test_questions(estates):
+    times = measure(estates, {"filter": FILTER} | QUESTIONS | LOOKUPS)
+    filters = SizeTable("filters", MOST_FILTERS)
+    for size, taken in times.items():
+        filters.add(size, {name: taken[name] / taken["filter"] for name in MOST_FILTERS})
+    show_growth(estates, times)
+    filters.show()
+
+
+def test_every_view(estates):
+    with estates[SIZES[0]].connect("kl_query") as conn:
+        views = conn.execute("select viewname from pg_views where schemaname = 'kl' order by 1")
+        # The size of a row needs all of its columns.
+        queries = {view: f"select sum(pg_column_size(v.*)) from {view} as v" for (view,) in views}
+    show_growth(estates, measure(estates, queries))
+
+
+def test_ten_times_the_history(clusters, uploaded):
+    size = SIZES[-1] if IS_LARGE else SIZES[0]
+    cluster = clusters[max(VERSIONS)]
+    with copied(uploaded[size], cluster) as usual, cluster.clone() as longer:
+        fill(longer, [DatedState(no, history=10) for no in range(size)])
+        times = measure({1: usual, 10: longer}, {"filter": FILTER} | LOOKUPS)
+    table = SizeTable(f"{size} states, CPU ms by length of the history")
+    for history, taken in times.items():
+        table.add(history, taken)
+    table.show()
+
+
+def fill(database, states):
+    with running_server(database) as server:
+        for dated in states:
+            upload(server, dated)
+            if dated.no % 10 == 4:
+                add_activity(server, dated)
+        settle(server.superuser)
+
+
+def add_activity(server, dated):
+    """Give the operational views some rows: drift, a tag, a slice and a lock."""
+    backend = server.backend(dated.name)
+    document = json.loads(backend.get().text.replace('"Enabled"', '"Suspended"'))
+    document["serial"] += 1
+    put(server.database, dated.name, document, source="refresh")
+    server.call("set_tag", state=dated.name, tag="audited")
+    backend.slice("first", "module.app0")
+    backend.lock(lock_info(f"held-{dated.no}")).raise_for_status()
+
+
+@contextmanager
+def copied(source, cluster):
+    """Lend a copy of a database in a cluster. A dump is much faster than uploading again."""
+    if cluster is source.cluster:
+        yield source
+        return
+    # The clone creates the roles.
+    with cluster.clone(), cluster.empty_database() as copy:
+        dump = programs.client("pg_dump", source.conninfo("postgres"))
+        load = programs.client("psql", copy.conninfo("postgres"), "-Xq", "-v", "ON_ERROR_STOP=1")
+        with subprocess.Popen(**dump, stdout=subprocess.PIPE) as dumping:
+            subprocess.run(**load, stdin=dumping.stdout, stdout=subprocess.DEVNULL, check=True)
+        assert dumping.returncode == 0
+        cluster.execute(f"alter database {copy.name} set search_path = kl")
+        with copy.connect("postgres") as root:
+            settle(root)
+        yield copy
+
+
+def measure(databases, queries):
+    """Return the median CPU milliseconds of each query in each database. They take turns."""
+    times = defaultdict(dict)
+    with ExitStack() as stack:
+        sessions = {key: stack.enter_context(analyst(each)) for key, each in databases.items()}
+        for name, query in queries.items():
+            samples = defaultdict(list)
+            for _ in range(_ROUNDS):
+                for key, conn in sessions.items():
+                    if sum(samples[key]) < _ENOUGH_MILLISECONDS:
+                        samples[key].append(cpu_milliseconds(conn, query))
+            for key, taken in samples.items():
+                times[key][name] = median(taken)
+    return times
+
+
+@contextmanager
+def analyst(database):
+    with database.connect("kl_query") as conn:
+        conn.prepare_threshold = None
+        # The time of parallel workers would not be counted.
+        conn.execute("set max_parallel_workers_per_gather = 0; set statement_timeout = 0")
+        yield conn
+
+
+def cpu_milliseconds(conn, query):
+    counters = Path(f"/proc/{conn.info.backend_pid}/schedstat")  # finer than psutil's 10 ms
+    before = int(counters.read_text("ascii").split()[0])
+    conn.execute(query)
+    return (int(counters.read_text("ascii").split()[0]) - before) / 1e6
+
+
+def show_growth(estates, times):
+    small, large = SIZES[0], SIZES[-1]
+    rows = []
+    for name, taken in times[large].items():
+        growth = taken / times[small][name] / (large / small)
+        rows.append((name, f"{times[small][name]:.1f}", f"{taken:.1f}", f"{growth:.2f}"))
+    title = f"PostgreSQL {estates[small].cluster.version}, CPU ms"
+    print_table((title, str(small), str(large), f"growth / states, ≤ {MOST_GROWTH}"), rows)
