@@ -141,7 +141,7 @@ where changed.change is not null and case
 end is not null  -- keeps the condition out of the row estimate
 order by changed.created_at desc;
 
--- One function for each column of compare_contents, so that a query computes only those it reads.
+-- One function for each column of a diff, so that a query computes only those that it reads.
 create or replace function kl_internal.changed_parts_of(
     p_state_id uuid,
     p_old_id   bigint,
@@ -176,11 +176,19 @@ set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- a cached plan may date from when the table was small
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
+declare
+    v_type  text;
+    v_sides jsonb[];
 begin
-    return (
-        select difference.changes
-        from kl_internal.compare_contents(p_state_id, p_old_id, p_new_id) as difference
-    );
+    -- One scan for both sides: starting it takes longer than masking an object.
+    select min(content.type), array_agg(content.compared order by side.number)
+    into v_type, v_sides
+    from (values (1, p_old_id), (2, p_new_id)) as side (number, id)
+    cross join lateral kl_internal.content_of(p_state_id, side.id) as content;
+    if v_sides[1] -> 0 = v_sides[2] -> 0 then
+        return null;
+    end if;
+    return kl_internal.value_changes(v_type, v_sides[1], v_sides[2]);
 end;
 $$;
 
