@@ -17,11 +17,10 @@ from typing import Any, Final
 import click
 import msgspec
 
+from pyengine import _csv
 from pyengine.wording import listed
 
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
-# Spreadsheets evaluate these, except for plain signed numbers.
-_FORMULA: Final = re.compile(r"\s*(?![+-]\d+(\.\d+)?([eE][+-]?\d+)?\Z)[=+@-].", re.DOTALL)
 _MOST_LISTED: Final = 25  # under a heading
 _MOST_SHOWN: Final = 10  # in a sentence
 
@@ -110,9 +109,9 @@ def print_csv(
     def field(text: str | None) -> str:
         if text is None:
             return ""
-        if not exact and _FORMULA.match(text):
-            text = f"'{text}"
-        return _quoted(escaped(text) if on_terminal and not exact else text)
+        if not exact:
+            text = _csv.without_formula(text)
+        return _csv.quoted(escaped(text) if on_terminal and not exact else text)
 
     # As bytes: click removes color codes from strings that do not go to a terminal.
     click.echo("\n".join(",".join(map(field, row)) for row in (headings, *rows)).encode())
@@ -199,11 +198,3 @@ def _width(text: str) -> int:
     from rich.cells import cell_len
 
     return cell_len(text)
-
-
-def _quoted(text: str) -> str:
-    """Return a CSV field, in quotes only if it needs them."""
-    has_special_character = bool(set(text) & set('",\r\n'))
-    if text and not has_special_character and text == text.strip():
-        return text
-    return '"' + text.replace('"', '""') + '"'

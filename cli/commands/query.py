@@ -55,11 +55,12 @@ def query(
     """Run a read-only SQL query over the views of all states.
 
     SQL is one SELECT, VALUES, TABLE, WITH or EXPLAIN statement. Through a server, a query requires
-    the state:view permission for the whole installation.
+    the state:view permission for the whole installation. A warning says if the result may be
+    incomplete.
 
     Examples:
-      kl query 'select type, count(*) from resources group by type'
-      kl query "select state_name, address from resources where type = 'aws_vpc'"
+      kl query 'select type, count(*) from inventory group by type'
+      kl query "select address from inventory where tags ->> 'team' = 'shop'"
       kl query -f report.sql -format csv
     """
     if (sql is None) == (file is None):

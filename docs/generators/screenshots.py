@@ -13,6 +13,7 @@ DIRECTORY = Path(__file__).parents[1] / "pictures"
 PICTURES = {
     "state.png": ("/ui/state?name=payments/prod", 1280, 820),
     "changes.png": ("/ui/changes?name=payments/prod&to=v20", 1280, 640),
+    "inventory.png": ("/ui/inventory?tag.team=(any)", 1280, 820),
 }
 
 
@@ -25,6 +26,7 @@ def take() -> None:
         sync_playwright() as playwright,
     ):
         estate.fill(server)
+        estate.add_accounts(server)
         browser = launch(playwright)
         for name, (path, width, height) in PICTURES.items():
             page = browser.new_page(viewport={"width": width, "height": height})

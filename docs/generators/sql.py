@@ -1,22 +1,17 @@
 """Write the list of views and functions in docs/sql.md from the comments in sql/ (`make docs`)."""
 
+from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
+from psycopg.rows import namedtuple_row
+
+from server.web.view_list import VIEWS, group_views
 from tests.support.clusters import Database, running_cluster
 
 PAGE = Path(__file__).parents[1] / "sql.md"
 BEGIN = "<!-- The rest of this page is written by `make docs`, from the comments in sql/. -->\n"
 
-_VIEWS = """
-    select c.relname, obj_description(c.oid, 'pg_class'), (
-        select string_agg('`' || a.attname || '`', ', ' order by a.attnum)
-        from pg_attribute as a
-        where a.attrelid = c.oid and a.attnum > 0
-    )
-    from pg_class as c
-    where c.relnamespace = 'kl'::regnamespace and c.relkind = 'v'
-    order by c.relname <> 'resources', c.relname collate "C"
-"""
 _FUNCTIONS = """
     select
         p.proname || '('
@@ -34,22 +29,45 @@ def page_with_objects(database: Database) -> str:
     before, mark, _ = PAGE.read_text(encoding="utf-8").partition(BEGIN)
     assert mark, "docs/sql.md has lost the comment before the list"
     with database.connect("postgres") as conn:
-        views = conn.execute(_VIEWS).fetchall()
+        views = conn.cursor(row_factory=namedtuple_row).execute(VIEWS).fetchall()
         for_analysts = conn.execute(_FUNCTIONS, (True,)).fetchall()
         others = conn.execute(_FUNCTIONS, (False,)).fetchall()
+    main, *other_groups = group_views(views).items()
     sections = [
-        _section("All views", views, "Columns"),
+        *_explain_views(*main),
+        *(_list_views(*group) for group in other_groups),
         _section("All functions for analysts", for_analysts),
         _section("All functions for the server and the command line", others),
     ]
     return before + mark + "\n" + "\n".join(sections)
 
 
-def _section(title: str, rows: list[tuple[str, ...]], *more_headings: str) -> str:
+def _explain_views(title: str, views: list[Any]) -> list[str]:
+    """Return an overview, and a section for each view with the comments of its columns."""
+    sections = [_section(title, [(view.name, view.summary) for view in views])]
+    for view in views:
+        columns = [(each["name"], each["comment"] or "", each["type"]) for each in view.columns]
+        sections.append(f"### {view.name}\n\n{_table(columns, 'Type')}")
+    return sections
+
+
+def _list_views(title: str, views: list[Any]) -> str:
+    rows = [
+        (view.name, view.summary, ", ".join(f"`{column['name']}`" for column in view.columns))
+        for view in views
+    ]
+    return _section(title, rows, "Columns")
+
+
+def _section(title: str, rows: Sequence[tuple[str, ...]], *more_headings: str) -> str:
+    return f"## {title}\n\n{_table(rows, *more_headings)}"
+
+
+def _table(rows: Sequence[tuple[str, ...]], *more_headings: str) -> str:
     headings = ["Name", "Description", *more_headings]
     cells = [headings, *([f"`{name}`", _sentence(text), *more] for name, text, *more in rows)]
     header, *lines = (f"| {' | '.join(row)} |" for row in cells)
-    return "\n".join([f"## {title}", "", header, "|---" * len(headings) + "|", *lines, ""])
+    return "\n".join([header, "|---" * len(headings) + "|", *lines, ""])
 
 
 def _sentence(comment: str) -> str:

@@ -47,7 +47,7 @@ show kl history demo
 show kl diff demo
 
 say "Query the state in SQL."
-query "select module, type, count(*) from resources group by 1, 2 order by 1 nulls first"
+query "select module, type, count(*) from inventory group by 1, 2 order by 1 nulls first"
 query "select address from blast_radius('demo', 'terraform_data.network') order by address"
 
 say "Stop."

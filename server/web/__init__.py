@@ -8,6 +8,7 @@ from server.web import (
     changes,
     drift,
     impact,
+    inventory,
     locks,
     outputs,
     overview,
@@ -25,6 +26,7 @@ from server.web.static_files import FILES, send_file
 
 _VIEWS: Final = {
     "/ui": state_list.show_states,
+    "/ui/inventory": inventory.show_inventory,
     "/ui/held": locks.show_locks,
     "/ui/state": overview.show_state,
     "/ui/history": overview.show_history,

@@ -9,15 +9,21 @@ from pyengine.install import tree
 from pyengine.query import QueryDoor
 from server.web.reader import Reader, load_json
 from server.web.routing import Arguments, DeferredPage, Page
+from server.web.view_list import VIEWS, group_views
 
 _SHOWN_ROWS: Final = 200
 _NUMBERS: Final = ("smallint", "integer", "bigint", "numeric", "real", "double precision")
 _GROUPS: Final = {
+    "Inventory": (
+        "inventory_by_account_and_region",
+        "inventory_by_tag",
+        "inventory_by_type_and_module",
+        "untagged_resources",
+    ),
     "Risk": (
         "public_ingress",
         "unencrypted_buckets",
         "duplicated_arns",
-        "untagged_resources",
         "tainted_and_deposed",
     ),
     "Change": (
@@ -35,30 +41,33 @@ _OTHERS: Final = "Contents"
 async def show_query(reader: Reader, arguments: Arguments) -> Page | DeferredPage:
     """List the saved queries and run the chosen one. SQL from a link is shown, never run."""
     await reader.rows("select kl.require_query()")
+    views = await reader.rows(VIEWS)
     chosen = arguments.get("question", "")
     sql = _saved_queries().get(chosen)
     if sql is None:
-        return _page(arguments.get("sql", ""))
-    return partial(_run, reader.query_runner, sql, chosen)
+        return _page(views, arguments.get("sql", ""))
+    return partial(_run, reader.query_runner, views, sql, chosen)
 
 
 async def run_query(reader: Reader, arguments: Arguments) -> DeferredPage:
     """Run the query from the form, and show its result."""
     await reader.rows("select kl.require_query()")
-    return partial(_run, reader.query_runner, arguments.get("sql", ""))
+    views = await reader.rows(VIEWS)
+    return partial(_run, reader.query_runner, views, arguments.get("sql", ""))
 
 
-async def _run(runner: QueryDoor, sql: str, chosen: str = "") -> Page:
+async def _run(runner: QueryDoor, views: list[Any], sql: str, chosen: str = "") -> Page:
     started = time.monotonic()
     try:
         result = await runner.ask(sql)
     except KilolockError as exc:
-        return _page(sql, chosen, status=400, error=exc)
+        return _page(views, sql, chosen, status=400, error=exc)
     rows = [load_json(bytes(row)) for row in result.rows[:_SHOWN_ROWS]]
     numeric = [column.type in _NUMBERS for column in result.columns]
     bars = numeric.index(True) if True in numeric else None  # this column gets bars
     sizes = [row[bars] for row in rows if isinstance(row[bars], int)] if bars is not None else []
     return _page(
+        views,
         sql,
         chosen,
         result=result,
@@ -71,7 +80,7 @@ async def _run(runner: QueryDoor, sql: str, chosen: str = "") -> Page:
     )
 
 
-def _page(sql: str, chosen: str = "", **values: Any) -> Page:  # noqa: ANN401 - passed on
+def _page(views: list[Any], sql: str, chosen: str = "", **values: Any) -> Page:  # noqa: ANN401 - passed on
     grouped = {name for names in _GROUPS.values() for name in names}
     others = tuple(name for name in _saved_queries() if name not in grouped)
     titles = {name: text.partition("\n")[0].strip("- ") for name, text in _saved_queries().items()}
@@ -79,6 +88,7 @@ def _page(sql: str, chosen: str = "", **values: Any) -> Page:  # noqa: ANN401 - 
         "sql": sql.rstrip(),
         "chosen": chosen,
         "groups": {**_GROUPS, _OTHERS: others},
+        "views": group_views(views),
         "titles": titles,
         "result": None,
         "error": None,

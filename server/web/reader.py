@@ -5,7 +5,7 @@ Pages use only the views and functions of schema kl that analysts may use, which
 
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import AbstractContextManager, asynccontextmanager
 from decimal import Decimal
 from functools import partial
 from typing import Any, Final, TypeVar
@@ -15,7 +15,7 @@ from psycopg.rows import namedtuple_row
 from psycopg.types.json import set_json_loads
 from sanic import Request
 
-from pyengine import db
+from pyengine import _statements, db
 from pyengine.errors import KilolockError
 from pyengine.places import Places
 from pyengine.query import QueryDoor
@@ -101,6 +101,15 @@ class Reader:
         with db.translated():
             async with self._conn.transaction():
                 yield
+
+    def collecting_warnings(self) -> AbstractContextManager[list[str]]:
+        """Collect the warnings of functions that leave something out of their results."""
+        return _statements.collecting_warnings(self._conn)
+
+    async def find_gaps(self, *, history: bool = False) -> list[str]:
+        """Return a warning if queries cannot fully see some of the caller's states."""
+        found = await self.row("select kl.incomplete_notice(%(history)s) as line", history=history)
+        return [found.line] if found.line else []
 
     async def state(self, name: str | None) -> Any:  # noqa: ANN401 - the columns of _STATE
         """Return a state with its current version. Raises `state_not_found` or `forbidden`."""

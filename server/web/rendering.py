@@ -35,6 +35,7 @@ _templates.globals |= {
     "url": text.url,
     "sections": [  # with the key that follows "g" in the keyboard shortcut
         ("States", "/ui", "s"),
+        ("Inventory", "/ui/inventory", "i"),
         ("Runs", "/ui/runs", "r"),
         ("Drift", "/ui/drift", "d"),
         ("Policies", "/ui/policies", "p"),
@@ -74,6 +75,12 @@ def render(
     body = with_public_links(request, _templates.get_template(template).render(values))
     headers = {"Cache-Control": "no-store"} | HEADERS
     return HTTPResponse(body, status, headers, content_type="text/html; charset=utf-8")
+
+
+def download(name: str, content: str, content_type: str) -> HTTPResponse:
+    """Return a file for the browser to save."""
+    headers = {"Cache-Control": "no-store", "Content-Disposition": f'attachment; filename="{name}"'}
+    return HTTPResponse(content, headers=headers | HEADERS, content_type=content_type)
 
 
 def show_error(request: Request, error: Exception) -> HTTPResponse:

@@ -26,7 +26,9 @@ Arguments = dict[str, str]
 Page = tuple[str, dict[str, Any]]
 # A view can defer slow work that needs no Reader until after the transaction.
 DeferredPage = Callable[[], Awaitable[Page]]
-View = Callable[[Reader, Arguments], Awaitable[Page | DeferredPage]]
+# A view returns a finished response for a download.
+Result = Page | DeferredPage | HTTPResponse
+View = Callable[[Reader, Arguments], Awaitable[Result]]
 
 
 def route(view: View) -> Callable[[Request], Coroutine[Any, Any, HTTPResponse]]:
@@ -43,13 +45,15 @@ def route(view: View) -> Callable[[Request], Coroutine[Any, Any, HTTPResponse]]:
 async def _respond(
     readers: ReaderPool, view: View, request: Request, arguments: Arguments
 ) -> HTTPResponse:
-    async def read(reader: Reader) -> tuple[Page | DeferredPage, str | None]:
+    async def read(reader: Reader) -> tuple[Result, str | None]:
         if state is None:  # otherwise the view checks the permission for that state
             await reader.rows(_REQUIRE_VIEW)
         return await view(reader, arguments), (await reader.row(_DRIFT_COUNT)).found
 
     state = arguments.get("state") or arguments.get("name") or None
     page, drift_count = await with_reader(readers, request, state, read)
+    if isinstance(page, HTTPResponse):
+        return await compressed(request, page)
     template, values = await page() if callable(page) else page
     return await compressed(request, render(request, template, drift_count=drift_count, **values))
 

@@ -84,6 +84,7 @@ async def show_search(reader: Reader, arguments: Arguments) -> Page:
         "terms": terms,
         "chosen": {"q": terms, "partial": int(partial)} | chosen,
         "named": named,
+        "warnings": await reader.find_gaps() if terms and not rows and not state else [],
         "total": total,
         "rows": rows,
         "next": skipped + PAGE_ROWS if total > skipped + PAGE_ROWS else None,

@@ -1,6 +1,5 @@
 -- Which ARNs are managed in more than one place?
 -- places: the state and the address of each resource with this ARN.
--- It misses states from Terraform before 1.8 until a refresh has cached the provider's schema.
 select
     i.identifier as arn,
     count(*) as objects,
@@ -9,7 +8,7 @@ from kl.resource_identifiers as i
 where i.role = 'own' and i.attribute = 'arn' and i.type = any (array(
     -- For speed: objects that are not indexed yet are searched one by one.
     select distinct unnest(array_agg(r.type))
-    from kl.resources as r
+    from kl.inventory as r
     where r.arn like 'arn:%'
     group by r.arn
     having count(*) > 1

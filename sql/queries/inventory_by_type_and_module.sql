@@ -5,8 +5,7 @@ select
     coalesce(regexp_replace(r.module, '\["(?:[^"\\]|\\.)*"\]|\[\d+\]', '', 'g'), '') as module,
     count(distinct r.state_id) as states,
     count(*) as instances
-from kl.resources as r
-where r.mode = 'managed'
-    and r.deposed_key is null
+from kl.inventory as r
+where r.deposed_key is null
 group by 1, 2
 order by instances desc, r.type, module;

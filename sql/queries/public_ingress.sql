@@ -10,7 +10,7 @@ with rules as (
         i.rule ->> 'to_port' as to_port,
         coalesce((i.rule -> 'cidr_blocks') || (i.rule -> 'ipv6_cidr_blocks'), i.rule) as cidrs,
         false as may_be_egress
-    from kl.resources as r
+    from kl.inventory as r
     cross join lateral jsonb_array_elements(
         case jsonb_typeof(r.attributes -> 'ingress')
             when 'array' then r.attributes -> 'ingress'
@@ -28,7 +28,7 @@ with rules as (
         r.attributes ->> 'to_port',
         (r.attributes -> 'cidr_blocks') || (r.attributes -> 'ipv6_cidr_blocks'),
         r.attributes ->> 'type' <> 'ingress'
-    from kl.resources as r
+    from kl.inventory as r
     where r.type = 'aws_security_group_rule'
         and r.attributes ->> 'type' in ('ingress', '(sensitive value)')
     union all
@@ -40,7 +40,7 @@ with rules as (
         r.attributes ->> 'to_port',
         jsonb_build_array(r.attributes -> 'cidr_ipv4', r.attributes -> 'cidr_ipv6'),
         false
-    from kl.resources as r
+    from kl.inventory as r
     where r.type = 'aws_vpc_security_group_ingress_rule'
 )
 select

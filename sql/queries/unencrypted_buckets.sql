@@ -10,20 +10,19 @@ select
         coalesce(b.attributes ->> 'server_side_encryption_configuration', '')
     ) or b.state_id in (
         select e.state_id
-        from kl.resources as e
+        from kl.inventory as e
         where e.type = 'aws_s3_bucket_server_side_encryption_configuration'
             and e.attributes ->> 'bucket' = '(sensitive value)'
     ) as masked
-from kl.resources as b
+from kl.inventory as b
 where b.type = 'aws_s3_bucket'
-    and b.mode = 'managed'
     and b.deposed_key is null
     and coalesce(b.attributes -> 'server_side_encryption_configuration', '[]')
         in ('[]', 'null', '"(sensitive value)"')
     -- A subquery that does not depend on the bucket runs only once.
     and (b.state_id, coalesce(b.attributes ->> 'bucket', '')) not in (
         select e.state_id, coalesce(e.attributes ->> 'bucket', '')
-        from kl.resources as e
+        from kl.inventory as e
         where e.type = 'aws_s3_bucket_server_side_encryption_configuration'
             and e.attributes ->> 'bucket' <> '(sensitive value)'
     )

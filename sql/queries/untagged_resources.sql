@@ -1,12 +1,11 @@
 -- Which resources can have tags and have none?
--- They have the attribute tags, and it is null or empty.
+-- Labels and the provider's default tags count. masked: the resource may have tags after all.
 select
-    r.type,
-    r.state_name,
-    r.address
-from kl.resources as r
-where r.mode = 'managed'
-    and r.deposed_key is null
-    and r.attributes ? 'tags'
-    and coalesce(r.attributes -> 'tags_all', r.attributes -> 'tags') in ('null', '{}')
-order by r.type, r.state_name, r.address;
+    object.type,
+    object.state_name,
+    object.address,
+    object.tags_status = 'masked' as masked
+from kl.inventory as object
+where object.deposed_key is null
+    and (object.tags = '{}' or object.tags_status = 'masked')
+order by object.type, object.state_name, object.address;

@@ -79,6 +79,15 @@ def test_sql(reader: Reader, server: Server) -> None:
 
 
 @pytest.mark.slow
+def test_analysts(reader: Reader, server: Server) -> None:
+    sample.add_prod(server)
+    server.call("create_workspace", name="acme")
+    server.call("create_environment", workspace="acme", name="production")
+    reader.here["database kilolock"] = f"database {server.database.name}"
+    reader.read("docs/analysts.md")
+
+
+@pytest.mark.slow
 def test_protocol(reader: Reader, server: Server) -> None:
     sample.add_database(server, "prod")
     reader.read("docs/protocol.md")

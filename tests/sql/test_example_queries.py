@@ -16,6 +16,7 @@ from tests.support.writing import put
 
 QUERIES = {path.stem: path for path in Path(__file__).parents[2].glob("sql/queries/*.sql")}
 AWS = 'provider["registry.terraform.io/hashicorp/aws"]'
+VPC_ARN = "arn:aws:ec2:eu-west-1:111111111111:vpc/vpc"
 
 
 def _aws(kind: str, name: str, *instances: Json, **members: Any) -> Json:  # noqa: ANN401 - any JSON
@@ -29,12 +30,18 @@ def _network(subnets: int) -> Json:
     door = {"ip_protocol": "tcp", "from_port": 443, "cidr_ipv4": None, "cidr_ipv6": "::/0"}
     return state(
         subnets,
-        _aws("vpc", "main", instance({"id": "vpc", "tags": {}}), module="module.net"),
+        _aws(
+            "vpc", "main", instance({"id": "vpc", "arn": VPC_ARN, "tags": {}}), module="module.net"
+        ),
         _aws(
             "subnet",
             "this",
             *(
-                instance({"id": key}, index_key=key, dependencies=["module.net.aws_vpc.main"])
+                instance(
+                    {"id": key, "tags": {"team": "net"}},
+                    index_key=key,
+                    dependencies=["module.net.aws_vpc.main"],
+                )
                 for key in range(subnets)
             ),
             module="module.net",
@@ -121,6 +128,11 @@ ANSWERS: dict[str, tuple[tuple[str, ...], list[tuple[Any, ...]]]] = {
         [("arn:aws:s3:::plain", ["app: aws_s3_bucket.plain", "legacy: aws_s3_bucket.copy"])],
     ),
     "failed_runs": (("state_name", "result", "reason"), [("app", "stopped", "review again")]),
+    "inventory_by_account_and_region": (
+        ("account", "region", "objects", "inferred"),
+        [("111111111111", "eu-west-1", 6, 5)],
+    ),
+    "inventory_by_tag": (("key", "value", "objects"), [("team", "net", 3)]),
     "inventory_by_type_and_module": (
         ("type", "module", "instances"),
         [("aws_s3_bucket", "", 3), ("aws_subnet", "module.net", 3)],

@@ -76,7 +76,11 @@ def add_prod(server: Server) -> None:
     versions = (
         ("ann@ci", *_network(), _database(public=True), _server("t3.small"), _bucket("logs")),
         ("bob@laptop", *_network(), _database(public=True), _server("t3.large"), _bucket("logs")),
-        ("ann@ci", *last, _aws("sqs_queue", "orders", instance({"id": "orders"}))),
+        (
+            "ann@ci",
+            *last,
+            _aws("sqs_queue", "orders", instance({"id": "orders", "tags": {"team": "shop"}})),
+        ),
     )
     for serial, (who, *resources) in enumerate(versions, start=1):
         _write(server, "prod", who, state(serial, *resources, outputs=_OUTPUTS))

@@ -126,7 +126,7 @@ def test_the_page_reads_only_what_analysts_may_read(service: Server) -> None:
     """Except for the check of the permission to ask in SQL."""
     texts = [
         node.value
-        for path in WEB.glob("*.py")
+        for path in WEB.rglob("*.py")
         for node in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
         if isinstance(node, ast.Constant) and isinstance(node.value, str)
     ]

@@ -16,6 +16,7 @@ BUCKET = quote(f'aws_s3_bucket.x["{HOSTILE.replace(chr(34), chr(92) + chr(34))}"
 CLUSTER = "module.ledger_db.aws_rds_cluster.this"
 VIEWS = {
     "states": "/ui",
+    "inventory": "/ui/inventory?tag.team=(any)",
     "a state": "/ui/state?name=payments/prod",
     "an encrypted state": "/ui/state?name=vendor/card-vault",
     "search": "/ui/find?q=ledger+alarm",
@@ -32,6 +33,8 @@ VIEWS = {
 # These look like the ones above, so axe-core need not check them.
 VARIANTS = {
     "sorted states": "/ui?sort=-terraform",
+    "inventory with hostile tags": f"/ui/inventory?tag.{quote(HOSTILE)}=(any)",
+    "an empty inventory": "/ui/inventory?at=2001-01-01",
     "an empty state": "/ui/state?name=sandbox/empty",
     "a state with hostile names": f"/ui/state?name={NASTY}",
     "resources": "/ui/find?state=payments/prod",
@@ -87,6 +90,6 @@ def test_long_names_on_the_map_keep_their_ends(visitor: Visitor) -> None:
 @pytest.mark.parametrize("theme", ["light", pytest.param("dark", marks=pytest.mark.slow)])
 def test_contrast(visitor: Visitor, theme: Literal["light", "dark"]) -> None:
     visitor.page.emulate_media(color_scheme=theme)
-    for view in ("a state", "changes", "a saved question"):
+    for view in ("a state", "inventory", "changes", "a saved question"):
         visitor.open(VIEWS[view])
         assert visitor.find_barriers(contrast=True) == []

@@ -1,0 +1,168 @@
+"""The Inventory page: the managed objects of all states, counted and listed, for any date."""
+
+from typing import Any, Final, NamedTuple
+
+from sanic import HTTPResponse
+
+from pyengine import _csv
+from pyengine.errors import KilolockError
+from server.web.inventory.growth import read_growth
+from server.web.inventory.selection import ANY, COLUMNS, NONE, TAG, Selection, filter_value
+from server.web.reader import Reader
+from server.web.rendering import download
+from server.web.routing import Arguments, Page
+from server.web.text import read_number
+
+_PAGE_ROWS: Final = 100
+_MOST_VALUES: Final = 200  # of one facet
+_MOST_EXPORTED: Final = 200_000
+_EXPORTED: Final = (
+    *("state_name", "address", "deposed_key", "type", "resource_id"),
+    *("account", "region", "tags", "first_seen_at", "changed_at"),
+)
+_ORDER: Final = "order by state_name, address, deposed_key nulls first"
+_READ: Final = (
+    "state_id, state_name, address, deposed_key, path, type, account, region, tags, tags_status"
+)
+# One pass over the objects, because those of a past date are not cached.
+_SUMMARY: Final = """
+    with chosen as materialized ({objects}),
+    groups as materialized (
+        select chosen.type, chosen.account, chosen.region, count(*) as objects
+        from chosen
+        group by 1, 2, 3
+    ),
+    tags as materialized (
+        select tag.key, tag.value, sum(tagged.objects) as objects
+        from (select chosen.tags, count(*) as objects from chosen group by 1) as tagged
+        cross join lateral jsonb_each_text(tagged.tags) as tag
+        group by 1, 2
+    ),
+    counts as (
+        select facet.name, facet.value, sum(groups.objects) as objects
+        from groups
+        cross join lateral (
+            values ('type', groups.type), ('account', groups.account), ('region', groups.region)
+        ) as facet (name, value)
+        group by 1, 2
+        union all
+        select 'tag', tags.key, sum(tags.objects) from tags group by 2
+        union all
+        select 'tag.' || tags.key, tags.value, tags.objects
+        from tags
+        where tags.key = any (%(tag_keys)s) and tags.value is not null
+    ),
+    ranked as (
+        select counts.*, count(*) over (partition by counts.name) as value_count, row_number() over (
+            partition by counts.name order by counts.objects desc, counts.value collate "C"
+        ) as place
+        from counts
+    ),
+    page as (
+        select chosen.*
+        from chosen
+        order by chosen.state_name collate "C", chosen.state_id, chosen.path collate "C"
+        limit %(rows)s offset %(skip)s
+    )
+    select
+        count(*) as total, count(distinct chosen.state_id) as states,
+        count(*) filter (where chosen.tags_status = 'masked') as masked_tags,
+        (
+            select coalesce(json_agg(ranked order by ranked.place), '[]')
+            from ranked
+            where ranked.place <= %(most_values)s
+        ) as counts,
+        (select coalesce(json_agg(page), '[]') from page) as objects
+    from chosen
+"""
+_STATE_NAMES: Final = """
+    select state.state_id::text, state.short_name
+    from kl.states as state
+    where state.state_id = any (%(ids)s::uuid[])
+"""
+
+
+class Choice(NamedTuple):
+    """A value, the number of selected objects that have it, and the page that lists them."""
+
+    value: str | None
+    objects: int
+    url: str
+
+
+class Facet(NamedTuple):
+    """The counts by one column, by the keys of the tags, or by the values of one tag."""
+
+    title: str
+    choices: list[Choice]
+    # The number of rarer values that are not listed.
+    omitted: int
+    # For a tag's values: the page of the objects that lack the tag.
+    lacking_url: str | None
+
+
+async def show_inventory(reader: Reader, arguments: Arguments) -> Page | HTTPResponse:
+    """Count and list the selected objects, or return all of them as CSV."""
+    selection = Selection.read(arguments)
+    if arguments.get("format") == "csv":
+        return await _export(reader, selection)
+
+    skipped = read_number(arguments.get("skip"))
+    with reader.collecting_warnings() as warnings:
+        summary = await reader.row(
+            _SUMMARY.format(objects=selection.subquery(_READ)),
+            tag_keys=selection.tag_keys,
+            rows=_PAGE_ROWS,
+            skip=skipped,
+            most_values=_MOST_VALUES,
+        )
+    if skipped and not summary.objects:
+        return await show_inventory(reader, arguments | {"skip": ""})
+    warnings += await reader.find_gaps(history=selection.day is not None)
+    state_ids = list({row["state_id"] for row in summary.objects})
+    names = (*COLUMNS, "tag", *(TAG + key for key in selection.tag_keys))
+    charted = selection.without(*(TAG + key for key in selection.tag_keys))
+    return "inventory.html", {
+        "selection": selection,
+        "summary": summary,
+        "warnings": warnings,
+        "facets": [_facet(selection, name, summary.counts) for name in names],
+        "state_names": dict(await reader.rows(_STATE_NAMES, ids=state_ids)),
+        "charted": charted,
+        "growth": await read_growth(reader, charted),
+        "sql": f"{selection.select(', '.join(_EXPORTED))}\n{_ORDER}",
+        "skipped": skipped,
+        "page_rows": _PAGE_ROWS,
+    }
+
+
+def _facet(selection: Selection, name: str, counts: list[dict[str, Any]]) -> Facet:
+    rows = [row for row in counts if row["name"] == name]
+    choices = []
+    for row in rows:
+        if name == "tag":
+            narrowed = selection.where(TAG + row["value"], ANY)
+        else:
+            narrowed = selection.where(name, filter_value(row["value"]))
+        choices.append(Choice(row["value"], row["objects"], narrowed.url()))
+    omitted = rows[0]["value_count"] - len(rows) if rows else 0
+    if name.startswith(TAG):
+        lacking = selection.where(name, NONE)
+        return Facet(f"Tag {name.removeprefix(TAG)}", choices, omitted, lacking.url())
+    return Facet(name.capitalize(), choices, omitted, None)
+
+
+async def _export(reader: Reader, selection: Selection) -> HTTPResponse:
+    """Return the rows of the page's SQL, formatted as kl query -format csv does."""
+    columns = ", ".join(f"to_jsonb({name}) #>> '{{}}' as {name}" for name in _EXPORTED)
+    rows = await reader.rows(f"{selection.subquery(columns)} {_ORDER} limit {_MOST_EXPORTED + 1}")
+    if len(rows) > _MOST_EXPORTED:
+        message = f"a CSV file can have {_MOST_EXPORTED:,} objects; choose an account or a type"
+        raise KilolockError("invalid_request", message)
+    lines = [",".join(map(_csv_field, row)) + "\n" for row in (_EXPORTED, *rows)]
+    name = f"inventory-{selection.day}.csv" if selection.day else "inventory.csv"
+    return download(name, "".join(lines), "text/csv; charset=utf-8")
+
+
+def _csv_field(text: str | None) -> str:
+    return "" if text is None else _csv.quoted(_csv.without_formula(text))

@@ -1,0 +1,61 @@
+"""The chart of growth: how many of the selected objects existed on some days, and exist now."""
+
+import math
+from datetime import UTC, date, datetime, timedelta
+from typing import Final, NamedTuple
+
+from pyengine.errors import KilolockError
+from server.web.inventory.selection import Selection
+from server.web.reader import Reader
+
+_MOST_DAYS: Final = 36
+_MONTHLY_FROM: Final = timedelta(days=250)
+_TIMEOUT_SHARE: Final = 0.3  # the page is useful without the chart
+# The change of the count, by the first midnight at which it shows.
+_CHANGES: Final = """
+    select
+        (event.moment at time zone 'UTC' - interval '1 microsecond')::date + 1 as day,
+        sum(event.change) as change
+    from ({periods}) as period
+    cross join lateral (
+        values (period.valid_from, 1), (period.valid_to, -1)
+    ) as event (moment, change)
+    where event.moment is not null
+    group by 1
+    order by 1
+"""
+
+
+class Bar(NamedTuple):
+    """The number of objects at the start of a day. None is the present."""
+
+    day: date | None
+    objects: int
+
+
+async def read_growth(reader: Reader, selection: Selection) -> list[Bar] | None:
+    """Return the bars of the chart, oldest first, or None if counting takes too long."""
+    periods = selection.subquery("valid_from, valid_to", "kl.inventory_history")
+    try:
+        async with reader.attempt():
+            changes = await reader.rows(_CHANGES.format(periods=periods), _TIMEOUT_SHARE)
+    except KilolockError as exc:
+        if exc.code != "query_busy":
+            raise
+        return None
+    if not changes:
+        return []
+    bars = [
+        Bar(day, sum(row.change for row in changes if row.day <= day))
+        for day in _choose_days(changes[0].day, datetime.now(UTC).date())
+    ]
+    return [*bars, Bar(None, sum(row.change for row in changes))]
+
+
+def _choose_days(first: date, last: date) -> list[date]:
+    """Return evenly spaced days of a period. In a long one, each is the first of a month."""
+    days = [first + timedelta(days=number) for number in range((last - first).days + 1)]
+    if last - first >= _MONTHLY_FROM:
+        days = [day for day in days if day.day == 1]
+    step = max(1, math.ceil(len(days) / _MOST_DAYS))
+    return sorted(days[::-step])
