@@ -3,6 +3,7 @@
 from typing import Final
 
 from server.web.differences import fold
+from server.web.hidden_values import label_hidden
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
 from server.web.text import natural_key
@@ -67,6 +68,7 @@ async def show_changes(reader: Reader, arguments: Arguments) -> Page:
         rows = await reader.rows(
             "select * from kl.diff_versions(%(name)s, %(from)s, %(to)s)", **given
         )
+    await label_hidden(reader, state.state_id, rows)
     repeated, groups = fold(rows)
     return "changes.html", {
         "state": state,

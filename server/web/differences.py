@@ -5,8 +5,8 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from server.web import text
+from server.web.hidden_values import LABELS
 
-_MASK: Final = "(sensitive value)"
 _OFTEN: Final = 3  # objects
 _MOST_COLUMNS: Final = 3
 
@@ -95,8 +95,9 @@ def difference(change: Change, keep: int = 34) -> ValueDifference:
     old, new = change.get("old"), change.get("new")
     if "other" in change:
         return ValueDifference("other")
-    if _MASK in (old, new):
-        return ValueDifference("masked")
+    for mask in LABELS:
+        if mask in (old, new):
+            return ValueDifference("masked", new=mask)
     if "old" not in change:
         return ValueDifference("added", new=new)
     if "new" not in change:

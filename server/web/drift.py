@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from server.web.hidden_values import label_hidden
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
 from server.web.text import like_patterns, read_number
@@ -76,6 +77,8 @@ async def show_drift(reader: Reader, arguments: Arguments) -> Page:
     for row in page:
         if found := details.get((row.state_id, row.path)):  # unless it was just settled
             groups.setdefault((row.is_older, row.state, row.in_group), []).append(found)
+    for rows in groups.values():
+        await label_hidden(reader, rows[0].state_id, rows)
     [knowledge] = await reader.rows(_KNOWLEDGE, name=name or None, **selected)
     return "drift.html" if state is None else "state_drift.html", {
         "state": state,

@@ -10,7 +10,7 @@ from sanic.exceptions import SanicException
 
 from pyengine.errors import KilolockError
 from server.auth import COOKIE
-from server.web import differences, pictures, text
+from server.web import differences, hidden_values, pictures, text
 from server.web.public_url import base_url, with_public_links
 from server.web.static_files import FILES, HEADERS
 
@@ -32,6 +32,7 @@ _templates.filters |= text.FILTERS | pictures.FILTERS | differences.FILTERS
 _templates.filters["shell"] = shlex.quote
 _templates.globals |= {
     "files": FILES,
+    "mask_labels": hidden_values.LABELS,
     "url": text.url,
     "sections": [  # with the key that follows "g" in the keyboard shortcut
         ("States", "/ui", "s"),

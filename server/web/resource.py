@@ -5,6 +5,7 @@ import re
 from typing import Any, Final
 
 from pyengine.errors import KilolockError
+from server.web.hidden_values import label_hidden
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
 from server.web.text import natural_key, split_address
@@ -24,6 +25,11 @@ _USERS: Final = """
     from kl.object_users(%(state)s, array[%(address)s]) as u
     group by u.relation, u.state_name, u.address
     order by u.state_name, u.address
+"""
+_GAPS: Final = """
+    select distinct gap.remedy
+    from kl.incomplete_states as gap
+    where gap.state_id = %(state_id)s and gap.cause ^@ any ('{no schema, old Terraform}')
 """
 # The search reads every object that is not indexed yet, and the page is useful without its result.
 _USERS_TIMEOUT_SHARE: Final = 0.2
@@ -52,7 +58,9 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
             "state": state,
             "addresses": sorted({life.address for life in timeline}, key=natural_key),
         }
+    await label_hidden(reader, state.state_id, lives)
     last = lives[-1]
+    is_hidden = "(hidden: " in repr(last.attributes)
     exists = last.delete_version_no is None and not state.encrypted
     related: dict[str, list[Any] | None] = {
         "dependencies": [],
@@ -73,6 +81,7 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
         "exists": exists,
         "lives": lives,
         "attributes": _attributes(lives),
+        "gaps": await reader.rows(_GAPS, state_id=state.state_id) if is_hidden else [],
         "listed": _LISTED,
     }
 

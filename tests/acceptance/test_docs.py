@@ -84,6 +84,8 @@ def test_analysts(reader: Reader, server: Server) -> None:
     server.call("create_workspace", name="acme")
     server.call("create_environment", workspace="acme", name="production")
     reader.here["database kilolock"] = f"database {server.database.name}"
+    # Each block is rolled back, so the later ones need a role that exists.
+    reader.here |= {" ann;": " kl_query;", "'ann'": "'kl_query'"}
     reader.read("docs/analysts.md")
 
 

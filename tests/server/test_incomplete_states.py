@@ -5,11 +5,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.clusters import Cluster
+from tests.support.clusters import Cluster, Database
 from tests.support.documents import ENCRYPTED, resource, state, without_schema
 from tests.support.guarded import Guarded
 from tests.support.placing import move_environment, run_kld
 from tests.support.service import Server, running_server
+from tests.support.writing import put
 
 NOTICE = (
     "results may be incomplete: queries cannot fully see {};"
@@ -55,6 +56,8 @@ def test_the_view_names_cause_objects_and_remedy(server: Server) -> None:
     ("sql", "hidden"),
     [
         ("select address from resources where attributes ->> 'size' = 'large'", BOTH),
+        ("table inventory", BOTH),
+        ("table inventory_history", BOTH),
         ("table mine", BOTH),
         ("table resource_history", BOTH),
         ("table resource_changes", BOTH),
@@ -101,6 +104,52 @@ def test_a_token_learns_only_of_its_states(server: Server, prefix: str, notice: 
     with server.database.rolled_back("kl_server") as conn:
         conn.execute("select set_config('kl.token', %s, true)", (token,))
         assert conn.execute("select kl.incomplete_notice(true)").fetchall() == [(notice,)]
+
+
+def test_the_warning_of_a_past_inventory_comes_first(server: Server) -> None:
+    own, general = warnings_of(server, "select count(*) from inventory_at(now())") or ()
+    assert own.endswith(VAULT)
+    assert general == NOTICE.format(BOTH)
+
+
+def test_hidden_history_concerns_only_queries_of_the_past(database: Database) -> None:
+    put(database, "cleaned", without_schema("a"), state(2, resource("b")))
+    put(database, "decrypted", ENCRYPTED, state(4, resource("b")))
+    put(database, "deleted", without_schema("a", "b"))
+    hidden = (
+        "decrypted (encrypted in history), nor cleaned, deleted (no schema in history, 3 objects)"
+    )
+    notices = "select kl.incomplete_notice(), kl.incomplete_notice(p_history => true)"
+    with database.connect("postgres") as conn:
+        conn.execute("select kl.delete_state('deleted')")
+        assert conn.execute(notices).fetchone() == (None, NOTICE.format(hidden))
+        while conn.execute("select kl.fill_cache()").fetchone() != (0,):
+            pass
+        assert conn.execute(notices).fetchone() == (None, NOTICE.format(hidden))
+
+
+def test_terraform_before_0_15_has_its_own_remedy(database: Database) -> None:
+    put(database, "ancient", without_schema("a") | {"terraform_version": "0.14.11"})
+    with database.connect("kl_query") as conn:
+        rows = conn.execute("select cause, remedy from incomplete_states").fetchall()
+    assert rows == [("old Terraform", "apply once with Terraform 0.15 or later")]
+
+
+@pytest.mark.slow
+def test_pages_tell_a_hidden_value_from_a_secret(newest_cluster: Cluster) -> None:
+    with newest_cluster.clone() as database, running_server(database) as server:
+        for serial, source in ((1, "import"), (2, "refresh")):
+            document = without_schema("a", serial=serial)
+            document["resources"][0]["instances"][0] |= {
+                "attributes": {"pin": f"xyzzy-{serial}", "rule": [{"a b": f"plugh-{serial}"}]},
+                "sensitive_attributes": [[{"type": "get_attr", "value": "pin"}]],
+            }
+            server.backend("old").post(document, source=source).raise_for_status()
+        for page in ("changes?name=old", "drift", "resource?state=old&address=acme_widget.a"):
+            text = server.client.get(f"/ui/{page}").text
+            assert re.findall(r'"mask"><span>(.*?)<', text) == ["sensitive", "hidden: no schema"]
+            assert not re.search("xyzzy|plugh", text)
+        assert "kl provider import" in text
 
 
 @pytest.mark.slow

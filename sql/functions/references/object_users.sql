@@ -55,7 +55,6 @@ set jit = off
 as $$
 declare
     v_local constant text := current_setting('kl.local', true);
-    v_mask  constant text := '(sensitive value)';
 begin
     perform kl_internal.require_permission('state:view');
     if kl_internal.skip_unreachable_databases() or exists (
@@ -80,16 +79,10 @@ begin
         return query select null, 'not visible to this caller';
     end if;
     return query
-    select s.short_name, case when s.encrypted then 'encrypted' else 'masked' end
-    from kl.states as s
-    where s.encrypted or s.state_id in (
-        -- Terraform before 1.8 wrote the object, and no schema is cached: all strings are masked.
-        select r.state_id
-        from kl.resources as r
-        where r.resource_id = v_mask and not jsonb_path_exists(
-            r.attributes, 'strict $.** ? (@.type() == "string" && @ != "(sensitive value)")'
-        )
-    )
+    select distinct gap.short_name, case when masking.cause is null then gap.cause else 'masked' end
+    from kl.incomplete_states as gap
+    left join kl_internal.masking_causes as masking on masking.cause = gap.cause
+    where gap.affects_present
     order by 1;
     perform set_config('kl.local', coalesce(v_local, ''), true);
 end;
@@ -98,7 +91,7 @@ $$;
 comment on function kl.unsearched_states(text) is
 'List the states in which kl.object_users cannot find the users of a state''s objects.
 
-reason: "encrypted"; "masked" (written before Terraform 1.8, and no provider schema is cached); or,
+reason: "masked" if some strings are hidden, or the other cause in kl.incomplete_states; or,
 in one row with a null state_name, "not visible to this caller" or "in a database that cannot be
 reached". The list can include p_state itself: then its own identifiers are unknown.
 Raises: KL101, KL102.';

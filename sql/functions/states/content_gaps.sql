@@ -1,4 +1,5 @@
--- The rows of kl.incomplete_states for states that are stored, but whose content is hidden.
+-- The rows of kl.incomplete_states for states that are stored, but whose content is hidden. Every
+-- query of resources is followed by a query of this view, so each branch has a partial index.
 create or replace view kl_internal.content_gaps as
 select
     state.id as state_id, state.name as state_name, state.environment_id,
@@ -13,18 +14,80 @@ where version.encrypted
 union all
 
 select
-    state.id as state_id, state.name as state_name, state.environment_id,
-    'no schema' as cause, hidden.objects,
-    'in its root module, run: terraform providers schema -json | kl provider import -' as remedy,
-    hidden.types as detail, true as affects_present, true as affects_history
+    state.id, state.name, state.environment_id, masking.cause, hidden.objects, masking.remedy,
+    hidden.types, true, true
 from (
     select
-        object.state_id, count(*) as objects,
+        object.state_id, object.hidden_cause, count(*) as objects,
         string_agg(distinct object.type, ', ' order by object.type) as types
     from kl_internal.current_resources as object
-    where object.resource_id = '(sensitive value)' and not jsonb_path_exists(
-        object.attributes, 'strict $.** ? (@.type() == "string" && @ != "(sensitive value)")'
-    )
-    group by object.state_id
+    where object.hidden_cause is not null
+    group by object.state_id, object.hidden_cause
 ) as hidden
-join kl_internal.states as state on state.id = hidden.state_id;
+join kl_internal.masking_causes as masking on masking.hidden_cause = hidden.hidden_cause
+join kl_internal.states as state on state.id = hidden.state_id
+
+union all
+
+select
+    state.id, state.name, state.environment_id, 'encrypted in history', null,
+    'none; only OpenTofu can read these versions, with their key',
+    format('between versions %s and %s', encrypted.first_no, encrypted.last_no), false, true
+from (
+    select version.state_id, min(version.version_no) as first_no, max(version.version_no) as last_no
+    from kl_internal.state_versions as version
+    where version.encrypted
+    group by version.state_id
+) as encrypted
+join kl_internal.permitted_states as state on state.id = encrypted.state_id
+where encrypted.last_no < state.version_no or state.deleted_at is not null
+
+union all
+
+select
+    state.id, state.name, state.environment_id, masking.cause || ' in history',
+    count(distinct object.address), masking.past_remedy,
+    string_agg(distinct hidden.type, ', ' order by hidden.type), false, true
+from kl_internal.hidden_contents as hidden
+join kl_internal.objects as object on object.state_id = hidden.state_id and object.id = hidden.id
+join kl_internal.masking_causes as masking on masking.hidden_cause = hidden.hidden_cause
+join kl_internal.states as state on state.id = hidden.state_id
+where object.closed_no is not null or state.deleted_at is not null
+group by state.id, masking.cause, masking.past_remedy;
+
+-- The words for each hidden_cause of kl_internal.contents.
+create or replace view kl_internal.masking_causes as
+select known.hidden_cause, known.cause, known.remedy, known.past_remedy
+from (
+    values
+        (
+            'no_schema', 'no schema',
+            'run this in the root module: terraform providers schema -json | kl provider import -',
+            'load the schema of the provider release that wrote them, with kl provider import'
+        ),
+        (
+            'old_terraform', 'old Terraform', 'apply once with Terraform 0.15 or later',
+            'none; Terraform before 0.15 did not mark the copies of secrets'
+        )
+) as known (hidden_cause, cause, remedy, past_remedy);
+
+-- The past contents with hidden strings that the caller may read, and some current ones. Versions
+-- that are not indexed yet need no comparison here, unlike in kl_internal.unindexed_changes.
+create or replace view kl_internal.hidden_contents as
+select indexed.state_id, indexed.new_id as id, indexed.type, indexed.hidden_cause
+from kl_internal.indexed_changes as indexed
+where indexed.hidden_cause is not null
+
+union all
+
+select state.id, content.id, content.type, content.hidden_cause
+from kl_internal.queued_changes as queued
+join kl_internal.permitted_states as state on state.id = queued.state_id
+cross join lateral (
+    select content.id, content.type, content.hidden_cause
+    from kl_internal.contents as content
+    where content.state_id = state.id and queued.versions @> content.opened_no
+        and (content.closed_no is not null or state.deleted_at is not null)
+    offset 0  -- masks only the objects of the queued versions
+) as content
+where content.hidden_cause is not null;

@@ -72,7 +72,9 @@ set jit = off
 as $$
 declare
     v_most_names  constant integer := 3;
-    v_masking     constant text[] := '{no schema, old Terraform}';
+    v_masking     constant text[] := array(
+        select masking.cause from kl_internal.masking_causes as masking
+    );
     v_environment constant text := (kl_internal.named_environment(p_environment)).public_id;
     v_causes      text;
 begin

@@ -1,0 +1,20 @@
+create or replace view kl.hidden_values
+with (security_barrier)
+as
+select
+    content.state_id, state.name as state_name, content.address, content.deposed as deposed_key,
+    content.type, array(select jsonb_array_elements_text(hidden.steps)) as attribute_path,
+    known.cause, content.opened_no as create_version_no, content.closed_no as delete_version_no,
+    content.path
+from kl_internal.visible_states as state
+join kl_internal.contents as content on content.state_id = state.id
+cross join lateral jsonb_array_elements(content.hidden_paths) as hidden (steps)
+left join kl_internal.masking_causes as known on known.hidden_cause = content.hidden_cause;
+
+comment on view kl.hidden_values is
+'One row for each string, current or past, that is masked although it is not known to be a secret.
+
+kl.incomplete_states has the remedy. Select one state or address: this view is not cached.';
+comment on column kl.hidden_values.attribute_path is 'The place in attributes, as #> takes it.';
+comment on column kl.hidden_values.cause is '"no schema" or "old Terraform".';
+comment on column kl.hidden_values.delete_version_no is 'Null for the object''s latest content.';
