@@ -128,6 +128,17 @@ def test_hidden_history_concerns_only_queries_of_the_past(database: Database) ->
         assert conn.execute(notices).fetchone() == (None, NOTICE.format(hidden))
 
 
+@pytest.mark.slow
+def test_a_pruned_period_is_named_only_where_it_may_matter(database: Database) -> None:
+    put(database, "app", *(state(serial, resource(f"r{serial}")) for serial in (1, 2, 3)))
+    with running_server(database) as server:
+        server.call("prune_state", state="app", keep="0 seconds", apply=True)
+        pruned = NOTICE.format("app (pruned history)")
+        assert warnings_of(server, "table resource_changes") == [pruned]
+        assert warnings_of(server, "table inventory") is None
+        assert warnings_of(server, "select * from inventory_at(now())") is None
+
+
 def test_terraform_before_0_15_has_its_own_remedy(database: Database) -> None:
     put(database, "ancient", without_schema("a") | {"terraform_version": "0.14.11"})
     with database.connect("kl_query") as conn:

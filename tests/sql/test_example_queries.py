@@ -197,7 +197,7 @@ def _ask(database, name, *columns):
 
 
 def test_audits_list_what_they_cannot_judge(database):
-    """All strings of a state from Terraform 1.5 are masked, and one mask equals another."""
+    """All strings of a state from Terraform 0.14 are masked, and one mask equals another."""
     rule = {"type": "ingress", "cidr_blocks": ["0.0.0.0/0"], "ipv6_cidr_blocks": None}
     resources = (
         _aws("s3_bucket", "plain", instance({"bucket": "plain"})),
@@ -213,7 +213,7 @@ def test_audits_list_what_they_cannot_judge(database):
         _aws("security_group_rule", "c", instance(rule)),
     )
     put(database, "new", state(1, *resources))
-    put(database, "old", state(1, *resources) | {"terraform_version": "1.5.7"})
+    put(database, "old", state(1, *resources) | {"terraform_version": "0.14.11"})
     columns = "state_name", "address", "masked"
     assert _ask(database, "unencrypted_buckets", *columns) == [
         ("new", "aws_s3_bucket.plain", False),

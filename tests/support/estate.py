@@ -43,7 +43,8 @@ def _service(name: str, release: int) -> list[Json]:
     task, service = f"{m}.aws_ecs_task_definition.this", f"{m}.aws_ecs_service.this"
     base = ["aws_kms_key.payments", "module.ledger_db.aws_rds_cluster.this"]
     tags = {"release": f"r{release}", "team": "payments"}
-    revision = {"revision": release, "arn": f"arn:aws:ecs:eu-central-1:1:task/{name}:{release}"}
+    arn = f"arn:aws:ecs:eu-central-1:123456789012:task/{name}:{release}"
+    revision = {"revision": release, "arn": arn}
     return [
         _aws(f"{m}.ecs_task_definition.this", {"cpu": "1024", "tags": tags} | revision, *base),
         _aws(f"{m}.ecs_service.this", {"desired_count": 3, "tags": tags}, task, *base),
@@ -177,6 +178,10 @@ def _age(server: Server, name: str, days: float) -> None:
         set created_at = now() - %s * interval '1 day'
         from kl_internal.states as s
         where s.name = %s and v.state_id = s.id and v.version_no = s.version_no
+        -- The index of changes has a copy of the date.
+        returning kl_internal.invalidate_versions(
+            s.id, int8multirange(int8range(v.version_no, null))
+        )
         """,
         (days, name),
     )

@@ -110,7 +110,8 @@ def test_each_bar_has_the_count_of_its_date(visitor: Visitor) -> None:
     visitor.open("/ui/inventory")
     *past, present = visitor.page.locator(".growth svg title").all_text_contents()
     assert present == "Now: 12 objects"
-    assert past[-1].endswith(": 132 objects")
+    assert past[-2].endswith(": 132 objects")
+    expect(visitor.page.locator(".growth")).to_contain_text("the history of 1 state is")
     for bar in past[:10]:
         day, objects, _ = bar.replace(":", "").split()
         query = "select count(*) from inventory_at(%(at)s)"

@@ -53,9 +53,11 @@ _SUMMARY: Final = """
         where tags.key = any (%(tag_keys)s) and tags.value is not null
     ),
     ranked as (
-        select counts.*, count(*) over (partition by counts.name) as value_count, row_number() over (
-            partition by counts.name order by counts.objects desc, counts.value collate "C"
-        ) as place
+        select
+            counts.*, count(*) over (partition by counts.name) as value_count,
+            row_number() over (
+                partition by counts.name order by counts.objects desc, counts.value collate "C"
+            ) as place
         from counts
     ),
     page as (

@@ -24,6 +24,12 @@ _CHANGES: Final = """
     group by 1
     order by 1
 """
+# A period without rows would look like growth. Objects that can be counted are only masked.
+_GAPS: Final = """
+    select count(distinct gap.short_name) as states
+    from kl.incomplete_states as gap
+    where gap.affects_history and not gap.affects_present and gap.objects is null
+"""
 
 
 class Bar(NamedTuple):
@@ -33,23 +39,32 @@ class Bar(NamedTuple):
     objects: int
 
 
-async def read_growth(reader: Reader, selection: Selection) -> list[Bar] | None:
-    """Return the bars of the chart, oldest first, or None if counting takes too long."""
+class Growth(NamedTuple):
+    """The bars of the chart, oldest first, and the number of states that some of them may lack."""
+
+    bars: list[Bar]
+    partial_states: int
+
+
+async def read_growth(reader: Reader, selection: Selection) -> Growth | None:
+    """Return the chart, or None if counting takes too long."""
     periods = selection.subquery("valid_from, valid_to", "kl.inventory_history")
     try:
         async with reader.attempt():
             changes = await reader.rows(_CHANGES.format(periods=periods), _TIMEOUT_SHARE)
+            (gaps,) = await reader.rows(_GAPS, _TIMEOUT_SHARE)
     except KilolockError as exc:
         if exc.code != "query_busy":
             raise
         return None
     if not changes:
-        return []
+        return Growth([], gaps.states)
     bars = [
         Bar(day, sum(row.change for row in changes if row.day <= day))
         for day in _choose_days(changes[0].day, datetime.now(UTC).date())
     ]
-    return [*bars, Bar(None, sum(row.change for row in changes))]
+    bars.append(Bar(None, sum(row.change for row in changes)))
+    return Growth(bars, gaps.states)
 
 
 def _choose_days(first: date, last: date) -> list[date]:

@@ -1,7 +1,7 @@
 """The choices on the Inventory page, as URL parameters and as SQL.
 
-A *filter* is a parameter such as `region=eu-west-1` or `tag.team=shop`. Its value can also be ANY or
-NONE. A tag can have any string as its value, so a leading `=` means "exactly what follows".
+A *filter* is a parameter such as `region=eu-west-1` or `tag.team=shop`. Its value can also be ANY
+or NONE. A tag can have any string as its value, so a leading `=` means "exactly what follows".
 """
 
 from dataclasses import dataclass, replace

@@ -45,6 +45,20 @@ where encrypted.last_no < state.version_no or state.deleted_at is not null
 union all
 
 select
+    state.id, state.name, state.environment_id, 'pruned history', null,
+    'query a later period, or restore a backup from before kl prune',
+    format('between versions %s and %s', pruned.first_no, pruned.last_no), false, true
+from (
+    select version.state_id, min(version.version_no) as first_no, max(version.version_no) as last_no
+    from kl_internal.state_versions as version
+    where version.pruned
+    group by version.state_id
+) as pruned
+join kl_internal.permitted_states as state on state.id = pruned.state_id
+
+union all
+
+select
     state.id, state.name, state.environment_id, masking.cause || ' in history',
     count(distinct object.address), masking.past_remedy,
     string_agg(distinct hidden.type, ', ' order by hidden.type), false, true

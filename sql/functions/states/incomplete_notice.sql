@@ -76,6 +76,10 @@ declare
         select masking.cause from kl_internal.masking_causes as masking
     );
     v_environment constant text := (kl_internal.named_environment(p_environment)).public_id;
+    -- kl.inventory_gaps has already named these, if they concern the moment of the query.
+    v_named       constant text[] := case current_setting('kl.periods_checked', true)
+        when 'on' then '{encrypted in history, pruned history}' else '{}'
+    end::text[];
     v_causes      text;
 begin
     if p_subject is null then
@@ -88,7 +92,7 @@ begin
         from kl.incomplete_states as gap
         where (v_environment is null or gap.env_public_id = v_environment) and case p_subject
             when 'present' then gap.affects_present
-            when 'history' then gap.affects_history
+            when 'history' then gap.affects_history and gap.cause <> all (v_named)
             when 'names' then gap.affects_present and not gap.cause ^@ any (v_masking)
             when 'values' then gap.cause ^@ any (v_masking)
         end
