@@ -85,7 +85,6 @@ def test_an_unattended_apply_plans_again_after_another_write(terraform, backend,
         assert "diagnostic" not in types
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("line", ["apply -auto-approve", "apply saved"])
 def test_an_unsaved_state_stops_an_apply(terraform, backend, line):
     write_version(terraform, TWO, 1)
