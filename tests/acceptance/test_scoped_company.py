@@ -10,6 +10,7 @@ from tests.support.scoped_plans import (
     block_of,
     files_of,
     install_providers,
+    is_native,
     kl,
     named,
     run,
@@ -73,7 +74,8 @@ def test_an_edit(prod, request, edit):
     if edit in WHOLE:
         assert was_relayed(run(prod, "plan -refresh=false -out=whole.plan"), "aws")
         assert shown(kl(prod), "whole.plan") == shown(kl(prod), "full.plan")
-    assert "fallback" not in done.err + automatic.err
+    assert is_native(done.err)
+    assert is_native(automatic.err)
     assert "planning again" not in done.err + automatic.err
     assert _changes(prod, "changed.plan") == full != {}
     assert scoped == {address: full[address] for address in scoped}

@@ -138,4 +138,5 @@ def test_a_triggered_replacement_names_its_cause_and_is_rerun_quietly(repository
     repository.write("broken", "")
     repository.kl("apply -recursive review.json", 1)
     (repository.top / "broken").unlink()
-    assert "is deposed" not in repository.kl("apply -recursive review.json").err
+    done = repository.kl("apply -recursive review.json")
+    assert "the search for their users is incomplete" not in done.out + done.err
