@@ -1,5 +1,6 @@
 """An apply with -changed reads the objects that it plans, and few others."""
 
+import json
 import os
 import random
 import uuid
@@ -7,6 +8,7 @@ import uuid
 import pytest
 
 from tests.support.cloud import running_cloud
+from tests.support.disk import REQUIRED, install_disk, item, use_account
 from tests.support.live_cloud import LiveCloud, parameter, policy, with_checksums
 from tests.support.proxy import losing_answers
 from tests.support.scoped_plans import install_providers, is_native, kl, run, with_receipts
@@ -33,10 +35,10 @@ def aws(terraform, cloud):
     return terraform
 
 
-def _apply_and_confirm(aws):
+def _apply_and_confirm(terraform):
     """Apply everything, and give every block a receipt."""
-    run(aws, "apply -changed -auto-approve")
-    run(aws, "plan -changed -refresh")
+    run(terraform, "apply -changed -auto-approve")
+    run(terraform, "plan -changed -refresh")
 
 
 def _stored_values(backend):
@@ -105,26 +107,31 @@ def test_an_empty_plan_stores_what_its_own_blocks_have_become(aws, cloud, prefix
 
 
 @pytest.mark.slow
-def test_the_wrong_account_stops_new_objects_but_one_deletion_does_not(aws, cloud, prefix):
-    stored = "".join(parameter(prefix, name, '"1"') for name in "abcde")
-    aws.write(stored)
-    _apply_and_confirm(aws)
-    aws.write(stored + parameter(prefix, "new", '"1"'))
-    with running_cloud() as other:
-        aws.variables["AWS_ENDPOINT_URL"] = other
-        done = run(aws, APPLY, 1)
-        assert "blocks (scoped plan)" in done.err
-        assert "the credentials are probably for another account" in done.err
-        assert LiveCloud(other).objects(prefix) == {}
-        # This plan is empty, but its apply would drop the object from the state.
-        aws.write(stored.replace(parameter(prefix, "e", '"1"'), ""))
-        assert "nothing was applied" in run(aws, "apply -changed", 1).err
-    aws.variables["AWS_ENDPOINT_URL"] = cloud.url
-    cloud.ssm.delete_parameter(Name=f"/{prefix}/a")
-    cloud.set_parameter(f"/{prefix}/b", "by hand")
-    aws.write(stored.replace('"1"', '"2"', 1))
-    assert is_native(run(aws, APPLY).err)
-    assert cloud.objects(prefix) == {"a": "2", "b": "by hand", "c": "1", "d": "1", "e": "1"}
+def test_the_wrong_account_stops_new_objects_but_one_deletion_does_not(terraform):
+    own = install_disk(terraform)
+    stored = REQUIRED + "".join(item(name) for name in "abcde")
+    terraform.write(stored)
+    terraform("init")
+    _apply_and_confirm(terraform)
+
+    other = use_account(terraform, "other")
+    terraform.write(stored + item("new"))
+    done = run(terraform, APPLY, 1)
+    assert is_native(done.err)
+    assert "the credentials are probably for another account" in done.err
+    assert list(other.iterdir()) == []
+    # This plan is empty, but its apply would drop the object from the state.
+    terraform.write(stored.replace(item("e"), ""))
+    assert "nothing was applied" in run(terraform, "apply -changed", 1).err
+
+    use_account(terraform, "own")
+    (own / "a.json").unlink()
+    drifted = own / "b.json"
+    drifted.write_text(json.dumps(json.loads(drifted.read_text()) | {"size": 9}))
+    terraform.write(stored.replace("size = 1", "size = 2", 1))
+    assert is_native(run(terraform, APPLY).err)
+    sizes = {path.stem: json.loads(path.read_text())["size"] for path in own.iterdir()}
+    assert sizes == {"a": 2, "b": 9, "c": 1, "d": 1, "e": 1}
 
 
 @pytest.mark.slow

@@ -10,8 +10,7 @@ from cli.configuration.checkout import Checkout
 from cli.planning.summary import ChangeRecord
 from cli.roots.files import files_digest
 from cli.roots.reviewing.review_file import ReviewedRoot
-from tests.support.cloud import running_cloud
-from tests.support.company import PROVIDER, cloud_variables
+from tests.support.disk import REQUIRED, install_disk, item, use_account
 from tests.support.scoped_plans import install_providers
 
 REPLACE, CREATE_FIRST = ("delete", "create"), ("create", "delete")
@@ -237,31 +236,26 @@ def test_plans_as_json(repository):
 
 @pytest.mark.slow
 def test_an_unattended_apply_stops_in_the_wrong_account(repository, service):
-    install_providers(repository.terraform, "aws", "local")
-    user = 'resource "aws_iam_user" "a" { name = "app" }'
-    files = 'resource "local_file" "f" {\nfilename = "f"\ncontent = ""\n}'
-    other = user.replace('"a"', '"b"')
-    repository.root("app", f"{PROVIDER}\n{user}\n{other.replace('app', 'other')}")
-    repository.root("files", files)
-    with running_cloud() as url:
-        repository.terraform.variables.update(cloud_variables(url))
-        repository.apply()
+    install_providers(repository.terraform, "local")
+    install_disk(repository.terraform)
+    repository.root("app", REQUIRED + item("a") + item("b"))
+    repository.root("files", 'resource "local_file" "f" {\nfilename = "f"\ncontent = ""\n}')
+    repository.apply()
     (repository.top / "files/f").unlink()
-    forget = "removed {\nfrom = aws_iam_user.b\nlifecycle { destroy = false }\n}"
-    repository.root("app", f"{PROVIDER}\n{user}\n{forget}")
+    forget = "removed {\nfrom = disk_item.b\nlifecycle { destroy = false }\n}"
+    repository.root("app", REQUIRED + item("a") + forget)
     before = service.backend(f"{repository.prefix}/app").get().json()
-    with running_cloud() as url:  # an account without the user
-        repository.terraform.variables.update(cloud_variables(url))
-        done = repository.kl("apply -recursive -auto-approve", 1)
-        assert done.results == {"files": "applied", "app": "stopped"}
-        assert "another account" in done.table["app"][1]
-        assert service.backend(f"{repository.prefix}/app").get().json() == before
-        done = repository.kl("apply -recursive -only app", 1, answers="no\n")
-        assert "or answer yes" in done.out
-        done = repository.kl("apply -recursive -auto-approve -only app -accept-deletions")
-        # OpenTofu refreshes an object before it forgets it, and this one is gone.
-        is_tofu = "tofu" in repository.terraform.program[0]
-        detail = "1 to create" if is_tofu else "1 to create, 1 to forget"
-        assert done.table == {"app": ("applied", detail)}
-        (kept,) = service.backend(f"{repository.prefix}/app").get().json()["resources"]
-        assert kept["name"] == "a"
+    use_account(repository.terraform, "other")
+    done = repository.kl("apply -recursive -auto-approve", 1)
+    assert done.results == {"files": "applied", "app": "stopped"}
+    assert "another account" in done.table["app"][1]
+    assert service.backend(f"{repository.prefix}/app").get().json() == before
+    done = repository.kl("apply -recursive -only app", 1, answers="no\n")
+    assert "or answer yes" in done.out
+    done = repository.kl("apply -recursive -auto-approve -only app -accept-deletions")
+    # OpenTofu refreshes an object before it forgets it, and this one is gone.
+    is_tofu = "tofu" in repository.terraform.program[0]
+    detail = "1 to create" if is_tofu else "1 to create, 1 to forget"
+    assert done.table == {"app": ("applied", detail)}
+    (kept,) = service.backend(f"{repository.prefix}/app").get().json()["resources"]
+    assert kept["name"] == "a"

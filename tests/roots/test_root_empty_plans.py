@@ -2,8 +2,7 @@
 
 import pytest
 
-from tests.support.cloud import running_cloud
-from tests.support.company import PROVIDER, cloud_variables
+from tests.support.disk import REQUIRED, install_disk, item, use_account
 from tests.support.scoped_plans import install_providers
 from tests.support.terraform import programs
 
@@ -106,16 +105,13 @@ def test_a_refresh_in_another_account_is_stored_only_if_it_is_accepted(repositor
     def stored():
         return len(service.backend(f"{repository.prefix}/app").get().json()["resources"])
 
-    install_providers(repository.terraform, "aws")
-    repository.root("app", f'{PROVIDER}\nresource "aws_iam_user" "a" {{ name = "app" }}')
-    with running_cloud() as url:
-        repository.terraform.variables.update(cloud_variables(url))
-        repository.apply()
-    repository.root("app", PROVIDER)
-    with running_cloud() as url:  # an account without the user
-        repository.terraform.variables.update(cloud_variables(url))
-        assert repository.kl("apply -recursive -auto-approve", 1).results == {"app": "stopped"}
-        assert repository.kl("apply -recursive", 1, answers="no\n").results == {"app": "not run"}
-        assert stored() == 1
-        repository.kl("apply -recursive -auto-approve -accept-deletions")
-        assert stored() == 0
+    install_disk(repository.terraform)
+    repository.root("app", REQUIRED + item("a"))
+    repository.apply()
+    repository.root("app", REQUIRED + 'provider "disk" {}')
+    use_account(repository.terraform, "other")
+    assert repository.kl("apply -recursive -auto-approve", 1).results == {"app": "stopped"}
+    assert repository.kl("apply -recursive", 1, answers="no\n").results == {"app": "not run"}
+    assert stored() == 1
+    repository.kl("apply -recursive -auto-approve -accept-deletions")
+    assert stored() == 0

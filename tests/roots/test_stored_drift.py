@@ -1,18 +1,14 @@
 """Drift that kl's own plan finds, and that its apply stores, is listed by kl drift."""
 
 import json
-import sys
 
 import pytest
 
-from tests.provider_stub.disk import SOURCE
-from tests.provider_stub.install import install_program
+from tests.support.disk import REQUIRED, install_disk, item
 from tests.support.scoped_plans import install_providers, is_native
 from tests.support.terraform import programs
 
 pytestmark = pytest.mark.slow
-
-REQUIRED = f'terraform {{\nrequired_providers {{\ndisk = {{ source = "{SOURCE}" }}\n}}\n}}'
 
 
 class App:
@@ -20,12 +16,7 @@ class App:
 
     def __init__(self, repository):
         self.repository = repository
-        self.disk = repository.terraform.folder / "disk"
-        self.disk.mkdir()
-        mirror = repository.terraform.folder / "mirror"
-        install_program(mirror, [sys.executable, "-m", "tests.provider_stub.disk"], source=SOURCE)
-        repository.terraform.find_providers_in(mirror)
-        repository.terraform.variables["DISK"] = str(self.disk)
+        self.disk = install_disk(repository.terraform)
 
     def create(self, *blocks):
         self.repository.root("app", "\n".join(blocks))
@@ -53,10 +44,6 @@ class App:
 @pytest.fixture
 def app(repository):
     return App(repository)
-
-
-def item(name, more=""):
-    return f'resource "disk_item" "{name}" {{\nname = "{name}"\nsize = 1\n{more}\n}}'
 
 
 @pytest.mark.quick

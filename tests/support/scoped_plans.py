@@ -87,12 +87,17 @@ def applied(terraform, text):
     write_version(terraform, text, 2)
 
 
+def mirror_of(terraform):
+    """Return the directory for the providers that a test installs."""
+    return terraform.folder.parent / f"{terraform.folder.name}-providers"
+
+
 def install_providers(terraform, *names):
     """Let `init` of either binary find real providers."""
     mirror = find_mirror(*(f"hashicorp/{name}" for name in names))
     if mirror is None:
         pytest.skip(f"KL_TEST_PROVIDER_MIRROR does not have all of {names}")
-    both = terraform.folder.parent / f"{terraform.folder.name}-providers"
+    both = mirror_of(terraform)
     for host, name in product(("registry.terraform.io", "registry.opentofu.org"), names):
         source = mirror / "registry.terraform.io"
         for binary in (source / "hashicorp" / name).glob("*/*/terraform-provider-*"):
