@@ -98,7 +98,7 @@ def test_an_unsaved_state_stops_an_apply(terraform, backend, line):
 @pytest.mark.parametrize(
     ("text", "line"),
     [
-        (TWO, "apply -auto-approve"),
+        pytest.param(TWO, "apply -auto-approve", marks=pytest.mark.quick),
         (TWO, "apply saved"),
         ('R "a" {}\n{{=>R "b" {} }}', "apply -auto-approve -f main.tf"),
         ('R "a" {}\noutput "o" { value = {{1=>2}} }', "apply -auto-approve -changed"),
@@ -179,7 +179,9 @@ def test_variables_come_from_standard_input_or_a_prompt(terraform):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("state", ["new", "stored", "written since"])
+@pytest.mark.parametrize(
+    "state", ["new", "stored", pytest.param("written since", marks=pytest.mark.quick)]
+)
 def test_a_refused_save_is_recovered_after_its_lock_was_released(folder, backend, state):
     with losing_answers(backend.server.url) as proxy:
         terraform = folder()

@@ -3,6 +3,7 @@
 import json
 from typing import Any
 
+import psycopg
 import pytest
 
 from pyengine.errors import KilolockError
@@ -18,6 +19,7 @@ from tests.support.refreshing import (
     thing,
     widget,
 )
+from tests.support.service import Backend
 from tests.support.writing import put
 
 GONE: dict[str, Any] = {"new_state_json": None}
@@ -322,3 +324,13 @@ def test_states_without_objects_to_read(at: Refreshing) -> None:
     with pytest.raises(KilolockError) as encrypted:
         at.refresh()
     assert encrypted.value.code == "unsupported_capability"
+
+
+def test_a_refresh_that_has_ended_cannot_commit(backend: Backend) -> None:
+    backend.post(state(1, widget("a")))
+    query = backend.server.as_kl_server
+    [(run_id,)] = query("select run_id from kl.begin_refresh(%(state)s)", state=backend.name)
+    run = {"state": backend.name, "id": run_id}
+    query("select kl.finish_refresh(%(state)s, %(id)s, 'failed', 'a provider crashed')", **run)
+    with pytest.raises(psycopg.Error, match="the refresh has ended already: failed"):
+        query("select kl.commit_refresh(%(state)s, %(id)s, '{}', '{}', 1)", **run)

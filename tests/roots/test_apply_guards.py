@@ -1,9 +1,8 @@
-"""The shortest path to each check that stops an apply. Other files have the variants."""
+"""The shortest path to checks that stop an apply. Other files have the variants."""
 
 import uuid
 
-import pytest
-
+from tests.support.disk import REQUIRED, install_disk, item, use_account
 from tests.support.policies import stored
 
 
@@ -53,3 +52,39 @@ def test_a_review_for_another_state_address(repository, service, tmp_path):
     reason = "its state address differs from the reviewed one; review again"
     assert done.table["a"] == ("stopped", reason)
     assert service.backend(f"{repository.prefix}/other").get().status_code == 404
+
+
+def test_a_file_that_was_edited_after_the_review(repository, tmp_path):
+    """The reviewed change is the same, so only the file's digest shows the new value."""
+    repository.root("a", 'R "a" { input = 1 }')
+    repository.plan(f"-out={tmp_path}/review.json")
+    repository.edit("a/main.tf", "1", "2")
+    done = repository.kl(f"apply -recursive {tmp_path}/review.json", 1)
+    reason = "its files differ from the reviewed ones: main.tf; review again"
+    assert done.table["a"] == ("stopped", reason)
+
+
+def test_a_plan_that_was_saved_for_another_state(repository):
+    repository.root("a", 'R "a" {}')
+    save_plan(repository, "a")
+    repository.root("b", 'R "a" {}')
+    repository.plain("b", "init")
+    notices = refusal(repository, "b", "apply ../a/saved")
+    assert f"was planned for the state {repository.prefix}/a" in notices
+
+
+def test_a_scope_that_would_break_a_dependent(repository):
+    repository.root("a", 'R "db" { triggers_replace = 1 }')
+    repository.write("a/app.tf", 'R "app" {\nlifecycle { replace_triggered_by = [T.db] }\n}')
+    repository.apply()
+    repository.edit("a/main.tf", "1", "2")
+    assert "-allow-incomplete" in refusal(repository, "a", "apply -f main.tf -auto-approve")
+
+
+def test_credentials_for_another_account(repository):
+    install_disk(repository.terraform)
+    repository.root("a", REQUIRED + item("a"))
+    repository.apply()
+    other = use_account(repository.terraform, "other")
+    assert "another account" in repository.kl("apply -recursive -auto-approve", 1).table["a"][1]
+    assert list(other.iterdir()) == []

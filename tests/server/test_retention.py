@@ -302,3 +302,11 @@ def test_only_texts_are_scrubbed(backend: Backend) -> None:
     scrubbed = {"pin": "a(scrubbed)", "n": 91234567, "tab": "\t(scrubbed)\tail123"}
     assert left["attributes"] == {"id": "a"} | scrubbed
     assert _sound(backend)
+
+
+def test_a_short_text_is_not_scrubbed(backend: Backend) -> None:
+    put(backend.server.database, backend.name, state(1, _object("a", zone="north")), state(2))
+    arguments = {"state": backend.name, "text": "north", "apply": True}
+    response = backend.server.client.post("/v1/call/scrub_state", json=arguments)
+    assert "needs at least 6 characters" in response.text
+    assert "north" in backend.get("v1").text

@@ -234,3 +234,13 @@ def test_an_encrypted_state_has_no_slices(whole: Backend) -> None:
     assert network.get().json()["error"] == "unsupported_capability"
     assert network.post(state(9, NETWORK)).json()["error"] == "unsupported_capability"
     assert whole.get().content == ENCRYPTED
+
+
+def test_the_document_of_a_scoped_apply_cannot_replace_the_state(whole: Backend) -> None:
+    """Terraform advises a push of errored.tfstate, which would drop all other objects."""
+    scope = {"slice": "run", "writes": ["module.network"], "permanent": False}
+    whole.server.call("create_slice", state=whole.name, **scope)
+    before = whole.get().json()
+    response = whole.post(whole.slice("run").get().json(), force="true")
+    assert "only a part of the state" in response.text
+    assert whole.get().json() == before
