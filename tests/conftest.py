@@ -29,20 +29,30 @@ settings.register_profile(
 settings.load_profile("unhurried")
 
 _VERSION_PARAMS = ("cluster", "bare_cluster", "version")
+# Every CI run tests installations and upgrades on each PostgreSQL.
+_ALWAYS_REPEATED = ("compatibility", "install")
 # A worker takes whole files. These take minutes, so the run would wait for them if they came last.
 _FIRST = ("test_scoped_company.py", "test_large_states.py", "test_openapi.py")
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Start with the longest files. The repeat of a test on an older PostgreSQL is slow."""
+    """Start with the longest files. A repeat is slow, and the repeat of a slow test is costly."""
     items.sort(key=lambda item: item.path.name not in _FIRST)
     for item in items:
-        if isinstance(item, pytest.Function):
-            callspec = getattr(item, "callspec", None)
-            params = callspec.params if callspec else {}
-            if any(params.get(name, NEWEST) != NEWEST for name in _VERSION_PARAMS):
-                item.add_marker("slow")
+        markers = {marker.name for marker in item.iter_markers()}
+        is_repeat = "repeat" in markers or _uses_older_postgresql(item)
+        is_variant = "slow" in markers and "quick" not in markers
+        if is_repeat and is_variant and item.path.parent.name not in _ALWAYS_REPEATED:
+            item.add_marker("costly")
+        if is_repeat or "costly" in markers:
+            item.add_marker("slow")
+
+
+def _uses_older_postgresql(item: pytest.Item) -> bool:
+    callspec = getattr(item, "callspec", None)
+    params = callspec.params if callspec else {}
+    return any(params.get(name, NEWEST) != NEWEST for name in _VERSION_PARAMS)
 
 
 @pytest.hookimpl(tryfirst=True)

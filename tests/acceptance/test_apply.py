@@ -256,7 +256,7 @@ def test_the_second_of_two_saved_plans_is_stale(kl: Terraform, backend: Backend)
     assert names(backend) == ["other"]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_six_people_share_an_output(backend: Backend, folder: Folders) -> None:
     people = [folder(backend) for _ in range(6)]
     resources = "".join(

@@ -317,7 +317,7 @@ def test_random_edits(compare_randomly):
     compare_randomly(17, 3)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 @pytest.mark.parametrize("seed", range(10, 10 + int(os.environ.get("KL_TEST_CHANGED_SEEDS", "50"))))
 def test_many_random_edits(compare_randomly, seed):

@@ -61,7 +61,7 @@ def test_only_an_unsaved_plan_omits_the_refresh(terraform):
         assert "terraform_data.idle" not in done.out
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_drift_reaches_its_readers_and_is_stored_only_if_it_is_read(aws, cloud, prefix, backend):
     def write(description):
         aws.write(
@@ -93,7 +93,7 @@ def test_drift_reaches_its_readers_and_is_stored_only_if_it_is_read(aws, cloud, 
     assert "updated from this checkout" not in done.err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_empty_plan_stores_what_its_own_blocks_have_become(aws, cloud, prefix, backend):
     kept = parameter(prefix, "kept", '"old"')
     aws.write(kept + parameter(prefix, "gone", '"x"'))
@@ -106,7 +106,7 @@ def test_an_empty_plan_stores_what_its_own_blocks_have_become(aws, cloud, prefix
     assert _stored_values(backend) == {"kept": "new"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_wrong_account_stops_new_objects_but_one_deletion_does_not(terraform):
     own = install_disk(terraform)
     stored = REQUIRED + "".join(item(name) for name in "abcde")
@@ -134,7 +134,7 @@ def test_the_wrong_account_stops_new_objects_but_one_deletion_does_not(terraform
     assert sizes == {"a": 2, "b": 9, "c": 1, "d": 1, "e": 1}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_drift_that_a_plan_has_shown_is_in_the_next_apply(aws, cloud, prefix):
     text = parameter(prefix, "base", '"configured"')
     text += parameter(prefix, "secret", '"placeholder"', IGNORES_VALUE)
@@ -151,7 +151,7 @@ def test_drift_that_a_plan_has_shown_is_in_the_next_apply(aws, cloud, prefix):
     assert cloud.objects(prefix) == {"base": "configured", "secret": "by hand", "copy": "by hand"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_wrong_region_is_noticed_beside_imports_lookups_and_moves(aws, cloud, prefix):
     stored = 'resource "terraform_data" "old" { input = "1" }\n'
     stored += parameter(prefix, "a", "terraform_data.old.input")
@@ -174,7 +174,7 @@ def test_the_wrong_region_is_noticed_beside_imports_lookups_and_moves(aws, cloud
     assert cloud.objects(prefix) == {"a": "1", "new": "1"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_perpetual_diff_is_told_from_a_lost_save(folder, backend, cloud, prefix):
     text = f"""
     resource "aws_s3_bucket" "b" {{ bucket = "{prefix}" }}
@@ -198,7 +198,7 @@ def test_a_perpetual_diff_is_told_from_a_lost_save(folder, backend, cloud, prefi
         assert "received no new version" in run(aws, APPLY, 1).err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_block_that_a_colleague_is_applying_is_left_out(terraform, folder, backend):
     text = """
     variable "a" { default = 1 }

@@ -30,16 +30,19 @@ def _run(name: str, *words: str) -> str:
     return done.stdout
 
 
+@pytest.mark.costly
 def test_demo() -> None:
     printed = _run("demo")
     assert re.search(r" (apply|import) +10 +~4 ", printed)  # the history
     assert "module.site[*]" in printed or 'module.site["lima"]' in printed
 
 
+@pytest.mark.costly
 def test_drift_demo() -> None:
     assert 'random_pet.web  ["keepers.image"]' in _run("drift")
 
 
+@pytest.mark.costly
 def test_roots_demo() -> None:
     printed = _run("roots")
     assert "4 roots: 4 unchanged (4 skipped)" in printed
@@ -48,6 +51,7 @@ def test_roots_demo() -> None:
     assert "the plan failed on the planned outputs of network" in printed
 
 
+@pytest.mark.costly
 def test_big_demo() -> None:
     printed = _run("big-state", "10", "10")
     assert "kl: terraform planned 1 of 103 blocks" in printed

@@ -22,7 +22,7 @@ def backend(newest_cluster):
     "instances",
     [
         pytest.param(1_000, marks=[pytest.mark.opentofu, pytest.mark.slow]),
-        pytest.param(int(os.environ.get("KL_TEST_OBJECTS", "100000")), marks=pytest.mark.slow),
+        pytest.param(int(os.environ.get("KL_TEST_OBJECTS", "100000")), marks=pytest.mark.costly),
     ],
 )
 def test_push_change_and_pull(backend: Backend, terraform: Terraform, instances: int) -> None:

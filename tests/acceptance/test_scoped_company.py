@@ -28,7 +28,9 @@ WHOLE = (
     "a rename with moved",
     "a resource that is forgotten",
 )
-assert EDITS.keys() >= set(WHOLE)
+# Every CI run makes this edit. The others are costly.
+MAIN = "a third subnet"
+assert EDITS.keys() >= {MAIN, *WHOLE}
 
 
 @pytest.fixture(scope="module")
@@ -58,7 +60,9 @@ def _changes(terraform, name):
     return {each.address: (each.actions, each.moved_from, each.detail) for each in plan.changes}
 
 
-@pytest.mark.parametrize("edit", EDITS)
+@pytest.mark.parametrize(
+    "edit", [pytest.param(edit, marks=[] if edit == MAIN else pytest.mark.costly) for edit in EDITS]
+)
 def test_an_edit(prod, request, edit):
     name, old, new, is_complete = EDITS[edit]
     path = prod.folder / name

@@ -7,7 +7,7 @@ from tests.support.terraform import Terraform, programs
 
 # As in tests/acceptance: CI repeats the tests marked `opentofu` on the second binary.
 _PROGRAMS = [
-    pytest.param(name, marks=[pytest.mark.slow, pytest.mark.repeat] if number else [])
+    pytest.param(name, marks=[pytest.mark.repeat] if number else [])
     for number, name in enumerate(programs())
     if name != "libterraform"
 ]

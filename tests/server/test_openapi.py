@@ -51,7 +51,7 @@ def test_every_function_is_described_from_its_comment(service: Server) -> None:
     assert {*routes()} - described == _others() | itself
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_whatever_is_sent_is_answered_as_described(service: Server) -> None:
     import schemathesis  # it takes a second, which the quick tests need not pay
     from schemathesis.specs.openapi.checks import (
