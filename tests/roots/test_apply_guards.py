@@ -69,8 +69,7 @@ def test_a_plan_that_was_saved_for_another_state(repository):
     save_plan(repository, "a")
     repository.root("b", 'R "a" {}')
     repository.plain("b", "init")
-    notices = refusal(repository, "b", "apply ../a/saved")
-    assert f"was planned for the state {repository.prefix}/a" in notices
+    assert "was planned for another backend" in refusal(repository, "b", "apply ../a/saved")
 
 
 def test_a_scope_that_would_break_a_dependent(repository):

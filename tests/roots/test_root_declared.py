@@ -203,6 +203,12 @@ def test_env_sets_the_address_and_the_variables_together(repository, keys):
     assert "repeat-kl-env-here" in done.err
 
 
+def test_a_plan_of_one_table_is_refused_for_another(repository):
+    declare(repository, "dev", "prod")
+    done = shell(repository, "kl plan -root dev -out=saved; ! kl apply -root prod saved")
+    assert f"saved was planned for the state {repository.prefix}/dev" in done.err
+
+
 @pytest.mark.slow
 @pytest.mark.opentofu
 def test_root_selects_one_table(repository):
