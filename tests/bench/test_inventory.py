@@ -42,7 +42,21 @@ MOST_FILTERS = {
 # Linear growth is 1, and quadratic growth is 10. Sorting and the CPU's caches account for the rest.
 MOST_GROWTH = 1.5
 _ROUNDS = 5
-_ENOUGH_MILLISECONDS = 2000
+_ENOUGH_MILLISECONDS = 1000
+# Diffs are left out. Each costs the same at any size, and all of them together would take minutes.
+_SELECT_FROM_EACH_VIEW = """
+    select table_name, format(
+        'select sum(pg_column_size(row(%s))) from %I',
+        string_agg(quote_ident(column_name), ', '), table_name
+    )
+    from information_schema.columns
+    where table_schema = 'kl' and not (
+        table_name = 'resource_changes'
+        and column_name in ('changes', 'changed_parts', 'other_changes')
+    )
+    group by table_name
+    order by table_name
+"""
 
 
 @pytest.fixture(scope="module")
@@ -83,9 +97,7 @@ def test_questions(estates):
 
 def test_every_view(estates):
     with estates[SIZES[0]].connect("kl_query") as conn:
-        views = conn.execute("select viewname from pg_views where schemaname = 'kl' order by 1")
-        # The size of a row needs all of its columns.
-        queries = {view: f"select sum(pg_column_size(v.*)) from {view} as v" for (view,) in views}
+        queries = dict(conn.execute(_SELECT_FROM_EACH_VIEW).fetchall())
     show_growth(estates, measure(estates, queries))
 
 

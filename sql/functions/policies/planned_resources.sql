@@ -141,6 +141,7 @@ returns jsonb
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_custom_plan  -- also applies kl.local
+set enable_nestloop = on  -- a check turns it off
 set jit = off
 as $$
 declare
@@ -166,8 +167,11 @@ begin
             select
                 stored.state_name, stored.provider, stored.account,
                 nullif(stored.region, 'global') as region
-            from kl.inventory as stored
-            where stored.state_id = any (v_state_ids)
+            from unnest(v_state_ids) as state (id)
+            cross join lateral (
+                select object.* from kl.inventory as object where object.state_id = state.id
+                offset 0  -- only an equality keeps the view from inferring for all states
+            ) as stored
             union all
             select
                 other.state_name, other.provider,

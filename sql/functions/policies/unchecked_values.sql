@@ -63,7 +63,7 @@ begin
         union
         select gap.state_name, gap.address, gap.path, gap.reason, gap.is_planned
         from kl_internal.unchecked_columns(
-            v_code, case when v_selects_types then v_words end, v_reads_stored
+            v_code, case when v_selects_types then v_words end, v_reads_stored, v_is_audit
         ) as gap
     )
     select json_build_object('unchecked_count', count(*), 'unchecked', array(
@@ -91,7 +91,8 @@ The arguments are those of kl.run_policy. The statement is not run.';
 create or replace function kl_internal.unchecked_columns(
     p_code         text,
     p_types        text[],
-    p_reads_stored boolean
+    p_reads_stored boolean,
+    p_is_audit     boolean
 )
 returns table (state_name text, address text, path text, reason text, is_planned boolean)
 language plpgsql stable
@@ -106,14 +107,16 @@ begin
     select object.state_name, object.address, gap.path, gap.reason, object.is_planned
     from kl.planned_resources as object
     cross join lateral (
-        select object.type ^@ any ('{aws_,awscc_,azurerm_,azapi_,google_}')
-    ) as cloud (has_locations)
+        -- In the check of a plan, "unknown" promises a value after the apply.
+        select (object.is_planned or p_is_audit)
+            and object.type ^@ any ('{aws_,awscc_,azurerm_,azapi_,google_}')
+    ) as location (is_expected)
     cross join lateral (
         select 'account', 'unknown'
-        where p_code ~* '\maccount\M' and cloud.has_locations and object.account is null
+        where p_code ~* '\maccount\M' and location.is_expected and object.account is null
         union all
         select 'region', 'unknown'
-        where p_code ~* '\mregion\M' and cloud.has_locations and object.region is null
+        where p_code ~* '\mregion\M' and location.is_expected and object.region is null
         union all
         select 'tags', object.tags_status
         where p_code ~* '\mtags\M' and object.tags_status in ('masked', 'unknown')
