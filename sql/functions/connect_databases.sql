@@ -42,7 +42,11 @@ begin
                 'kl_' || v_server.name
             );
             for v_view in
-                select v.*, v_server.name || '_' || v.name as parent
+                select
+                    v.*, v_server.name || '_' || v.name as parent,
+                    -- Keeps the order of kl_internal.listed_changes.
+                    case v.name when 'resource_changes' then 'order by created_at desc' end
+                        as ordering
                 from kl_internal.state_views as v
             loop
                 execute format(
@@ -56,12 +60,15 @@ begin
                     -- A union at the top level would compute even the columns that are not read.
                     'create or replace view kl.%I with (security_barrier) as'
                         ' select u.* from ((%s) union all'
-                        ' select %s from kl_internal.%I as r'
-                        ' cross join kl_internal.readable_elsewhere(%L) as p'
-                        ' where r.state_name ^@ any (p.prefixes)'
-                        ' and not kl_internal.is_local()) as u',
+                        ' (select %s from kl_internal.%I as r'
+                        -- The conditions have the form of those in permitted_states.
+                        ' where exists (select from kl_internal.readable_elsewhere(%5$L))'
+                        ' and case when r.state_name ^@ any ((select p.prefixes'
+                        ' from kl_internal.readable_elsewhere(%5$L) as p)::text[])'
+                        ' then true end is not null'
+                        ' and not kl_internal.is_local() %6$s)) as u %6$s',
                     v_view.name, rtrim(pg_get_viewdef(v_view.id), ';'), v_view.columns,
-                    v_view.parent, v_server.id
+                    v_view.parent, v_server.id, v_view.ordering
                 );
             end loop;
         exception when others then

@@ -268,6 +268,7 @@ def test_readers_follow_a_lateral_join(ask: Ask) -> None:
     assert all(row["object_count"] == row["found"] for row in rows)
     rows = ask(
         "select * from resource_changes as c where c.state_name = 'lived' and c.change = 'added'"
+        " order by c.version_no"
     )
     assert [row["version_no"] for row in rows if row["address"] == "terraform_data.a"] == [1, 4, 6]
 
