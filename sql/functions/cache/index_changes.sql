@@ -10,6 +10,7 @@ returns integer
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_mergejoin = off  -- it would read all older versions for each object
 set jit = off
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$

@@ -134,6 +134,8 @@ security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_mergejoin = off  -- it would read the whole state for each object
+set enable_hashjoin = off  -- likewise
 set enable_memoize = off  -- it would hash each object's attributes, and none repeat
 set jit = off
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work

@@ -39,6 +39,8 @@ language plpgsql stable rows 100
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_mergejoin = off  -- it would read the whole state for each object
+set enable_hashjoin = off  -- likewise
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin
