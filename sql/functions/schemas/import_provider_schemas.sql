@@ -57,7 +57,7 @@ begin
     ) then
         raise exception using
             errcode = 'KL001', detail = '{}',
-            message = 'types must be an array of objects with a valid source, mode, type and shapes';
+            message = 'types must be an array of objects with valid source, mode, type and shapes';
     end if;
 end;
 $$;

@@ -61,62 +61,66 @@ $$;
 
 -- The part of a value with the strings that a shape does not know, or null if there are none.
 -- Arrays keep their length, with null for a known element.
+-- It runs for every nested block, where starting a query or setting search_path would take longer
+-- than the work. Hence the loops and shortcuts. Its callers have set search_path.
 create or replace function kl_internal.unknown_part(p_value jsonb, p_shape jsonb)
 returns jsonb
 language plpgsql immutable parallel safe
-set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_kind    constant text := jsonb_typeof(p_value);
     v_element jsonb;
-    v_unknown jsonb;
+    v_field   record;
+    v_part    jsonb;
+    v_parts   jsonb[];
+    v_keys    text[];
 begin
-    if kl_internal.is_known(p_value, p_shape) then
-        return null;
-    elsif v_kind = 'string' or v_kind is distinct from jsonb_typeof(p_shape) then
-        return p_value;
-    elsif v_kind = 'object' then
+    if v_kind = 'object' and jsonb_typeof(p_shape) = 'object' then
         v_element := p_shape -> '*';
-        select jsonb_object_agg(part.key, part.value) into v_unknown
-        from (
-            select field.key, kl_internal.unknown_part(
-                field.value, coalesce(v_element, p_shape -> field.key)
-            )
+        -- A map of strings, such as tags, or a block of strings without an unknown name.
+        if not p_value @? 'strict $.**{2}'
+            and not p_shape @? 'strict $.* ? (@.type() != "boolean" || @ == true)'
+            and (v_element is not null or p_value || p_shape = p_shape)
+        then
+            return null;
+        end if;
+        for v_field in
+            select field.key, field.value
             from jsonb_each(p_value) as field
-            -- This saves a call for most fields.
-            where not kl_internal.is_known(field.value, coalesce(v_element, p_shape -> field.key))
-            offset 0
-        ) as part (key, value)
-        where part.value is not null;
-        return v_unknown;
+            where case jsonb_typeof(field.value)
+                when 'string' then p_shape ->> field.key is distinct from 'false'
+                when 'array' then field.value <> '[]'
+                when 'object' then true
+            end
+        loop
+            v_part := kl_internal.unknown_part(
+                v_field.value, coalesce(v_element, p_shape -> v_field.key)
+            );
+            continue when v_part is null;
+            v_keys := v_keys || v_field.key;
+            v_parts := v_parts || v_part;
+        end loop;
+        if v_keys is null then
+            return null;
+        end if;
+        return jsonb_object_agg(part.key, part.value)
+        from unnest(v_keys, v_parts) as part (key, value);
+    elsif v_kind = 'array' and jsonb_typeof(p_shape) = 'array' then
+        v_element := p_shape -> 0;
+        if v_element = 'false' and not p_value @? 'strict $.**{2}' then
+            return null;  -- a list of strings
+        end if;
+        for v_no in 0 .. jsonb_array_length(p_value) - 1 loop
+            v_parts := v_parts || kl_internal.unknown_part(p_value -> v_no, v_element);
+        end loop;
+        return case when num_nonnulls(variadic v_parts) > 0 then to_jsonb(v_parts) end;
+    elsif p_shape = '"any"' or v_kind = 'string' and p_shape = 'false'
+        or not p_value @? 'strict $.** ? (@.type() == "string" && @ != "(sensitive value)")'
+    then
+        return null;
     end if;
-    v_element := p_shape -> 0;
-    select jsonb_agg(part.value order by part.no) into v_unknown
-    from (
-        select element.no, kl_internal.unknown_part(element.value, v_element)
-        from jsonb_array_elements(p_value) with ordinality as element (value, no)
-        offset 0
-    ) as part (no, value)
-    having count(part.value) > 0;
-    return v_unknown;
+    return p_value;
 end;
-$$;
-
--- Whether it is evident, without descending, that a value has no unknown string. Inlined.
-create or replace function kl_internal.is_known(p_value jsonb, p_shape jsonb)
-returns boolean
-language sql immutable parallel safe
-as $$
-    select case
-        when jsonb_typeof(p_value) = 'string' then
-            p_shape in ('false', '"any"') is true or p_value = '"(sensitive value)"'
-        when not p_value @? 'strict $.** ? (@.type() == "string")' then true
-        when p_shape = '[false]' then
-            p_value @? 'strict $[*] ? (@.type() != "string")' is false
-        when p_shape = '{"*": false}' then
-            p_value @? 'strict $.* ? (@.type() != "string")' is false
-        else (p_shape = '"any"') is true
-    end;
 $$;
 
 -- Mask the strings of a part that kl_internal.unknown_part has returned.
@@ -132,7 +136,9 @@ begin
         return kl_internal.mask_values(p_value);
     elsif jsonb_typeof(p_value) = 'object' then
         return p_value || (
-            select jsonb_object_agg(part.key, kl_internal.mask_part(p_value -> part.key, part.value))
+            select jsonb_object_agg(
+                part.key, kl_internal.mask_part(p_value -> part.key, part.value)
+            )
             from jsonb_each(p_part) as part
         );
     end if;
