@@ -168,9 +168,14 @@ def test_a_lost_deposed_object_does_not_excuse_a_new_name(server, found):
     assert "queue.b" in [address for _, address, _ in found(TAKEN, app=renaming)]
 
 
-def test_the_masks_of_an_old_release_are_explained(check):
-    old = plan(change("queue.b", "create", None, "jobs"), terraform_version="1.5.7")
-    assert "until kl refresh" in check({"app": old}, policy=TAKEN).out.decode()
+@pytest.mark.parametrize(("version", "name"), [("1.4.7", "(sensitive value)"), ("1.5.7", "jobs")])
+def test_a_new_object_of_an_old_release_is_new(server, found, version, name):
+    server.backend("app").post(queues(a="mail"))
+    policy = "select state_name, address, attributes ->> 'name' as message from planned_resources"
+    changes = change("queue.a", "delete", "mail"), change("queue.b", "create", None, "jobs")
+    assert found(policy, app=plan(*changes, terraform_version=version)) == [
+        ("app", "queue.b", name)
+    ]
 
 
 def test_a_new_object_gets_the_default_tags_of_its_stored_siblings(server, found):

@@ -66,7 +66,7 @@ def test_likely_secrets(seen):
 
 
 def test_a_terraform_that_omits_marks(seen):
-    assert seen(app=plan(COPY, terraform_version="1.5.7")) == {"url": MASK, "region": MASK}
+    assert seen(app=plan(COPY, terraform_version="1.4.7")) == {"url": MASK, "region": MASK}
 
 
 def test_unknown_paths_do_not_show_the_keys_of_a_secret(seen):

@@ -270,7 +270,7 @@ def test_terraform_before_1_8_lists_no_secrets_of_the_schema(database: Database)
     query = "select r.attributes from resources as r"
     with database.connect("kl_query") as analyst:
         assert _value(analyst, query) == {
-            "id": MASK, "list": [{"x": MASK, "n": 5}], "on": True, "gone": None
+            "id": "i", "list": [{"x": MASK, "n": 5}], "on": True, "gone": None
         }  # fmt: skip
         _cache_schema(database, {"name": "list", "sensitive": True}, {"name": "id"})
         assert _value(analyst, query) == values | {"list": MASK}

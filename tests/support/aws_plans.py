@@ -15,7 +15,6 @@ SECRET_RANGE, SECRET_NAME = "10.0.77.0/24", "name-that-is-a-secret"
 
 _EXISTING = """
 variable "edited" { default = false }
-variable "queue_url" {}
 provider "aws" {
   default_tags { tags = { owner = "platform", environment = "prod" } }
 }
@@ -72,15 +71,23 @@ locals {
 }
 """
 # After creating one of these, the provider would wait for up to a minute.
+# Terraform 1.5 allows neither variables nor for_each here.
 _IMPORTS = """
 import {
   to = aws_sqs_queue.main
-  id = var.queue_url
+  id = "QUEUE_URL"
 }
 import {
-  for_each = toset(["kept", "replaced", "destroyed"])
-  to       = aws_db_instance.main[each.key]
-  id       = each.key
+  to = aws_db_instance.main["kept"]
+  id = "kept"
+}
+import {
+  to = aws_db_instance.main["replaced"]
+  id = "replaced"
+}
+import {
+  to = aws_db_instance.main["destroyed"]
+  id = "destroyed"
 }
 """
 _NEW = """
@@ -197,9 +204,8 @@ def make_state_and_plan(terraform):
             AWS_ACCESS_KEY_ID="test",
             AWS_SECRET_ACCESS_KEY="test",
             AWS_EC2_METADATA_DISABLED="true",
-            TF_VAR_queue_url=_create_slow_objects(url),
         )
-        terraform.write(_EXISTING + _IMPORTS)
+        terraform.write(_EXISTING + _IMPORTS.replace("QUEUE_URL", _create_slow_objects(url)))
         terraform("init")
         skip_checksums(terraform)
         terraform.apply()

@@ -1,0 +1,179 @@
+"""Without trustworthy marks, a string shows only if a schema knows it, and none hides it."""
+
+import json
+
+import psycopg
+import pytest
+
+from tests.support.documents import instance, output, remote_state, resource, state
+from tests.support.masked_readers import MASK, SECRET, rows
+from tests.support.old_states import block, old_state, shown
+from tests.support.writing import put
+
+pytestmark = pytest.mark.slow
+
+ACME = "example.com/acme/acme"
+NAME = {"attributes": [{"name": "name", "type": "string"}]}
+# The same schema as a plugin reports it, and as a shape.
+BLOCK = {
+    "attributes": [
+        {"name": "id", "type": "string"},
+        {"name": "tags", "type": ["map", "string"]},
+        {"name": "zones", "type": ["set", "string"]},
+        {"name": "extra", "type": "dynamic"},
+        {"name": "status", "type": ["list", ["object", {"name": "string"}]]},
+        {"name": "users", "nested_type": {"nesting": "MAP"} | NAME},
+    ],
+    "block_types": [
+        {
+            "type_name": "rule",
+            "nesting": "SET",
+            "block": {"block_types": [{"type_name": "match", "nesting": "SINGLE", "block": NAME}]},
+        }
+    ],
+}
+SHAPE = {
+    "id": False,
+    "tags": {"*": False},
+    "zones": [False],
+    "extra": "any",
+    "status": [{"name": False}],
+    "users": {"*": {"name": False}},
+    "rule": [{"match": {"name": False}}],
+}
+_IMPORT = "select * from kl.import_provider_schemas(%s)"
+_LOCK = {"source": ACME, "mode": "managed", "type": "acme_lock", "shapes": [SHAPE]}
+
+
+def lock(attributes, name="a", source=ACME, **members):
+    return block("acme_lock", attributes, name, source, **members)
+
+
+def import_shape(database, shape=SHAPE):
+    rows(database, _IMPORT, json.dumps([_LOCK | {"shapes": [shape]}]))
+
+
+def cache_block(database):
+    query = "select kl.cache_provider_schema(%s, '1', '{}', %s)"
+    rows(database, query, ACME, json.dumps({"acme_lock": {"block": BLOCK}}))
+
+
+def at_every_depth(pin):
+    inner = {"name": "n", "pin": pin}
+    return {
+        "id": "i", "tags": {"team": "t"}, "zones": ["z"], "extra": {"value": ["v"], "type": "t"},
+        "pin": pin, "gone": [{"pin": pin, "port": 1, "unset": None}], "status": [inner],
+        "users": {"ann": inner}, "rule": [{"match": {"name": "n"}}, None, {"match": inner}],
+    }  # fmt: skip
+
+
+def of_other_types(pin):
+    return {"id": [{"pin": pin}], "tags": [{"pin": pin}], "zones": [{"pin": pin}], "rule": pin}
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("add_schema", [import_shape, cache_block])
+def test_a_schema_shows_only_what_it_knows(database, add_schema):
+    resources = [
+        lock(at_every_depth("1234")),
+        lock(of_other_types("1234"), "retyped"),
+        lock({"id": f"acme://{SECRET}", "pin": SECRET, "zones": ["z"]}, "copied"),
+        lock({"id": "i"}, "data", mode="data"),
+        lock({"id": "i"}, "fork", source="example.com/other/acme"),
+    ]
+    put(database, "s", old_state(1, *resources))
+    assert shown(database)["id"] == MASK
+    add_schema(database)
+    assert shown(database) == at_every_depth(MASK)
+    assert shown(database, name="retyped") == of_other_types(MASK)
+    assert shown(database, name="copied") == {"id": MASK, "pin": MASK, "zones": ["z"]}
+    assert shown(database, name="data") == {"id": MASK}
+    assert shown(database, name="fork") == {"id": MASK}
+
+
+def test_any_schema_shows_and_any_schema_hides(database):
+    put(database, "s", old_state(1, lock({"rule": [{"old": "o", "new": "n", "pin": "p"}]})))
+    import_shape(database, {"rule": [{"old": False, "pin": True}]})
+    import_shape(database, {"rule": [{"new": False, "pin": False}]})
+    assert shown(database) == {"rule": [{"old": "o", "new": "n", "pin": MASK}]}
+
+
+@pytest.mark.quick
+def test_the_catalog_knows_common_providers(database):
+    values = {"name": "db", "value": SECRET}
+    wrapped = {"input": {"value": {"a": "b"}, "type": ["map", "string"]}}
+    resources = [
+        block("aws_ssm_parameter", values),
+        block("aws_ssm_parameter", values, "tofu", "registry.opentofu.org/hashicorp/aws"),
+        block("aws_ssm_parameter", values, "data", mode="data"),
+        resource("builtin", instance(wrapped)),
+    ]
+    put(database, "s", old_state(1, *resources))
+    for name in ("a", "tofu", "data"):
+        assert shown(database, name=name) == {"name": "db", "value": MASK}
+    assert shown(database, name="builtin") == wrapped
+    assert rows(database, "select * from kl.provider_schemas") == []  # a refresh does not use it
+
+
+@pytest.mark.parametrize("version", ["1.5.7", "1.15.5"])
+def test_the_catalog_keeps_the_rule_on_names(database, version):
+    vpc = block("aws_vpc", {"tags": {"db_password": SECRET, "team": "a"}})
+    put(database, "s", old_state(1, vpc, version=version))
+    assert shown(database) == {"tags": {"db_password": MASK, "team": "a"}}
+
+
+def test_a_plugin_keeps_the_rule_on_names_for_an_old_object(database):
+    cache_block(database)
+    put(database, "s", old_state(1, lock({"id": "i", "tags": {"password": SECRET}})))
+    assert shown(database) == {"id": "i", "tags": {"password": MASK}}
+
+
+def test_an_import_masks_the_readers_of_a_new_secret(database):
+    outputs = {"login": output({"pin": SECRET}, sensitive=True)}
+    put(database, "db", old_state(1, lock({"pin": SECRET}), outputs=outputs))
+    put(database, "s", state(1, remote_state("db"), block("random_pet", {"prefix": SECRET})))
+    import_shape(database, {"pin": True})
+    assert shown(database) == {"prefix": MASK}
+
+
+def test_a_diff_compares_the_real_values(database):
+    same = {"id": "i", "rule": [{"name": "n"}]}
+    before, after = (lock(same | {"size": size, "password": size * 9}) for size in "SM")
+    put(database, "s", old_state(1, before), state(2, after))
+    assert rows(database, "select changes from kl.diff_versions('s')", role="kl_query")[0][0] == [
+        {"path": "password", "old": MASK, "new": MASK},
+        {"path": "size", "old": MASK, "new": "M"},
+    ]
+
+
+@pytest.mark.parametrize("version", ["0.14.11", "1.5.7"])
+def test_absent_attributes_stay_absent(database, version):
+    flat = lock({}) | {"instances": [{"schema_version": 0, "attributes_flat": {"id": "i"}}]}
+    put(database, "s", old_state(1, flat, version=version))
+    assert shown(database) is None
+
+
+def test_a_secret_does_not_count_as_hidden_for_lack_of_a_schema(database):
+    import_shape(database)
+    known = {"id": "i", "password": SECRET}
+    put(database, "s", old_state(1, lock(known | {"rule": [{}, {"pin": "p"}]}), lock(known, "b")))
+    query = "select hidden_cause, hidden_paths from kl_internal.contents order by name"
+    assert rows(database, query) == [("no_schema", [["rule", "1", "pin"]]), (None, None)]
+
+
+@pytest.mark.parametrize(
+    "types",
+    [
+        {},
+        [1],
+        [{}],
+        [_LOCK | {"source": "acme"}],
+        [_LOCK | {"mode": "output"}],
+        [_LOCK | {"shapes": SHAPE}],
+        [_LOCK | {"shapes": ["any"]}],
+        [_LOCK | {"shapes": [{"pin": "true"}]}],
+    ],
+)
+def test_malformed_types_are_refused(conn, types):
+    with pytest.raises(psycopg.Error, match="types must be an array"):
+        conn.execute(_IMPORT, (json.dumps(types),))
