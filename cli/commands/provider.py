@@ -298,9 +298,6 @@ def import_(ctx: click.Context, file: BinaryIO) -> None:
     FILE is the output of terraform providers schema -json, or - for standard input. Attributes that
     a schema knows and does not call sensitive become visible in all states, and this cannot be
     undone. It needs state:write for the whole installation.
-
-    Examples:
-      terraform providers schema -json | kl provider import -
     """
     from pyengine._shapes import read_shapes
 

@@ -19,6 +19,7 @@ MAIN_COMMANDS = (
 WITHOUT_STATE = {
     *("plan", "apply", "show", "env", "abort", "recover", "list", "find", "query"),
     *("login", "token", "version", "migrate from", "migrate switch", "migrate to"),
+    "provider import",
 }
 
 
@@ -63,7 +64,7 @@ def test_an_example_parses(kl, monkeypatch, example):
     reached = []
     for command in LEAVES.values():
         monkeypatch.setattr(command, "callback", lambda **params: reached.append(params))
-    for name in ("report.sql", "draft.sql", "terraform.tfstate"):
+    for name in ("report.sql", "draft.sql", "terraform.tfstate", "schemas.json"):
         Path(name).touch()
     done = kl(*shlex.split(example, comments=True)[1:])
     assert (done.exit_code, done.err, len(reached)) == (0, "", 1)
