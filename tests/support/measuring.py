@@ -54,13 +54,15 @@ def settle(conn: Connection) -> None:
     """Finish the background work after an upload, which would count as that of later requests."""
     pending = (
         "select from kl_internal.cache_backlog"
-        " union all select from kl_internal.change_backlog"
-        " union all select from kl_internal.identifier_cache where identifier is null limit 1"
+        " union all select from kl_internal.identifier_cache where identifier is null"
     )
+    # The benchmarks also run releases that have no index of changes.
+    if conn.execute("select from pg_tables where tablename = 'change_backlog'").fetchall():
+        pending += " union all select from kl_internal.change_backlog"
 
     def is_indexed():
         conn.execute("select kl.fill_cache()")  # a server would work only half of the time
-        return not conn.execute(pending).fetchall()
+        return not conn.execute(f"{pending} limit 1").fetchall()
 
     wait_for(is_indexed, 3600)
     conn.execute("vacuum analyze")
