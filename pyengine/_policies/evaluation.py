@@ -30,6 +30,19 @@ _WAL_POSITION: Final = """
     end::text
 """
 _HAS_REPLAYED: Final = "select pg_last_wal_replay_lsn() >= %s::text::pg_lsn"
+# The other states that the views lack, or have outdated. kl.unchecked_values reports masked values.
+_UNREAD_STATES: Final = """
+    select
+        gap.cause,
+        array_agg(gap.short_name order by gap.short_name) filter (where access.is_visible),
+        count(*) filter (where not access.is_visible)
+    from kl.incomplete_states as gap
+    cross join lateral (select gap.state_name ^@ any (%s::text[])) as access (is_visible)
+    where gap.env_public_id = (select current_setting('kl.environment'))
+        and gap.affects_present and gap.cause not in ('encrypted', 'no schema', 'old Terraform')
+    group by gap.cause
+    order by gap.cause
+"""
 
 
 class _Scope(msgspec.Struct, frozen=True):
@@ -138,14 +151,26 @@ async def _wait_for_replica(conn: db.Connection, primary: db.Database, seconds: 
 
 
 async def _begin(conn: db.Connection, scope: _Scope) -> list[str]:
-    """Prepare the two views. Return a notice if they lack encrypted states."""
+    """Prepare the two views. Return notices about the states that they lack."""
     ((names, hidden_count),) = await db.call_rows(
         conn, "begin_check", environment=scope.environment, visible=scope.visible
     )
+    notices = []
+    if names or hidden_count:
+        notices.append(
+            f"policies cannot read encrypted states: {_list_states(names, hidden_count)}"
+        )
+    cursor = await conn.execute(_UNREAD_STATES, (scope.visible,))
+    for cause, names, hidden_count in await cursor.fetchall():
+        notices.append(f"policies cannot fully see {_list_states(names, hidden_count)} ({cause})")
+    return notices
+
+
+def _list_states(names: list[str] | None, hidden_count: int) -> str:
     parts = [listed(names, 10)] if names else []
     if hidden_count:
         parts.append(f"{count(hidden_count, 'state')} that this token cannot view")
-    return [f"policies cannot read encrypted states: {'; '.join(parts)}"] if parts else []
+    return "; ".join(parts)
 
 
 async def _run(conn: db.Connection, policy: Policy, scope: _Scope, rows: int) -> PolicyResult:

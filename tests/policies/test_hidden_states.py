@@ -2,7 +2,7 @@
 
 import json
 
-from tests.support.documents import ENCRYPTED, without_schema
+from tests.support.documents import ENCRYPTED, resource, state, without_schema
 from tests.support.policies import TAKEN, change, plan
 
 HIDDEN = "queries cannot fully see old (no schema, 1 object)"
@@ -44,3 +44,16 @@ def test_a_masked_id_is_not_a_different_one(server, check):
     other = plan(change("acme_widget.a", "no-op", {"id": "b"}, {"id": "b"}))
     assert check({"old": own}).lines == ["No policies are stored."]
     assert "shows none of its plan's IDs" in check({"old": other}).lines[0]
+
+
+def test_an_audit_names_a_state_that_the_mirror_left_out(server, kl, sign_in, check, tmp_path):
+    sign_in("state:read", "state:view", "state:write")
+    (tmp_path / "bucket").mkdir()
+    (tmp_path / "bucket/app.tfstate").write_text(json.dumps(state(1, resource("a"))))
+    ancient = {"version": 3, "serial": 1, "lineage": "x", "modules": []}
+    (tmp_path / "bucket/ancient.tfstate").write_text(json.dumps(ancient))
+    try:
+        assert kl("mirror", "bucket").exit_code == 0
+        assert check({}, policy=TAKEN).lines[0].startswith("policies cannot fully see ancient (")
+    finally:  # other tests share the server
+        server.superuser.execute("delete from kl_internal.import_findings")

@@ -53,7 +53,10 @@ def filled(newest_cluster: Cluster) -> Iterator[Server]:
         for number, value in enumerate(ODD_VALUES)
     ]
     many = resource("many", *(instance(index_key=key) for key in range(120)))
-    with newest_cluster.clone() as database, running_server(database) as server:
+    with (
+        newest_cluster.clone() as database,
+        running_server(database, KL_QUERY_SECONDS="60") as server,
+    ):
         import_history(
             server, "shop", {"2024-01-10": state(1, orders), "2024-06-10": state(2, orders, *later)}
         )

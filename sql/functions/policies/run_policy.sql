@@ -183,7 +183,7 @@ begin
         count(*) filter (where not v.is_visible)
     from kl.incomplete_states as s
     cross join lateral (select s.state_name ^@ any (p_visible)) as v (is_visible)
-    where s.env_public_id = v_environment.public_id and s.cause = 'encrypted';
+    where s.env_public_id = v_environment.public_id and s.affects_present and s.cause = 'encrypted';
 end;
 $$;
 
