@@ -155,6 +155,11 @@ def test_csv_has_all_pages_and_no_formula(filled: Server) -> None:
     assert rows["aws_sqs_queue.orders"]["first_seen_at"] == "2024-01-10T12:00:00+00:00"
 
 
+def test_the_name_of_a_partial_csv_file_says_so(filled: Server) -> None:
+    response = filled.client.get("/ui/inventory?at=2024-03-01&format=csv")
+    assert "inventory-2024-03-01-incomplete.csv" in response.headers["Content-Disposition"]
+
+
 @pytest.mark.parametrize("query", ["at=yesterday", "at=2024-02-30", "regoin=x", "tag.%00=x"])
 def test_a_mistyped_choice_is_refused(filled: Server, query: str) -> None:
     assert filled.client.get(f"/ui/inventory?{query}").status_code == 400

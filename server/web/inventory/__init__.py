@@ -157,13 +157,18 @@ def _facet(selection: Selection, name: str, counts: list[dict[str, Any]]) -> Fac
 async def _export(reader: Reader, selection: Selection) -> HTTPResponse:
     """Return the rows of the page's SQL, formatted as kl query -format csv does."""
     columns = ", ".join(f"to_jsonb({name}) #>> '{{}}' as {name}" for name in _EXPORTED)
-    rows = await reader.rows(f"{selection.subquery(columns)} {_ORDER} limit {_MOST_EXPORTED + 1}")
+    query = f"{selection.subquery(columns)} {_ORDER} limit {_MOST_EXPORTED + 1}"
+    with reader.collecting_warnings() as warnings:
+        rows = await reader.rows(query)
     if len(rows) > _MOST_EXPORTED:
         message = f"a CSV file can have {_MOST_EXPORTED:,} objects; choose an account or a type"
         raise KilolockError("invalid_request", message)
     lines = [",".join(map(_csv_field, row)) + "\n" for row in (_EXPORTED, *rows)]
-    name = f"inventory-{selection.day}.csv" if selection.day else "inventory.csv"
-    return download(name, "".join(lines), "text/csv; charset=utf-8")
+    name = f"inventory-{selection.day}" if selection.day else "inventory"
+    # CSV has no comments, and a spreadsheet would count a row with the warning as an object.
+    if warnings or await reader.find_gaps(history=selection.day is not None):
+        name += "-incomplete"
+    return download(f"{name}.csv", "".join(lines), "text/csv; charset=utf-8")
 
 
 def _csv_field(text: str | None) -> str:
