@@ -7,15 +7,20 @@ as $$
 declare
     v_imported uuid[];
     v_advanced uuid[];
+    v_dates    constant jsonb := kl_internal.dates_of_imports();
 begin
     perform kl_internal.require_permission('state:read');
-    select array_agg(i.state_id), array_agg(i.state_id) filter (where i.has_advanced)
+    select
+        array_agg(i.state_id),
+        array_agg(i.state_id) filter (where i.has_advanced and not i.is_mirrored)
     into v_imported, v_advanced
     from kl.state_sources as i;
 
     return query
-    select copy.short_name, original.short_name, copy.updated_at < original.updated_at
-    from kl_internal.overlapping_states(v_imported) as overlap
+    select
+        copy.short_name, original.short_name,
+        v_dates -> copy.state_id::text < v_dates -> original.state_id::text
+    from kl_internal.overlapping_states(v_imported, v_dates) as overlap
     cross join lateral (
         select s.* from kl.states as s where s.state_id = overlap.state_id offset 0
     ) as copy
@@ -46,22 +51,33 @@ comment on function kl.copied_imports() is
 Most managed objects of a copy have the same address and ID in the other state, or the copy equals
 one of its versions. Both also share the lineage, or a globally unique identifier. Equal states are
 listed in both directions; is_older tells which was written first. A state that has advanced in
-Kilolock is never a copy.
+Kilolock is never a copy. The refreshes of a mirrored state do not count.
 Raises: KL101, KL102.';
+
+-- When each import was last written, by its ID: in its source if it is mirrored. This is a lookup
+-- instead of a join, which could scan one of the views again for each row.
+create or replace function kl_internal.dates_of_imports()
+returns jsonb
+language sql stable
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = off  -- after a first import, the statistics still expect few states
+as $$
+    select jsonb_object_agg(state.state_id, extract(epoch from case
+        when source.is_mirrored then source.written_at
+        else state.updated_at
+    end))
+    from kl.state_sources as source
+    join kl.states as state on state.state_id = source.state_id;
+$$;
 
 -- The pairs of states that have managed objects with the same address and ID. Each object is paired
 -- only with the most recently written other state, so that N equal states do not give N * N rows.
-create or replace function kl_internal.overlapping_states(p_state_ids uuid[])
+create or replace function kl_internal.overlapping_states(p_state_ids uuid[], p_dates jsonb)
 returns table (state_id uuid, other_id uuid, addresses text[], is_majority boolean)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_custom_plan
 as $$
-declare
-    -- A lookup instead of a join, which could scan one of the views again for each row.
-    v_dates constant jsonb := (
-        select jsonb_object_agg(s.state_id, extract(epoch from s.updated_at)) from kl.states as s
-    );
 begin
     return query
     with objects as (
@@ -82,7 +98,7 @@ begin
         from objects as o
         window newest_first as (
             partition by o.address, o.resource_id, o.arn
-            order by v_dates -> o.state_id::text desc, o.state_id
+            order by p_dates -> o.state_id::text desc, o.state_id
         )
     )
     select
@@ -94,7 +110,7 @@ begin
 end;
 $$;
 
--- Whether a state has exactly the objects that another state of this database has, or once had.
+-- Whether a state was imported with the objects that another state of this database has, or had.
 create or replace function kl_internal.equals_a_version(p_state_id uuid, p_other_id uuid)
 returns boolean
 language sql stable
@@ -104,6 +120,11 @@ as $$
         select
         from kl_internal.state_versions as v
         where v.state_id = p_other_id
-            and v.digest = (select c.digest from kl_internal.current_version(p_state_id) as c)
+            and v.digest = (
+                select imported.digest
+                from kl_internal.last_imports as latest
+                join kl_internal.state_versions as imported using (state_id, version_no)
+                where latest.state_id = p_state_id
+            )
     );
 $$;

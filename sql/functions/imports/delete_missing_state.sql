@@ -14,7 +14,7 @@ begin
     select i.* into v_import from kl_internal.last_imports as i where i.state_id = v_state.id;
     if (v_import.origin = p_origin) is not true then
         return 'it was not imported from there';
-    elsif v_import.version_no is distinct from v_state.version_no then
+    elsif not v_import.only_refreshed then
         return 'it was written in Kilolock';
     elsif kl_internal.is_used_as_backend(v_state) then
         return 'a root module has used it in Kilolock';
@@ -31,11 +31,11 @@ comment on function kl.delete_missing_state(text, text, boolean) is
 'Delete an imported state that has left its source, unless it was written or used in Kilolock.
 
 Returns null, or the reason why the state stays. Without p_apply, nothing changes. The history is
-kept, as with kl.delete_state.
+kept, as with kl.delete_state. A refresh counts as neither a write nor a use.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL303.';
 
 -- A root module that has switched may not write for months. Without its state, its next apply would
--- create everything again. So the lock of a plan counts, as do a slice and a switched reader.
+-- create everything again. So the switch counts, as do a lock, a slice and a switched reader.
 create or replace function kl_internal.is_used_as_backend(p_state kl_internal.states)
 returns boolean
 language sql stable
@@ -44,8 +44,8 @@ as $$
     select exists (
         select
         from kl_internal.events as e
-        where e.state_id = p_state.id and e.kind = 'lock'
-            and e.detail #>> '{lock,ID}' <> kl_internal.import_lock_id()
+        where e.state_id = p_state.id and e.kind in ('lock', 'switch')
+            and e.detail #>> '{lock,ID}' is distinct from kl_internal.import_lock_id()
     ) or exists (
         select from kl_internal.inventories as i where i.state_id = p_state.id
     ) or exists (
@@ -53,6 +53,6 @@ as $$
     ) or exists (
         select
         from kl_internal.readers as r
-        where r.upstream_id = p_state.id and r.upstream <> p_state.origin
+        where r.upstream_id = p_state.id and r.upstream !~ '(^|/)/'  -- a name, not a location
     );
 $$;

@@ -1,6 +1,22 @@
 create or replace view kl.state_sources
 with (security_barrier)
 as
+select source.* from kl_internal.state_sources as source;
+
+comment on view kl.state_sources is
+'One row for each imported state, with its source and the last comparison.
+
+origin is the URL or the path of the source. is_missing means that the source no longer had the
+state at compared_at. has_advanced means that the state has changed in Kilolock since its import.
+verified_revision is the revision of the source that the current version is known to equal, and
+imported_revision the one that the last import has verified, whatever was written since.
+is_mirrored: the state was not switched, locked or written in Kilolock since its import, except by
+refreshes. mirror: the location and -prefix of kl mirror, if that made the last comparison.
+has_stopped: that was over 25 hours ago, and the state is still mirrored. written_at: the date of
+the last imported revision in the source.';
+
+-- Only the states of this database, so that its health does not depend on the others.
+create or replace view kl_internal.state_sources as
 select
     s.id as state_id, s.name as state_name, s.origin,
     greatest(c.compared_at, i.imported_at) as compared_at,
@@ -8,21 +24,51 @@ select
     i.has_advanced,
     case
         when c.revision = i.revision and i.is_latest and not i.has_advanced then c.revision
-    end as verified_revision
+    end as verified_revision,
+    kl_internal.is_mirrored(s.id) as is_mirrored, c.mirror,
+    case when c.revision = i.revision and i.is_latest then c.revision end as imported_revision,
+    -- A daily schedule may run a little late.
+    case
+        when c.mirror is not null and c.revision is not null
+            and greatest(c.compared_at, i.imported_at) < now() - interval '25 hours'
+            then kl_internal.is_mirrored(s.id)
+        else false
+    end as has_stopped,
+    i.written_at
 from kl_internal.visible_states as s
 join kl_internal.last_imports as i on i.state_id = s.id
 left join kl_internal.source_comparisons as c on c.state_id = s.id
 where s.origin is not null;
 
-comment on view kl.state_sources is
-'One row for each state that kl migrate has imported, with its source and the last comparison.
-
-origin is the S3 URL or the path of the source. is_missing means that the source no longer had the
-state at compared_at. has_advanced means that the state has changed in Kilolock since its import.
-verified_revision is the revision of the source that the current version is known to equal.';
+-- A row of kl.health_checks for each mirror that no longer updates some of its states.
+create or replace function kl_internal.mirror_problems()
+returns table (status text, message text, command text)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select
+        'warning',
+        format(
+            'the mirror of %s has not updated %s%s since %s; check its schedule and its log',
+            source.mirror, min(source.state_name),
+            ' and ' || nullif(count(*) - 1, 0) || ' more',
+            to_char(max(source.compared_at), 'YYYY-MM-DD HH24:MI')
+        ),
+        'kl query "select * from state_sources where has_stopped"'
+    from kl_internal.state_sources as source
+    where source.has_stopped
+    group by source.mirror;
+$$;
 
 create or replace function kl.list_imports()
-returns table (name text, origin text, verified_revision text)
+returns table (
+    name              text,
+    origin            text,
+    verified_revision text,
+    is_mirrored       boolean,
+    mirror            text,
+    imported_revision text
+)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = off  -- after a first import, the statistics still expect few states
@@ -31,7 +77,7 @@ as $$
 begin
     perform kl_internal.require_permission('state:read');
     return query
-    select s.short_name, i.origin, i.verified_revision
+    select s.short_name, i.origin, i.verified_revision, i.is_mirrored, i.mirror, i.imported_revision
     from kl.state_sources as i
     join kl.states as s on s.state_id = i.state_id
     order by s.short_name;
@@ -44,7 +90,11 @@ comment on function kl.list_imports() is
 The columns are those of kl.state_sources, with the name to use in commands.
 Raises: KL101, KL102.';
 
-create or replace function kl.record_comparisons(p_states text[], p_revisions text[])
+create or replace function kl.record_comparisons(
+    p_states    text[],
+    p_revisions text[],
+    p_mirror    text default null
+)
 returns void
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
@@ -63,22 +113,24 @@ begin
         select g.* from unnest(p_states, p_revisions) as g (state, revision) order by g.state
     loop
         v_place := kl_internal.find_place(v_given.state, 'state:write');
-        insert into kl_internal.source_comparisons (state_id, revision)
-        select s.id, v_given.revision
+        insert into kl_internal.source_comparisons (state_id, revision, mirror)
+        select s.id, v_given.revision, p_mirror
         from kl_internal.states as s
         where s.environment_id = v_place.environment_id and s.name = v_place.name
             and s.deleted_at is null and s.origin is not null
         on conflict (state_id) do update
-        set revision = excluded.revision, compared_at = excluded.compared_at;
+        set revision = excluded.revision, compared_at = excluded.compared_at,
+            mirror = excluded.mirror;
     end loop;
 end;
 $$;
 
-comment on function kl.record_comparisons(text[], text[]) is
-'Record that kl migrate has just compared imported states with their sources.
+comment on function kl.record_comparisons(text[], text[], text) is
+'Record that an import has just compared imported states with their sources.
 
 The states are in one environment. p_revisions has the current revision of each source, or null if
-the state has left it.
+the state has left it. p_mirror: the location and -prefix of kl mirror, which is expected to repeat
+the comparison; null for kl migrate from.
 Raises: KL001, KL101, KL102, KL206.';
 
 -- Each written state with its last import, if it has one.
@@ -92,11 +144,18 @@ select
     coalesce((e.detail ->> 'is_latest')::boolean, false) as is_latest,
     -- A refresh that finds nothing adds a version, but changes none of these.
     (c.serial, c.lineage, c.digest, c.rest_no)
-        is distinct from (m.serial, m.lineage, m.digest, m.rest_no) as has_advanced
+        is distinct from (m.serial, m.lineage, m.digest, m.rest_no) as has_advanced,
+    e.id as event_id,
+    e.id is not null and not exists (
+        select
+        from kl_internal.state_versions as later
+        where later.state_id = s.id and later.version_no > m.version_no
+            and later.source <> 'refresh'
+    ) as only_refreshed
 from kl_internal.states as s
 join kl_internal.state_versions as c on c.state_id = s.id and c.version_no = s.version_no
 left join lateral (
-    select e.occurred_at, e.detail
+    select e.id, e.occurred_at, e.detail
     from kl_internal.events as e
     where e.state_id = s.id and e.kind = 'migrate'
     order by e.id desc

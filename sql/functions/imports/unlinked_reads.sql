@@ -1,7 +1,7 @@
 -- After kl migrate has imported a state, a terraform_remote_state data source (a reader) may still
 -- name the old location, which is the state's origin. Such a read is linked to the imported state
--- if its reads_location, the digest of the location that it names, matches that origin. This file
--- has the helpers for that match, and reports the reads that have none.
+-- if its reads_location, the digest of the location that it names, is one of the state's locations
+-- (backend_states.sql). This file has the helpers for that match, and reports the other reads.
 
 create or replace view kl.unlinked_reads
 with (security_barrier)
@@ -16,7 +16,8 @@ comment on view kl.unlinked_reads is
 'The terraform_remote_state data sources that kl.remote_state_reads and kl.blast_radius leave out.
 
 They read another backend, at a location from which no visible state of their database was
-imported. location is null unless it is an S3 URL or an absolute path.';
+imported. location: s3://BUCKET/KEY, gs://BUCKET/KEY, azurerm://ACCOUNT/CONTAINER/KEY or an absolute
+path, and null for any other backend.';
 
 -- The current terraform_remote_state data sources that have no Kilolock URL.
 create or replace view kl_internal.external_readers as
@@ -45,19 +46,23 @@ as $$
 begin
     return (
         select coalesce(
-            jsonb_object_agg(kl_internal.text_digest(source.origin), source.names), '{}'
+            jsonb_object_agg(kl_internal.text_digest(source.location), source.names), '{}'
         )
         from (
-            select state.origin, array_agg(case
+            select known.location, array_agg(case
                 when environment.is_default then state.name
                 else workspace.public_id || '/' || environment.public_id || '/' || state.name
             end) as names
             from kl_internal.visible_states as state
+            join kl_internal.state_locations as known on known.state_id = state.id
             left join kl_internal.environments as environment
                 on environment.id = state.environment_id
             left join kl_internal.workspaces as workspace on workspace.id = environment.workspace_id
-            where state.origin is not null
-            group by state.origin
+            -- A file has many locations, and few of them are read.
+            where exists (
+                select from kl_internal.upstreams as upstream where upstream.name = known.location
+            )
+            group by known.location
         ) as source
     );
 end;
@@ -105,7 +110,7 @@ end;
 $$;
 
 -- Warn if an unlinked data source may read one of these states at its old location. A file may be a
--- copy from any backend. An S3 object is ruled out by another backend, or by another location.
+-- copy from any backend. An object is ruled out by another backend, or by another location.
 create or replace function kl_internal.warn_of_unlinked_readers(p_state_ids uuid[])
 returns void
 language plpgsql stable
@@ -115,18 +120,22 @@ declare
     v_mask    constant text := '(sensitive value)';
     v_origins text[];
     v_is_file boolean;
+    v_kinds   text[];  -- of backends
     v_readers text[];
 begin
-    select array_agg(source.origin), bool_or(not starts_with(source.origin, 's3://'))
-    into v_origins, v_is_file
+    select
+        array_agg(own.location), bool_or(starts_with(source.origin, '/')),
+        array_agg(replace(split_part(own.location, ':', 1), 'gs', 'gcs'))
+    into v_origins, v_is_file, v_kinds
     from kl.state_sources as source
+    cross join lateral (select (kl_internal.origin_locations(source.origin))[1]) as own (location)
     where source.state_id = any (p_state_ids);
     if v_origins is null then
         return;
     end if;
     select array_agg(distinct read.state_name order by read.state_name) into v_readers
     from kl.unlinked_reads as read
-    where v_is_file or read.backend in ('s3', v_mask) and (
+    where v_is_file or read.backend = any (v_kinds || v_mask) and (
         read.location is null or strpos(read.location, v_mask) > 0
         or read.location = any (v_origins)
     );

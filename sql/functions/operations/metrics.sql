@@ -74,6 +74,16 @@ begin
                 'kilolock_state_refreshed_timestamp_seconds',
                 'When a refresh of a state last succeeded',
                 extract(epoch from r.refreshed_at)::float8
+            ),
+            (
+                'kilolock_state_mirrored_timestamp_seconds',
+                'When kl mirror last compared a state with its source, until the state moves in',
+                (
+                    select extract(epoch from comparison.compared_at)::float8
+                    from kl_internal.source_comparisons as comparison
+                    where comparison.state_id = s.id and comparison.mirror is not null
+                        and comparison.revision is not null and kl_internal.is_mirrored(s.id)
+                )
             )
     ) as m (name, help, value)
     where m.value is not null

@@ -19,39 +19,34 @@ declare
     v_lock_id constant text := kl_internal.import_lock_id();
     v_state   kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, true);
     v_before  kl_internal.state_versions%rowtype := kl_internal.current_version(v_state.id);
-    v_status  record;
+    v_drift   constant kl_internal.drift[] := kl_internal.drift_to_carry(v_state.id);
     v_written record;
-    v_holder  json;
 begin
-    select m.* into v_status from kl.migration_status(p_state, p_origin) as m;
-    if v_status.refusal is not null and not v_status.only_refreshed then
-        raise exception using errcode = 'KL302', detail = '{}', message = v_status.refusal;
-    elsif v_status.revision is distinct from p_after
-        and v_status.revision is distinct from p_revision  -- a retry
-    then
-        raise exception using
-            errcode = 'KL302', detail = '{}',
-            message = 'another migration or a deletion changed this state; run the command again';
-    end if;
-    v_holder := kl.lock_state(p_state, json_build_object(
-        'ID', v_lock_id, 'Operation', 'migrate', 'Who', kl_internal.actor()
-    ));
-    if v_holder is not null then
-        raise exception using
-            errcode = 'KL303', detail = json_build_object('lock', v_holder),
-            message = format('locked in Kilolock by %s', v_holder ->> 'Who');
-    end if;
-
+    perform kl_internal.lock_for_import(p_state, p_origin, p_revision, p_after);
     -- Before the write, which masks this state's secrets in the states that read its origin.
-    update kl_internal.states as s
-    set origin = p_origin
-    where s.id = v_state.id and s.origin is distinct from p_origin;
+    if v_state.origin is distinct from p_origin then
+        update kl_internal.states as s set origin = p_origin where s.id = v_state.id;
+        perform kl_internal.record_locations(v_state.id, p_origin);
+    end if;
     -- Forced, because the origin's history may contain a forced push.
     select w.* into v_written
     from kl.write_state(
         p_state, p_serial, p_lineage, p_terraform_version, p_rest, p_digests, 'import',
         p_lock_id => v_lock_id, p_force => true
     ) as w;
+    if v_written.outcome = 'unchanged' and v_before.is_mirror_refresh then
+        -- A refresh has found this content first, but the history skips its version.
+        select 'written'::text as outcome, w.id as version_id, w.version_no, w.serial::numeric
+        into v_written
+        from kl_internal.write_version(
+            v_state.id, ('import', 'migrate', null, null), '{}', '{}', (p_serial, null, null, null)
+        ) as w;
+    end if;
+    if cardinality(v_drift) > 0 then
+        perform kl_internal.carry_drift(v_state.id, i.version_no, v_written.version_no, v_drift)
+        from kl_internal.last_imports as i
+        where i.state_id = v_state.id;
+    end if;
     -- Pruning and lookups by time need dates that never decrease.
     update kl_internal.state_versions as v
     set created_at = greatest(v_before.created_at, least(p_written_at, v.created_at)), run_id = null
@@ -74,11 +69,72 @@ comment on function kl.migrate_version(
 'Import a version from another backend with its original date, unless the state has advanced in
 Kilolock.
 
-Versions that only refreshes wrote do not block the import: the next refresh finds the same drift.
+Versions that only refreshes wrote do not block the import. Their drift stays open, unless the
+object differs from the previous import.
 The document is staged as for kl.write_state. p_origin: its location. p_revision: its ID there.
 p_after: the revision that was imported last. The state stays locked until p_is_latest, so that
 Terraform cannot plan from a partial history.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL302, KL303, KL307.';
+
+-- Check that a revision may follow the state's last import, and take the import's lock.
+-- Raises: KL302, KL303.
+create or replace function kl_internal.lock_for_import(
+    p_state    text,
+    p_origin   text,
+    p_revision text,
+    p_after    text
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_status record;
+    v_holder json;
+begin
+    select status.* into v_status from kl.migration_status(p_state, p_origin) as status;
+    if v_status.refusal is not null and not v_status.only_refreshed then
+        raise exception using errcode = 'KL302', detail = '{}', message = v_status.refusal;
+    elsif v_status.revision is distinct from p_after
+        and v_status.revision is distinct from p_revision  -- a retry
+    then
+        raise exception using
+            errcode = 'KL302', detail = '{}',
+            message = 'another migration or a deletion changed this state; run the command again';
+    end if;
+    v_holder := kl.lock_state(p_state, json_build_object(
+        'ID', kl_internal.import_lock_id(), 'Operation', 'migrate', 'Who', kl_internal.actor()
+    ));
+    if v_holder is not null then
+        raise exception using
+            errcode = 'KL303', detail = json_build_object('lock', v_holder),
+            message = format('locked in Kilolock by %s', v_holder ->> 'Who');
+    end if;
+end;
+$$;
+
+create or replace function kl.imported_revisions(p_state text)
+returns text[]
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state_id constant uuid := (kl_internal.find_state(p_state, 'state:read')).id;
+begin
+    return array(
+        select event.detail ->> 'revision'
+        from kl_internal.events as event
+        where event.state_id = v_state_id and event.kind = 'migrate'
+        order by event.id
+    );
+end;
+$$;
+
+comment on function kl.imported_revisions(text) is
+'List the revisions of its source that were imported into a state, oldest first.
+
+An import reports the source''s other revisions as missing history.
+Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.migration_status(p_state text, p_origin text)
 returns table (
@@ -113,11 +169,7 @@ begin
                 i.version_no
             )
         end,
-        coalesce(i.origin = p_origin, false) and not exists (
-            select
-            from kl_internal.state_versions as v
-            where v.state_id = s.id and v.version_no > i.version_no and v.source <> 'refresh'
-        ),
+        coalesce(i.origin = p_origin, false) and i.only_refreshed,
         i.origin,
         not c.encrypted and c.object_count + c.output_count = 0
     from kl_internal.states as s
@@ -165,10 +217,10 @@ begin
             select
             from kl_internal.objects as o
             join kl_internal.states as t on t.id = o.state_id
-            join kl_internal.states as u
-                on u.origin = kl_internal.read_location(kl_internal.projected(o.body), t.origin)
+            join kl_internal.state_locations as u
+                on u.location = kl_internal.read_location(kl_internal.projected(o.body), t.origin)
             where o.state_id = r.state_id and o.path = kl_internal.address_path(r.address)
-                and o.closed_no is null and not (kl_internal.current_version(u.id)).encrypted
+                and o.closed_no is null and not (kl_internal.current_version(u.state_id)).encrypted
         ),
         (
             select coalesce(jsonb_object_agg(a.name, c.config -> a.name), '{}')
@@ -200,63 +252,3 @@ After a migration they return stale values. location: BUCKET/KEY, or a path. lin
 unencrypted state was imported from there, so its sensitive outputs are masked in this reader.
 arguments: the part of its config that selects the state, without credentials.
 Raises: KL101, KL102.';
-
--- The location that a terraform_remote_state of the s3 or local backend reads, as an import records
--- it. A relative path begins in the root module, which is assumed to contain the reader's own file,
--- p_origin. Null if the location is unknown.
-create or replace function kl_internal.read_location(p_document jsonb, p_origin text)
-returns text
-language sql immutable parallel safe security definer  -- views call it for their readers
-set search_path = pg_catalog, pg_temp
-as $$
-    select case p_document #>> '{attributes,backend}'
-        when 's3' then 's3://' || (c.config ->> 'bucket') || case c.workspace
-            when 'default' then '/' || (c.config ->> 'key')
-            else kl_internal.clean_path(
-                coalesce(c.config ->> 'workspace_key_prefix', 'env:') || '/' || c.workspace || '/'
-                    || (c.config ->> 'key')
-            )
-        end
-        when 'local' then kl_internal.clean_path(case
-            when starts_with(l.path, '/') then l.path
-            when starts_with(p_origin, '/')
-                then regexp_replace(p_origin, '(/terraform\.tfstate\.d/[^/]+)?/[^/]+$', '/')
-                    || l.path
-        end)
-    end
-    from (
-        select
-            coalesce(
-                p_document #> '{attributes,config,value}', p_document #> '{attributes,config}'
-            ),
-            coalesce(nullif(p_document #>> '{attributes,workspace}', ''), 'default')
-    ) as c (config, workspace)
-    cross join lateral (
-        select case c.workspace
-            when 'default' then coalesce(c.config ->> 'path', 'terraform.tfstate')
-            else coalesce(c.config ->> 'workspace_dir', 'terraform.tfstate.d') || '/'
-                || c.workspace || '/terraform.tfstate'
-        end
-    ) as l (path);
-$$;
-
--- A path with a leading slash, and without empty, "." and ".." parts.
-create or replace function kl_internal.clean_path(p_path text)
-returns text
-language plpgsql immutable strict parallel safe
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_parts text[] := '{}';
-    v_part  text;
-begin
-    foreach v_part in array string_to_array(p_path, '/') loop
-        if v_part = '..' then
-            v_parts := v_parts[:cardinality(v_parts) - 1];
-        elsif v_part not in ('', '.') then
-            v_parts := v_parts || v_part;
-        end if;
-    end loop;
-    return '/' || array_to_string(v_parts, '/');
-end;
-$$;

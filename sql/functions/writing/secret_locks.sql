@@ -8,7 +8,7 @@
 --
 -- A reader knows its upstream in one of two ways, and each has its own lock:
 -- - By name. upstreams.place is then 'WORKSPACE/ENVIRONMENT/', or '' for the default environment.
--- - By the location that it was imported from (states.origin), such as s3://bucket/key. Only a
+-- - By one of the locations of its import (state_locations), such as s3://bucket/key. Only a
 --   location starts with a slash or has two in a row, which '(^|/)/' tests.
 
 -- Take a shared lock on the secrets of each state that this state reads.
@@ -40,13 +40,18 @@ returns uuid[]
 language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
-    select pg_advisory_xact_lock(kl_internal.secrets_key(known_as.environment, known_as.name))
+    select pg_advisory_xact_lock(known_as.key)
     from kl_internal.states as state
     join kl_internal.environments as environment on environment.id = state.environment_id
-    cross join lateral (values (environment.public_id, state.name), ('', state.origin))
-        as known_as (environment, name)
-    where state.id = any (p_state_ids) and known_as.name is not null
-    order by state.id, known_as.environment desc;
+    cross join lateral (
+        select false, kl_internal.secrets_key(environment.public_id, state.name)
+        union
+        select true, kl_internal.secrets_key('', known.location)
+        from kl_internal.state_locations as known
+        where known.state_id = state.id
+    ) as known_as (is_location, key)
+    where state.id = any (p_state_ids)
+    order by state.id, known_as.is_location, known_as.key;
     -- Two upstreams of one reader take turns: one may store a secret, the other a string with it.
     select coalesce(array_agg(distinct locked.state_id), '{}')
     from (
@@ -68,5 +73,9 @@ create or replace function kl_internal.secrets_key(p_environment text, p_name te
 returns bigint
 language sql immutable
 as $$
-    select hashtextextended('kl_internal.output_secrets', hashtext(p_environment || p_name) & 1023);
+    -- Without the scheme, a file that may be a copy from any backend needs a third of the locks.
+    select hashtextextended(
+        'kl_internal.output_secrets',
+        hashtext(p_environment || regexp_replace(p_name, '^\w+://', '/')) & 1023
+    );
 $$;

@@ -75,7 +75,8 @@ join kl_internal.workspaces as workspace on workspace.id = environment.workspace
 where upstream.place = workspace.public_id || '/' || environment.public_id || '/'
     or (upstream.place = '' and environment.is_default)
 union all
--- A reader of another backend reads the state that was imported from that location.
+-- A reader of another backend reads every state that has this location (backend_states.sql).
 select upstream.state_id, state.id, state.environment_id, upstream.name, upstream.outputs
 from kl_internal.upstreams as upstream
-join kl_internal.states as state on state.origin = upstream.name;
+join kl_internal.state_locations as known on known.location = upstream.name
+join kl_internal.states as state on state.id = known.state_id;

@@ -1,0 +1,230 @@
+-- The one rule that leads from a backend configuration to an imported state. It has two halves:
+--
+-- 1. backend_location turns a configuration into a location: s3://BUCKET/KEY, gs://BUCKET/KEY,
+--    azurerm://ACCOUNT/CONTAINER/KEY, or an absolute path.
+-- 2. origin_locations turns an origin, the URL or path of an import, into the locations that it
+--    stands for. A file may be a copy of any bucket whose name is in its path, so it has several.
+--
+-- A configuration names a state if its location is one of the state's. Masking uses every such
+-- state. A lookup prefers the bucket itself to a copy.
+
+create or replace function kl.backend_states(p_backend text, p_config jsonb)
+returns table (name text, origin text, workspace text)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+declare
+    -- The origin of every workspace contains the last part of the key. This only saves work.
+    v_hint constant text := substring(
+        kl_internal.clean_path(coalesce(p_config ->> 'key', p_config ->> 'prefix', '')), '[^/]*$'
+    );
+begin
+    return query
+    select imported.name, imported.origin, candidate.workspace
+    from kl_internal.imports_containing(v_hint) as imported
+    cross join lateral (
+        -- A workspace's name is a directory for s3, the file for gcs, and a suffix for azurerm.
+        select 'default'
+        union select string_to_table(imported.origin, '/')
+        union select substring(imported.origin, '([^/]+)\.tfstate$')
+        union select substring(imported.origin, 'env:([^/]+)$')
+    ) as candidate (workspace)
+    where candidate.workspace not in ('', '.', '..')
+        and kl_internal.backend_location(p_backend, p_config, candidate.workspace, null)
+            = any (kl_internal.origin_locations(imported.origin))
+    order by starts_with(imported.origin, '/')
+    fetch first row with ties;
+end;
+$$;
+
+comment on function kl.backend_states(text, jsonb) is
+'List the imported states that a configuration of the s3, gcs or azurerm backend names, each with
+its Terraform workspace.
+
+p_config: the arguments of the backend, such as {"bucket": "acme", "prefix": "app"}. If none of
+these states came from the bucket itself, an imported file matches if its path ends in BUCKET/KEY.
+Raises: KL101, KL102.';
+
+create or replace function kl.imports_at(p_location text)
+returns table (name text, origin text)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+declare
+    v_location constant text := (kl_internal.origin_locations(p_location))[1];
+begin
+    return query
+    select imported.name, imported.origin
+    from kl_internal.imports_containing(substring(v_location, '[^/]*$')) as imported
+    where v_location = any (kl_internal.origin_locations(imported.origin))
+    order by starts_with(imported.origin, '/')
+    fetch first row with ties;
+end;
+$$;
+
+comment on function kl.imports_at(text) is
+'List the states that were imported from one object or file, by the rule of kl.backend_states.
+
+p_location: s3://BUCKET/KEY, gs://BUCKET/KEY, the URL of an Azure blob, or an absolute path.
+Raises: KL101, KL102.';
+
+-- The visible imports of all databases whose origin contains a string. Raises: KL101, KL102.
+create or replace function kl_internal.imports_containing(p_text text)
+returns table (name text, origin text)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = off  -- after a first import, the statistics still expect few states
+as $$
+begin
+    perform kl_internal.require_permission('state:read');
+    return query
+    select state.short_name, source.origin
+    from kl.state_sources as source
+    join kl.states as state on state.state_id = source.state_id
+    where strpos(source.origin, p_text) > 0;
+end;
+$$;
+
+-- Where a backend keeps a workspace, or null if that is unknown. p_directory: the root module, with
+-- a final slash, in which a relative path begins.
+create or replace function kl_internal.backend_location(
+    p_backend   text,
+    p_config    jsonb,
+    p_workspace text,
+    p_directory text
+)
+returns text
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_is_default constant boolean := p_workspace = 'default';
+    v_bucket     constant text := p_config ->> 'bucket';
+    v_key        constant text := p_config ->> 'key';
+    v_path       text;
+begin
+    if p_backend = 's3' and v_is_default then
+        return 's3://' || v_bucket || '/' || v_key;
+    elsif p_backend = 's3' then
+        v_path := coalesce(p_config ->> 'workspace_key_prefix', 'env:') || '/' || p_workspace;
+        return 's3://' || v_bucket || kl_internal.clean_path(v_path || '/' || v_key);
+    elsif p_backend = 'gcs' then
+        v_path := coalesce(p_config ->> 'prefix', '') || '/' || p_workspace || '.tfstate';
+        return 'gs://' || v_bucket || kl_internal.clean_path(v_path);
+    elsif p_backend = 'azurerm' then
+        return 'azurerm://' || (p_config ->> 'storage_account_name') || '/'
+            || (p_config ->> 'container_name') || '/' || v_key
+            || case when v_is_default then '' else 'env:' || p_workspace end;
+    elsif p_backend = 'local' then
+        v_path := case
+            when v_is_default then coalesce(p_config ->> 'path', 'terraform.tfstate')
+            else coalesce(p_config ->> 'workspace_dir', 'terraform.tfstate.d') || '/'
+                || p_workspace || '/terraform.tfstate'
+        end;
+        return kl_internal.clean_path(
+            case when starts_with(v_path, '/') then v_path else p_directory || v_path end
+        );
+    end if;
+    return null;
+end;
+$$;
+
+-- The locations that an origin stands for. The first is its own.
+create or replace function kl_internal.origin_locations(p_origin text)
+returns text[]
+language plpgsql immutable strict parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_parts constant text[] := string_to_array(p_origin, '/');
+begin
+    if p_origin ~ '^https://[^/.]+\.([^/]*\.)?blob\.' then
+        return array[regexp_replace(p_origin, '^https://([^/.]+)[^/]*', 'azurerm://\1')];
+    elsif p_origin ~ '^https?://' then  -- Azure's emulator has the account in the path
+        return array[regexp_replace(p_origin, '^https?://[^/]*/', 'azurerm://')];
+    elsif not starts_with(p_origin, '/') then
+        return array[p_origin];
+    end if;
+    return p_origin || array(
+        select scheme.prefix || array_to_string(v_parts[bucket.position:], '/')
+        from generate_series(2, cardinality(v_parts) - 1) as bucket (position)
+        cross join unnest(array['s3://', 'gs://', 'azurerm://']) as scheme (prefix)
+    );
+end;
+$$;
+
+-- The location that a terraform_remote_state reads. Its root module is assumed to contain the
+-- reader's own file, p_origin.
+create or replace function kl_internal.read_location(p_document jsonb, p_origin text)
+returns text
+language sql immutable parallel safe security definer  -- views call it for their readers
+set search_path = pg_catalog, pg_temp
+as $$
+    select kl_internal.backend_location(
+        p_document #>> '{attributes,backend}',
+        coalesce(p_document #> '{attributes,config,value}', p_document #> '{attributes,config}'),
+        coalesce(nullif(p_document #>> '{attributes,workspace}', ''), 'default'),
+        case
+            when starts_with(p_origin, '/')
+                then regexp_replace(p_origin, '(/terraform\.tfstate\.d/[^/]+)?/[^/]+$', '/')
+        end
+    );
+$$;
+
+-- Index the locations of a state, so that each write finds its readers and its upstreams quickly.
+create or replace function kl_internal.record_locations(p_state_id uuid, p_origin text)
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    insert into kl_internal.state_locations (state_id, location)
+    select p_state_id, known.location
+    from unnest(kl_internal.origin_locations(p_origin)) as known (location)
+    where octet_length(known.location) <= 2500  -- as in record_upstreams
+    on conflict do nothing;
+$$;
+
+-- Apply the rule to the states of a release that linked only exact S3 URLs and paths.
+create or replace function kl_internal.link_stored_imports()
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    perform kl_internal.record_locations(state.id, state.origin) from kl_internal.states as state;
+    -- A known reader of S3 may now match a copy.
+    perform kl_internal.mark_secrets(reader.reader_id)
+    from kl_internal.readers as reader
+    join kl_internal.states as upstream on upstream.id = reader.upstream_id
+    where starts_with(reader.upstream, 's3://') and reader.upstream <> upstream.origin
+    group by reader.reader_id;
+
+    perform kl_internal.find_upstreams(object.state_id, array_agg(object.id))
+    from kl_internal.objects as object
+    where strpos(object.address, 'data.terraform_remote_state.') > 0
+    group by object.state_id;
+end;
+$$;
+
+-- A path with a leading slash, and without empty, "." and ".." parts.
+create or replace function kl_internal.clean_path(p_path text)
+returns text
+language plpgsql immutable strict parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_parts text[] := '{}';
+    v_part  text;
+begin
+    foreach v_part in array string_to_array(p_path, '/') loop
+        if v_part = '..' then
+            v_parts := v_parts[:cardinality(v_parts) - 1];
+        elsif v_part not in ('', '.') then
+            v_parts := v_parts || v_part;
+        end if;
+    end loop;
+    return '/' || array_to_string(v_parts, '/');
+end;
+$$;
