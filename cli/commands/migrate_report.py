@@ -10,14 +10,18 @@ from typing import Any, Final
 
 import click
 
+from cli.client import call
 from cli.commands.migrate_options import server_url
 from cli.migration.batch import Batch
 from cli.migration.copies import Copy, probably_abandoned
+from cli.migration.findings import Cause
+from cli.migration.importing import Importer
 from cli.migration.store import split_name, state_url
 from cli.migration.transfer import TransferResult
 from cli.options import format_of
 from cli.output import escaped, print_json, print_notice, print_table, shorten
-from pyengine.errors import EXIT_FAILED
+from pyengine.errors import EXIT_FAILED, KilolockError
+from pyengine.state_url import environment_prefix
 from pyengine.wording import count
 
 _BACKEND_SETTINGS: Final = """
@@ -59,7 +63,7 @@ _IGNORED_LABELS: Final = {
 
 def print_import(
     ctx: click.Context,
-    batch: Batch,
+    importer: Importer,
     results: list[TransferResult],
     reads: list[dict[str, Any]],
     copies: list[Copy],
@@ -68,6 +72,8 @@ def print_import(
 
     `reads` has the rows of kl.external_state_reads, and `copies` the states that duplicate another.
     """
+    batch = importer.batch
+    incomplete = read_incomplete_notice(ctx, batch)
     usable_outcomes = ("imported", "unchanged", "advanced")
     names = [result.state for result in results if result.outcome in usable_outcomes]
     server = server_url(ctx) or "https://SERVER"
@@ -87,6 +93,7 @@ def print_import(
         external_reads=reads,
         ignored=ignored,
         copies=copies,
+        incomplete=incomplete,
     )
     if ignored and format_of(ctx) != "json":
         counts = (
@@ -106,7 +113,37 @@ def print_import(
     _warn_of_unlinked_readers(results, reads)
     _warn_of_workspaces(names)
     _print_leftovers(batch, results, copies)
+    _warn_of_missing_history(results)
+    for error in importer.errors:
+        print_notice(error)
+    if incomplete:
+        print_notice(f"warning: {escaped(incomplete)}")
     return exit_status
+
+
+def read_incomplete_notice(ctx: click.Context, batch: Batch) -> str | None:
+    """Return the line about the states of the import's environment that queries cannot see."""
+    environment = environment_prefix(f"{batch.prefixes[-1]}state").rstrip("/")
+    try:
+        notice: str | None = call(ctx, "incomplete_notice", environment=environment)
+    except KilolockError as exc:
+        if exc.code not in ("server_too_old", "environment_not_found"):
+            raise
+        return None
+    return notice
+
+
+def _warn_of_missing_history(results: list[TransferResult]) -> None:
+    """Name all of it, also from earlier runs: the source may be deleted after this one."""
+    lacking = [result for result in results if Cause.MISSING_HISTORY in result.findings]
+    for result in lacking:
+        detail = result.findings[Cause.MISSING_HISTORY]
+        print_notice(escaped(f"warning: the history of {result.state} is incomplete: {detail}"))
+    if lacking:
+        print_notice(
+            "to get that history, make its versions readable, run kl delete on the state before"
+            " you switch, and import again without -no-history"
+        )
 
 
 def _print_reads(reads: list[dict[str, Any]]) -> None:

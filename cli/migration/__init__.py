@@ -1,13 +1,13 @@
-"""kl migrate: move states between Kilolock and an S3 bucket or a directory.
+"""kl mirror and kl migrate: move states between Kilolock and a bucket or a directory.
 
-- `importing` (kl migrate from) and `exporting` (kl migrate to) pair each state with a file.
-- `batch` works through those pairs, and `transfer` copies and verifies each one.
-- `store` is the interface to the files, and maps their paths to state names. `bucket` and
-  `directory` implement it.
-- `mirror` reads and writes the server's records that let a repeated import skip unchanged files.
+- `importing` (kl mirror, kl migrate from) and `exporting` (kl migrate to) pair states with files.
+- `batch` works through those pairs. `state_import` imports one, with the steps in `transfer`.
+- `store` is the interface to the files, and maps their paths to state names. `bucket` (S3), `gcs`,
+  `azure_container` and `directory` implement it.
+- `mirror` and `findings` read and write the server's records of earlier runs.
 - `copies` finds the imports that duplicate another one.
 - `switch` (kl migrate switch) rewrites a repository so that it uses the imported states.
 
-A state's *origin* is the S3 URL or the path that it was imported from. docs/migration-rules.md has
+A state's *origin* is the URL or the path that it was imported from. docs/migration-rules.md has
 the rules for users.
 """

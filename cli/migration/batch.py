@@ -1,7 +1,7 @@
 """The steps that an import and an export share: select states, and transfer a few at a time.
 
 `importing` or `exporting` pairs state names with files in the *store*, the bucket or directory on
-the other side. `Batch.run` then gives each pair a `Transfer`. A failure of one state is reported in
+the other side. `Batch.run` then transfers each pair. A failure of one state is reported in
 its result, and does not stop the others.
 """
 
@@ -12,9 +12,8 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Final
 
-from cli.client import ServerClient
-from cli.migration.store import Entry, Store, has_state_content
-from cli.migration.transfer import Transfer, TransferResult
+from cli.migration.store import Entry, Source, UnusableError, has_state_content
+from cli.migration.transfer import TransferResult
 from cli.output import escaped
 from pyengine.errors import KilolockError
 
@@ -33,9 +32,9 @@ Files = dict[str, list[Entry]]
 
 @dataclass(frozen=True)
 class Batch:
-    """The store and the options of one run of `kl migrate`."""
+    """The store and the options of one import or export."""
 
-    store: Store
+    store: Source
     # The -prefix options. Each is empty or ends with a slash. An import uses the last one.
     prefixes: Sequence[str]
     only: Sequence[str]
@@ -72,11 +71,10 @@ class Batch:
 
     async def run(
         self,
-        client: ServerClient,
         files: Files,
-        move: Callable[[Transfer], Awaitable[None]],
+        move: Callable[[str, TransferResult], Awaitable[None]],
     ) -> list[TransferResult]:
-        """Call `move` for each state. An error that concerns one state becomes its problem."""
+        """Call `move` with each key and its result. An error of one state becomes its problem."""
         # The workers share this iterator, so each state is taken once.
         waiting = iter(sorted(files.items()))
         states_per_key = Counter(entries[0].key for entries in files.values())
@@ -91,11 +89,12 @@ class Batch:
                     # The transfer needs the real name. The escaped one only reports an unusable
                     # file.
                     result.state = name
-                    await move(Transfer(client, self.store, key, result, self.dry_run))
+                    await move(key, result)
                 except (KilolockError, OSError) as exc:
                     if isinstance(exc, KilolockError) and exc.code in _FATAL_CODES:
                         raise
                     result.problems.append(escaped(str(exc)))
+                    result.is_unusable = isinstance(exc, UnusableError | PermissionError)
                 results.append(result)
                 self.progress(result, len(results), len(files))
 
@@ -118,18 +117,15 @@ def full_name(prefix: str, name: str) -> str:
 
 
 def _require_usable(name: str, entries: list[Entry], states_in_file: int) -> None:
-    """Raise `migration_failed` unless exactly one state is paired with one transferable file."""
+    """Raise UnusableError unless exactly one state is paired with one transferable file."""
     if states_in_file > 1:
-        raise KilolockError(
-            "migration_failed", f"{name} and another state map to one file; -exclude all but one"
-        )
+        raise UnusableError(f"{name} and another state map to one file; -exclude all but one")
     if len(entries) > 1:
-        raise KilolockError(
-            "migration_failed",
+        raise UnusableError(
             f"{' and '.join(entry.key for entry in entries)} map to one name; -exclude all"
             " but one. To import the others, repeat the command for each with a different -prefix",
         )
     if entries[0].problem:
-        raise KilolockError("migration_failed", entries[0].problem)
+        raise UnusableError(entries[0].problem)
     if name.encode(errors="replace").decode() != name:
-        raise KilolockError("migration_failed", "the file name is not UTF-8")
+        raise UnusableError("the file name is not UTF-8")

@@ -14,6 +14,7 @@ from base64 import b64encode
 from collections import defaultdict
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from hashlib import md5
 from typing import Any, Final
 
@@ -21,22 +22,31 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
+from cli.migration.bucket_listing import Item, Listing
 from cli.migration.store import (
-    CACHES,
     START_BYTES,
     STATE_FILE,
     Entry,
     Presence,
     Revision,
-    is_backup,
+    UnusableError,
+    keys_below,
+    object_entries,
     split_name,
     state_name,
     workspace_key,
 )
 from pyengine.errors import KilolockError
 
-PAGE_SIZE: Final = 1000
-_UNSUPPORTED: Final = (405, 501)  # HTTP statuses
+_DENIED: Final = "AccessDenied"
+# InvalidRequest: the object has a customer-provided encryption key.
+_UNREADABLE: Final = (
+    _DENIED,
+    "InvalidRequest",
+    "KMS.DisabledException",
+    "KMS.KMSInvalidStateException",
+    "KMS.NotFoundException",
+)
 _UNNAMED: Final = frozenset({"", "env:/"})  # workspace prefixes that say nothing about a state
 # The settings that a replaced object keeps.
 _ENCRYPTION: Final = ("ServerSideEncryption", "SSEKMSKeyId", "BucketKeyEnabled")
@@ -46,7 +56,14 @@ _ENCRYPTION: Final = ("ServerSideEncryption", "SSEKMSKeyId", "BucketKeyEnabled")
 def _as_migration_error() -> Iterator[None]:
     try:
         yield
-    except (BotoCoreError, ClientError, ValueError) as exc:  # ValueError: an invalid endpoint
+    except ClientError as exc:
+        code = _code_of(exc)
+        if code == "InvalidObjectState":
+            raise UnusableError("it is archived, and must be restored first") from exc
+        if exc.operation_name == "GetObject" and code in _UNREADABLE:
+            raise UnusableError(str(exc)) from exc
+        raise KilolockError("migration_failed", str(exc)) from exc
+    except (BotoCoreError, ValueError) as exc:  # ValueError: an invalid endpoint
         raise KilolockError("migration_failed", str(exc)) from exc
 
 
@@ -61,7 +78,11 @@ class Bucket:
         workspace_prefixes: Sequence[str],
         tables: Sequence[str],
         notify: Callable[[str], None],
+        *,
+        is_mirror: bool = False,
     ) -> None:
+        """Open the bucket. A mirror lists only current objects, and only what it may list."""
+        self._is_mirror = is_mirror
         self._bucket, _, prefix = url.removeprefix("s3://").partition("/")
         self._prefix = f"{prefix.rstrip('/')}/" if prefix else ""
         # Terraform removes empty and "." parts from the key of a workspace, but from no other.
@@ -71,10 +92,9 @@ class Bucket:
             set(map(_directory, workspace_prefixes)), key=len, reverse=True
         )
         self._lock_tables = tables
-        self._notify = notify
-        self._has_versions = True
-        # The current revision of each object, as `find` has listed it.
-        self._listed: dict[str, str] = {}
+        self.url = self.location(self._prefix).rstrip("/")
+        # The revisions of each present object, as `find` has listed them.
+        self._listed: dict[str, list[Revision]] = {}
 
         session = boto3.Session()
         # Many S3-compatible stores reject AWS's newer checksums. Uploads carry Content-MD5 instead.
@@ -85,36 +105,33 @@ class Bucket:
         )
         options = {"endpoint_url": endpoint, "config": config}
         self._s3 = session.client("s3", **options)
+        self._listing = Listing(self._s3, self._bucket, notify)
         self._dynamodb: Any = session.client("dynamodb", **options) if tables else None
 
     def find(self, origins: Collection[str]) -> Iterator[Entry]:
-        latest = self._list_latest()
-        # A delete marker has neither an ETag nor a size.
-        self._listed = {key: _revision_id(item) for key, item in latest.items() if "ETag" in item}
-        sizes = {key: item.get("Size") for key, item in latest.items()}
-        # Only these can have backups. Any other key that ends with .backup may be a backend's key.
-        state_keys = {key for key, size in sizes.items() if size and key.endswith(".tfstate")}
-
-        root = self.location("")
-        imported = {origin.removeprefix(root) for origin in origins if origin.startswith(root)}
-        sizes = dict.fromkeys(imported) | sizes
-
-        for key, name in self._names(sizes):
-            size = sizes[key]
-            is_named_like_state = key.endswith(".tfstate") and CACHES.isdisjoint(key.split("/"))
-            if key in imported or is_named_like_state:
-                presence = Presence.PRESENT
-                if size is None:
-                    presence = Presence.DELETED if key in latest else Presence.UNLISTED
-                yield Entry(key, name, is_known_state=True, presence=presence)
-            elif size is None:
+        sizes: dict[str, int | None] = {}
+        refused = []
+        # Terraform puts the workspace before the whole key, so it is outside our prefix.
+        listed: list[str] = []
+        for prefix in sorted({self._prefix, *self._workspace_prefixes}):
+            if prefix.startswith(tuple(listed)):
                 continue
-            elif is_backup(key, state_keys):
-                yield Entry(key, name, ignored_as="backup")
-            elif size == 0:
-                yield Entry(key, name, ignored_as="other")
+            found = self._list_prefix(prefix)
+            if found is None:
+                refused.append(prefix)
             else:
-                yield Entry(key, name)
+                sizes |= found
+                listed.append(prefix)
+
+        problem = "the credentials may not list this prefix of Terraform workspaces"
+        for prefix in refused:
+            yield Entry(prefix, "*@*", problem=problem, presence=Presence.REFUSED)
+        imported = keys_below(self.location(""), "", origins)
+        for entry in object_entries(dict(self._names(sizes.keys() | imported)), sizes, imported):
+            if entry.key.startswith(tuple(listed)):
+                yield entry
+            else:  # it must not count as missing
+                yield replace(entry, problem=problem, presence=Presence.PRESENT)
 
     @_as_migration_error()
     def read_start(self, key: str) -> bytes:
@@ -123,10 +140,20 @@ class Bucket:
         )
         return bytes(found["Body"].read())
 
-    def is_unchanged_and_unlocked(self, key: str, revision_id: str) -> bool:
-        if self._listed.get(key) != revision_id or f"{key}.tflock" in self._listed:
+    def is_listed_as(self, key: str, revision_id: str) -> bool:
+        if key not in self._listed:
             return False
-        return self._lock_in_table(key) is None
+        listed = self._listed[key][-1].id
+        if self._is_mirror:  # a listing of objects has only their ETags
+            return listed.rpartition(" ")[2] == revision_id.rpartition(" ")[2]
+        return listed == revision_id
+
+    def listed_lock(self, key: str) -> str | None:
+        file = f"{key}.tflock"
+        return self.location(file) if file in self._listed else self._lock_in_table(key)
+
+    def listed_revisions(self, key: str) -> list[Revision]:
+        return self.revisions(key) if self._is_mirror else self._listed[key]
 
     def keys_for(
         self, name: str, siblings: Sequence[Entry], origins: Mapping[str, str]
@@ -158,18 +185,28 @@ class Bucket:
             return self.location(file)
         return self._lock_in_table(key)
 
+    @_as_migration_error()
     def revisions(self, key: str) -> list[Revision]:
-        # S3 lists the newest first. Dates cannot give the order: they are whole seconds.
-        items = [item for item in self._list(key) if item["Key"] == key and "ETag" in item]
-        if not items or not items[0]["IsLatest"]:
-            return []
-        return [Revision(_revision_id(item), item["LastModified"]) for item in reversed(items)]
+        try:
+            return _revisions(self._listing.versions(key, only_key=True).get(key, []))
+        except ClientError as exc:
+            if not self._is_mirror or _code_of(exc) != _DENIED:
+                raise
+        return [replace(current, hides_history=True) for current in self._listed.get(key, [])]
 
     @_as_migration_error()
     def read(self, key: str, revision: Revision) -> bytes:
         version, etag = revision.id.rsplit(" ", 1)
-        options = {"VersionId": version} if self._has_versions else {}
-        found = self._s3.get_object(Bucket=self._bucket, Key=key, IfMatch=etag, **options)
+        is_versioned = self._listing.has_versions and not revision.hides_history
+        options = {"VersionId": version} if is_versioned else {}
+        try:
+            found = self._s3.get_object(Bucket=self._bucket, Key=key, IfMatch=etag, **options)
+        except ClientError as exc:
+            is_current = self._is_mirror and self.is_listed_as(key, revision.id)
+            if _code_of(exc) != _DENIED or not (is_versioned and is_current):
+                raise
+            # Terraform's own role needs no GetObjectVersion.
+            found = self._s3.get_object(Bucket=self._bucket, Key=key, IfMatch=etag)
         return bytes(found["Body"].read())
 
     @_as_migration_error()
@@ -250,43 +287,29 @@ class Bucket:
         item: dict[str, Any] | None = found.get("Item")
         return item
 
-    def _list_latest(self) -> dict[str, dict[str, Any]]:
-        """Return the latest version or delete marker of each key that may be in this source."""
-        # Terraform puts the workspace before the whole key, so it is outside our prefix.
-        prefixes = {self._prefix, *self._workspace_prefixes}
-        latest = {}
-        for prefix in sorted(prefixes):
-            is_covered = prefix.startswith(tuple(prefixes - {prefix}))
-            if not is_covered:
-                latest.update(
-                    {item["Key"]: item for item in self._list(prefix) if item["IsLatest"]}
-                )
-        return latest
-
     @_as_migration_error()
-    def _list(self, prefix: str) -> list[dict[str, Any]]:
-        """Return the versions and delete markers, or the objects if the server has no versions."""
-        if self._has_versions:
-            try:
-                return self._pages("list_object_versions", prefix, "Versions", "DeleteMarkers")
-            except ClientError as exc:
-                status = exc.response["ResponseMetadata"]["HTTPStatusCode"]
-                if status not in _UNSUPPORTED and exc.response["Error"]["Code"] != "NotImplemented":
-                    raise
-            self._has_versions = False
-            self._notify("the S3 server does not list object versions, so states have no history")
-        objects = self._pages("list_objects_v2", prefix, "Contents")
-        return [item | {"VersionId": "null", "IsLatest": True} for item in objects]
-
-    def _pages(self, operation: str, prefix: str, *fields: str) -> list[dict[str, Any]]:
-        pages = self._s3.get_paginator(operation).paginate(
-            Bucket=self._bucket, Prefix=prefix, PaginationConfig={"PageSize": PAGE_SIZE}
-        )
-        items: list[dict[str, Any]] = []
-        for page in pages:
-            for field in fields:
-                items += page.get(field, ())
-        return items
+    def _list_prefix(self, prefix: str) -> dict[str, int | None] | None:
+        """Add to `_listed`, and return each key's size. None if a mirror may not list them."""
+        listing = self._listing
+        try:
+            items = listing.objects(prefix) if self._is_mirror else listing.versions(prefix)
+        except ClientError as exc:
+            if _code_of(exc) != _DENIED or prefix == self._prefix:
+                raise
+            if self._is_mirror:
+                return None
+            raise KilolockError(
+                "migration_failed",
+                f"the credentials may not list {self.location(prefix)}, where Terraform keeps"
+                " workspaces. Allow that, or, if you use no workspaces, add"
+                f" -workspace-key-prefix '{self._prefix}'",
+            ) from exc
+        sizes = {}
+        for key, versions in items.items():
+            if revisions := _revisions(versions):
+                self._listed[key] = revisions
+            sizes[key] = versions[0]["Size"] if revisions else None
+        return sizes
 
     def _names(self, keys: Collection[str]) -> Iterator[tuple[str, str]]:
         """Yield the keys of this source, each with its state name.
@@ -318,8 +341,19 @@ class Bucket:
         return ("", "", key.removeprefix(self._prefix)) if is_inside else None
 
 
-def _revision_id(item: dict[str, Any]) -> str:
-    return f"{item['VersionId']} {item['ETag']}"
+def _revisions(versions: list[Item]) -> list[Revision]:
+    """Return the revisions of one key, oldest first, or none if it is deleted."""
+    # S3 lists the newest first. Dates cannot give the order: they are whole seconds.
+    if not versions or not versions[0]["IsLatest"]:
+        return []
+    return [
+        Revision(f"{item['VersionId']} {item['ETag']}", item["LastModified"])
+        for item in reversed(versions)
+    ]
+
+
+def _code_of(error: ClientError) -> str:
+    return str(error.response.get("Error", {}).get("Code"))
 
 
 def _directory(path: str) -> str:

@@ -27,6 +27,7 @@ from cli.migration.store import (
     Entry,
     Presence,
     Revision,
+    UnusableError,
     family_of,
     has_state_content,
     is_backup,
@@ -48,6 +49,7 @@ class Directory:
 
     def __init__(self, root: Path) -> None:
         self._root = root.resolve()
+        self.url = str(self._root)
 
     def find(self, origins: Collection[str]) -> Iterator[Entry]:
         if self._root.exists():
@@ -64,10 +66,14 @@ class Directory:
         with path.open("rb") as file:
             return file.read(START_BYTES)
 
-    def is_unchanged_and_unlocked(self, key: str, revision_id: str) -> bool:
-        if self.lock(key):
-            return False
+    def is_listed_as(self, key: str, revision_id: str) -> bool:
         return [revision.id for revision in self.revisions(key)] == [revision_id]
+
+    def listed_lock(self, key: str) -> str | None:
+        return self.lock(key)
+
+    def listed_revisions(self, key: str) -> list[Revision]:
+        return self.revisions(key)
 
     def keys_for(
         self,
@@ -93,7 +99,7 @@ class Directory:
         if not os.path.lexists(path):
             return []
         if not path.is_file():
-            raise KilolockError("migration_failed", "not a regular file")
+            raise UnusableError("not a regular file")
         modified = datetime.fromtimestamp(path.stat().st_mtime, UTC)
         return [Revision(sha256(path.read_bytes()).hexdigest(), modified)]
 
@@ -168,14 +174,16 @@ class Directory:
 
 
 def _imported_key(name: str, origins: Mapping[str, str]) -> str | None:
-    """Return a key with the file name that a state was imported from, if it came from a file.
+    """Return a key with the file name that a state was imported from, unless it came from S3.
 
-    That file may have been a copy of a gcs or azurerm object, whose backend reads no other name.
+    That may have been a gcs or azurerm object or its copy, whose backend reads no other name.
     The directories come from the state's name, so that -prefix applies as usual.
     """
     workspace = split_name(name)[1]
     origin = origins.get(workspace) or _new_azure_workspace(workspace, origins)
-    if not origin.startswith("/"):
+    if workspace and any(sibling.startswith("gs://") for sibling in origins.values()):
+        return f"{family_of(name)}{workspace}.tfstate"
+    if not origin or origin.startswith("s3://"):
         return None
 
     path = Path(origin)

@@ -7,16 +7,25 @@ file, the store derives a key from its *family*: the Terraform workspaces of the
 
 import asyncio
 from collections import defaultdict
+from contextlib import suppress
 from dataclasses import replace
 
 from cli.client import ServerClient, decode
 from cli.migration.batch import Batch, Files, full_name
-from cli.migration.store import Entry, family_of, split_name
-from cli.migration.transfer import TransferResult, read_statuses
+from cli.migration.store import Entry, Revision, Store, family_of, split_name
+from cli.migration.transfer import (
+    InvalidStateError,
+    Transfer,
+    TransferResult,
+    failed,
+    read_statuses,
+)
 from pyengine.errors import KilolockError
 
 
-async def export_states(batch: Batch, client: ServerClient, *, force: bool) -> list[TransferResult]:
+async def export_states(
+    batch: Batch, store: Store, client: ServerClient, *, force: bool
+) -> list[TransferResult]:
     """Export states. A state that has or had a file in the store is written to that file."""
     lock_holders = {
         row["name"]: row["locked_by"]
@@ -26,17 +35,54 @@ async def export_states(batch: Batch, client: ServerClient, *, force: bool) -> l
     statuses = await read_statuses(client, lock_holders)
     origins = {name: status.origin for name, status in statuses.items() if status.origin}
 
-    files = await asyncio.to_thread(_destinations, batch, list(lock_holders), origins)
+    files = await asyncio.to_thread(_destinations, batch, store, list(lock_holders), origins)
     if not files:
         raise KilolockError("state_not_found", "no state matches; see kl list")
-    return await batch.run(
-        client,
-        files,
-        lambda transfer: transfer.export_state(lock_holders[transfer.result.state], force=force),
-    )
+
+    async def export(key: str, result: TransferResult) -> None:
+        # Not even with -force: the destination may be the source that this state lags behind.
+        if holder := lock_holders[result.state]:
+            raise failed(f"locked in Kilolock by {holder}; wait, or use kl unlock")
+        await _export_state(Transfer(client, store, key, result, batch.dry_run), store, force=force)
+
+    return await batch.run(files, export)
 
 
-def _destinations(batch: Batch, names: list[str], origins: dict[str, str]) -> Files:
+async def _export_state(transfer: Transfer, store: Store, *, force: bool) -> None:
+    """Write the current version to the store, and read it back."""
+    key, result = transfer.key, transfer.result
+    if not force and (lock := await asyncio.to_thread(store.lock, key)):
+        raise failed(f"locked ({lock}); to write anyway, add -force")
+
+    document, expected = await transfer.pull("current")
+    replaces, found = await asyncio.to_thread(_read_destination, transfer)
+    if replaces and found == expected:
+        repaired = await asyncio.to_thread(store.repair, key, replaces, dry_run=transfer.dry_run)
+        result.outcome = "repaired" if repaired else "unchanged"
+        return
+    if replaces and not force:
+        raise failed("the destination differs; to replace it, add -force")
+
+    if not transfer.dry_run:
+        await asyncio.to_thread(store.write, key, document, replaces)
+        _, written = await asyncio.to_thread(_read_destination, transfer)
+        if written != expected:
+            raise failed("verification failed: the destination differs from what was written")
+    result.outcome = "exported"
+    result.versions = 1
+
+
+def _read_destination(transfer: Transfer) -> tuple[Revision | None, bytes | None]:
+    """Return the current revision, and its fingerprint if it is a state."""
+    revisions = transfer.store.revisions(transfer.key)
+    if not revisions:
+        return None, None
+    with suppress(InvalidStateError):
+        return revisions[-1], transfer.read(revisions[-1]).fingerprint
+    return revisions[-1], None
+
+
+def _destinations(batch: Batch, store: Store, names: list[str], origins: dict[str, str]) -> Files:
     """Return the file for each selected state. Several are a conflict."""
     families = _files_by_family(batch, origins)
     workspace_origins: dict[str, dict[str, str]] = defaultdict(dict)
@@ -52,7 +98,7 @@ def _destinations(batch: Batch, names: list[str], origins: dict[str, str]) -> Fi
         entries = batch.prefer_present(own_files)
         if not entries:
             siblings = batch.prefer_present(family)
-            keys = batch.store.keys_for(short_name, siblings, workspace_origins[family_of(name)])
+            keys = store.keys_for(short_name, siblings, workspace_origins[family_of(name)])
             entries = [Entry(key, short_name) for key in keys]
         entries = [entry for entry in entries if batch.is_selected(name, entry.key)]
         if entries:

@@ -1,64 +1,95 @@
-"""kl migrate from: import the new and changed states of a *source*, a bucket or a directory.
+"""Import the new and changed states of a *source*, a bucket or a directory.
 
-The command can be repeated, which keeps Kilolock a mirror of the source. Each run has four steps:
+kl migrate from is strict: whatever it leaves out fails the run. kl mirror takes what it can read,
+and records the rest as *findings*. Both can be repeated, and each run has four steps:
 
 1. List the source, and pair its files with the earlier imports by their *origin*, the location that
    each state was imported from.
 2. Report the *missing* states, whose files are gone. With -delete-missing, delete them.
-3. Import the other files; see `transfer`.
-4. Record the revisions that were compared, so that the next run need not download them.
+3. Import the other files; see `state_import`.
+4. Record the findings, and the revisions that the next run need not download.
 """
 
 from asyncio import to_thread
 from collections import defaultdict
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
+from typing import Final
 
-from cli.client import ServerClient
+from cli.client import ServerClient, decode
 from cli.migration.batch import Batch, Files, full_name
+from cli.migration.copies import probably_abandoned, read_copies
+from cli.migration.findings import Cause, Finding, read_findings, replace_findings
 from cli.migration.mirror import Import, read_imports, record_comparisons
-from cli.migration.store import Entry, Presence
-from cli.migration.transfer import Transfer, TransferResult
+from cli.migration.state_import import StateImport
+from cli.migration.store import Entry, Presence, UnusableError, has_backup_suffix
+from cli.migration.transfer import TransferResult
 from cli.output import escaped, shorten
 from pyengine.errors import KilolockError
 from pyengine.state_url import environment_prefix
 
+# These findings stay until a run has looked for their cause again.
+_LASTING: Final = (Cause.LOCKED, Cause.MISSING_HISTORY, Cause.COPY, Cause.UNLINKED)
+_UNLINKED: Final = (
+    "it reads a state that is encrypted or not imported, so the secrets from there are not masked;"
+    " see the view unlinked_reads"
+)
 
-@dataclass(frozen=True)
+
+@dataclass
 class Importer:
     """One import of a bucket or a directory."""
 
     batch: Batch
-    # Also import the earlier versions of S3 objects.
+    # Also import the earlier versions of objects.
     history: bool
     # Delete the states that have left the source, unless they are in use in Kilolock.
     delete_missing: bool
+    is_mirror: bool = False
+
+    # No mirror of this source has finished before.
+    is_first: bool = field(init=False, default=False)
+    # The findings of this run, and those of them that the last run did not have.
+    findings: list[Finding] = field(init=False, default_factory=list)
+    news: list[Finding] = field(init=False, default_factory=list)
+    # Why findings could not be recorded.
+    errors: list[str] = field(init=False, default_factory=list)
+
+    _imports: dict[str, Import] = field(init=False, default_factory=dict)
+    # The stored findings of all sources, by `Finding.key`.
+    _stored: dict[tuple[str, str, str], Finding] = field(init=False, default_factory=dict)
+
+    @property
+    def source(self) -> str:
+        """Return the location and -prefix, which identify the runs of one import."""
+        option = f" -prefix {self._prefix.rstrip('/')}" if self._prefix else ""
+        return escaped(self.batch.store.url + option)
 
     async def run(self, client: ServerClient) -> list[TransferResult]:
         """Import the selected states, and report those that have left the source."""
-        batch = self.batch
-        imports = await read_imports(client, self._prefix)
-        files, missing = await to_thread(self._classify_files, imports)
-
-        # First, because a renamed file may need the name of the state that it has left behind.
-        results = await batch.run(
-            client, missing, lambda transfer: transfer.handle_missing(delete=self.delete_missing)
+        self._imports = await read_imports(client, self._prefix)
+        stored = await read_findings(client, required=self.is_mirror)
+        self._stored = {finding.key: finding for finding in stored}
+        has_run = any(
+            earlier.mirror for earlier in self._imports.values() if self._is_here(earlier)
         )
-        removed = {result.state for result in results if result.outcome == "removed"}
+        has_only_findings = not self._imports and any(old.source == self.source for old in stored)
+        self.is_first = not has_run and not has_only_findings
 
-        async def import_state(transfer: Transfer) -> None:
-            result = transfer.result
-            earlier = imports.get(result.state)
-            is_same_file = earlier is not None and earlier.origin == result.location
-            await transfer.import_state(
-                history=self.history,
-                verified=earlier.verified_revision if earlier and is_same_file else None,
-                is_new=result.state in removed,
-            )
+        files, missing = await to_thread(self._classify_files)
+        results = await self._transfer(client, files, missing)
+        has_changed = any(result.versions or result.outcome == "removed" for result in results)
+        if self.is_mirror and (has_changed or self.is_first) and not self.batch.dry_run:
+            await self._review_contents(client, results)
+        for result in results:
+            self._add_findings(result)
+        self.news = [finding for finding in self.findings if finding.key not in self._stored]
 
-        results += await batch.run(client, files, import_state)
-        if not batch.dry_run:
-            await record_comparisons(client, results)
+        if not self.batch.dry_run:
+            self.errors = await replace_findings(client, self._superseded(results), self.findings)
+            await record_comparisons(client, results, self.source if self.is_mirror else None)
+        if not results:
+            raise self._nothing_found({})
         return sorted(results, key=lambda result: result.state)
 
     @property
@@ -66,10 +97,122 @@ class Importer:
         """Return the start of the imported states' names. The last -prefix option wins."""
         return self.batch.prefixes[-1]
 
-    def _classify_files(self, imports: dict[str, Import]) -> tuple[Files, Files]:
+    def _is_here(self, earlier: Import) -> bool:
+        return earlier.mirror == self.source or earlier.origin.startswith(
+            f"{self.batch.store.url}/"
+        )
+
+    def _earlier(self, state: str, origin: str) -> Import | None:
+        """Return the earlier import of a file under a name."""
+        earlier = self._imports.get(state)
+        return earlier if earlier and earlier.origin == origin else None
+
+    async def _transfer(
+        self, client: ServerClient, files: Files, missing: Files
+    ) -> list[TransferResult]:
+        batch = self.batch
+
+        def begin(key: str, result: TransferResult) -> StateImport:
+            result.findings = self._lasting_findings(result)
+            earlier = self._earlier(result.state, result.location)
+            return StateImport(
+                client,
+                batch.store,
+                key,
+                result,
+                batch.dry_run,
+                self.is_mirror,
+                self.history,
+                earlier,
+            )
+
+        # First, because a renamed file may need the name of the state that it has left behind.
+        results = await batch.run(
+            missing,
+            lambda key, result: begin(key, result).handle_missing(delete=self.delete_missing),
+        )
+        removed = {result.state for result in results if result.outcome == "removed"}
+
+        async def import_state(key: str, result: TransferResult) -> None:
+            known = self._stored.get((result.state, result.location, Cause.NOT_IMPORTED))
+            invalid = known.revision if known and self.is_mirror else None
+            if known and invalid and await to_thread(batch.store.is_listed_as, key, invalid):
+                result.invalid_revision = invalid
+                raise UnusableError(known.detail)
+            await begin(key, result).run(is_new=result.state in removed)
+
+        return results + await batch.run(files, import_state)
+
+    def _lasting_findings(self, result: TransferResult) -> dict[str, str]:
+        stored = (self._stored.get((result.state, result.location, cause)) for cause in _LASTING)
+        return {finding.cause: finding.detail for finding in stored if finding}
+
+    async def _review_contents(self, client: ServerClient, results: list[TransferResult]) -> None:
+        """Find the copies and the unlinked readers. This reads all imported resources."""
+        copies = {copy.state: copy for copy in probably_abandoned(await read_copies(client))}
+        reads = decode(await client.call("external_state_reads", {}))
+        unlinked = {row["state"] for row in reads if not row["linked"]}
+        for result in results:
+            if not result.revision and not result.is_missing:
+                continue
+            result.findings.pop(Cause.COPY, None)
+            result.findings.pop(Cause.UNLINKED, None)
+            if result.state in copies:
+                result.findings[Cause.COPY] = copies[result.state].advice()
+            if result.state in unlinked:
+                result.findings[Cause.UNLINKED] = _UNLINKED
+
+    def _add_findings(self, result: TransferResult) -> None:
+        """Collect a result's findings. For a mirror, a new file that is unusable is no problem."""
+        if result.outcome == "removed":
+            result.findings.clear()
+        elif result.is_missing:
+            advice = "it stays. To delete it, add -delete-missing"
+            kept = result.kept_because
+            result.findings[Cause.LEFT] = f"it stays, because {kept}" if kept else advice
+        elif result.problems and not result.revision:
+            is_imported = self._earlier(result.state, result.location) is not None
+            cause = Cause.NOT_UPDATED if is_imported else Cause.NOT_IMPORTED
+            # The file was not compared, so nothing that was known about it has ended.
+            result.findings = self._lasting_findings(result) | result.findings
+            if not is_imported and not result.versions:
+                result.findings.clear()
+            if self.is_mirror or (result.state, result.location, cause) in self._stored:
+                result.findings[cause] = result.problems[-1]
+            if self.is_mirror and result.is_unusable and not is_imported:
+                result.problems.clear()
+        for name, detail in result.findings.items():
+            revision = result.invalid_revision if name == Cause.NOT_IMPORTED else None
+            self.findings.append(
+                Finding(result.state, result.location, name, escaped(detail), self.source, revision)
+            )
+
+    def _superseded(self, results: list[TransferResult]) -> list[Finding]:
+        """Return the stored findings that this run would have repeated if they still held."""
+        examined = {(result.state, result.location) for result in results}
+        examined |= {(finding.state, finding.origin) for finding in self.findings}
+        imported = {result.location for result in results if result.revision}
+        # A file that only -only leaves out may belong to another schedule.
+        without_only = replace(self.batch, only=())
+
+        def is_superseded(finding: Finding) -> bool:
+            if (finding.state, finding.origin) in examined:
+                return True
+            if finding.cause == Cause.NOT_IMPORTED and finding.origin in imported:
+                return True  # it now has another name
+            if finding.source != self.source or self._earlier(finding.state, finding.origin):
+                return False
+            key = finding.origin.removeprefix(self.batch.store.location("").rstrip("/") + "/")
+            is_excluded = not without_only.is_selected(finding.state, key)
+            is_gone = self.batch.is_selected(finding.state, key)
+            return is_excluded or is_gone or finding.cause == Cause.NOT_LISTED
+
+        return list(filter(is_superseded, self._stored.values()))
+
+    def _classify_files(self) -> tuple[Files, Files]:
         """List the source. Return the files to import, and the imported ones that are gone."""
         batch = self.batch
-        earlier_names = self._names_by_origin(imports)
+        earlier_names = self._names_by_origin(self._imports)
         entries = self._list(earlier_names)
         files: Files = {}
         missing: Files = {}
@@ -78,7 +221,12 @@ class Importer:
             name = full_name(self._prefix, entry.name)
             if earlier and name not in earlier:  # a file keeps the name of its first import
                 name = min(earlier)
-            if entry.ignored_as or not batch.is_selected(name, entry.key):
+            is_selected = batch.is_selected(name, entry.key)
+            if self.is_mirror and is_selected and entry.ignored_as == "backup":
+                self._note(name, entry, Cause.BACKUP, "left out because of its suffix")
+            if entry.presence is Presence.REFUSED:
+                self._note(name, entry, Cause.NOT_LISTED, entry.problem)
+            elif entry.ignored_as or not is_selected:
                 if entry.presence is not Presence.UNLISTED:
                     batch.ignored[entry.ignored_as or "excluded"] += 1
             elif earlier and entry.presence is not Presence.PRESENT:
@@ -88,11 +236,25 @@ class Importer:
             else:
                 batch.ignored["other"] += 1
 
-        if not files and not missing:
-            raise self._nothing_found(missing)
         if missing and not self._is_credible(entries):
             raise self._nothing_found(missing)
-        return {name: batch.prefer_present(found) for name, found in files.items()}, missing
+        return {name: self._choose(name, found) for name, found in files.items()}, missing
+
+    def _choose(self, name: str, entries: list[Entry]) -> list[Entry]:
+        """Return the files for a name. In a mirror, a new namesake does not stop the imported one."""
+        if not self.is_mirror:
+            return self.batch.prefer_present(entries)
+        imported = [entry for entry in entries if self._earlier(name, self._origin(entry))]
+        for entry in entries:
+            if imported and entry not in imported:
+                detail = f"{imported[0].key} has its name; use -prefix or -exclude"
+                self._note(name, entry, Cause.NOT_IMPORTED, detail)
+        return imported or entries
+
+    def _note(self, name: str, entry: Entry, cause: Cause, detail: str) -> None:
+        """Add a finding about a file that is not transferred."""
+        origin = self._origin(entry)
+        self.findings.append(Finding(escaped(name), origin, cause, escaped(detail), self.source))
 
     def _list(self, origins: Collection[str]) -> list[Entry]:
         """Return the files of the source, and the origins in it that no file has any more.
@@ -100,6 +262,11 @@ class Importer:
         Such an origin is DELETED if it has an S3 delete marker, and otherwise UNLISTED.
         """
         entries = list(self.batch.store.find(origins))
+        if self.is_mirror:
+            keys = {entry.key for entry in entries}
+            for index, entry in enumerate(entries):
+                if has_backup_suffix(entry.key, keys) and self._origin(entry) not in origins:
+                    entries[index] = replace(entry, ignored_as="backup")
         # The store does not recognize an origin in which a control character is escaped.
         present = {self._origin(entry) for entry in entries if entry.presence is Presence.PRESENT}
         return [
@@ -130,7 +297,7 @@ class Importer:
                 return True
             if (
                 entry.presence is Presence.PRESENT
-                and not entry.ignored_as
+                and not (entry.ignored_as or entry.problem)
                 and self.batch.is_state(entry)
             ):
                 return True
@@ -138,7 +305,7 @@ class Importer:
 
     def _nothing_found(self, missing: Files) -> KilolockError:
         message = (
-            f"no state files match below {self.batch.store.location('')}; name a directory or a key"
+            f"no state files match below {self.batch.store.url}; name a directory or a key"
             " prefix, and check -only and -exclude"
         )
         if missing:

@@ -21,10 +21,16 @@ class Import(msgspec.Struct, frozen=True):
     """A row of kl.list_imports."""
 
     name: str
-    # The S3 URL or the path that the state was imported from.
+    # The URL or the path that the state was imported from.
     origin: str
     # The version of that file which the state is known to equal.
     verified_revision: str | None = None
+    # Terraform still uses the source: only refreshes have touched the state since its import.
+    is_mirrored: bool = False
+    # The source of the kl mirror that made the last comparison.
+    mirror: str | None = None
+    # The version that the last import has verified, whatever was written since.
+    imported_revision: str | None = None
 
 
 async def read_imports(client: ServerClient, prefix: str) -> dict[str, Import]:
@@ -41,17 +47,24 @@ async def read_imports(client: ServerClient, prefix: str) -> dict[str, Import]:
     return {row.name: row for row in rows if row.name.startswith(prefix)}
 
 
-async def record_comparisons(client: ServerClient, results: Sequence[TransferResult]) -> None:
+async def record_comparisons(
+    client: ServerClient, results: Sequence[TransferResult], mirror: str | None
+) -> None:
     """Record the states that were compared with a source, in one call per Kilolock environment."""
     by_environment: dict[str, dict[str, str | None]] = defaultdict(dict)
     for result in results:
         if result.revision or result.is_missing:
             by_environment[environment_prefix(result.state)][result.state] = result.revision
     for revisions in by_environment.values():
-        arguments = {"states": list(revisions), "revisions": list(revisions.values())}
+        arguments: dict[str, object] = {
+            "states": list(revisions),
+            "revisions": list(revisions.values()),
+        }
+        if mirror:
+            arguments["mirror"] = mirror
         try:
             await client.call("record_comparisons", arguments)
         except KilolockError as exc:
-            if exc.code not in ("server_too_old", "forbidden"):
+            if mirror or exc.code not in ("server_too_old", "forbidden"):
                 raise
             print_notice(f"the comparison with the source was not recorded: {exc.message}")

@@ -1,8 +1,8 @@
 """The interface to another backend's files, and the mapping of those files to state names.
 
-A *store* is the S3 bucket or the directory that `kl migrate` imports from or exports to; see
-`bucket` and `directory`. A *key* is a file's path in the store, and a *location* is its full URL or
-absolute path. A state's *origin* is the location that it was imported from.
+A *store* is a bucket or a directory. kl can import from any `Source`, and export to a `Store`. A
+*key* is a file's path in the store, and a *location* is its full URL or absolute path. A state's
+*origin* is the location that it was imported from.
 
 Each Terraform workspace is a separate state in Kilolock, with the name ROOT@WORKSPACE.
 """
@@ -17,6 +17,7 @@ from typing import Final, Protocol
 
 import msgspec
 
+from pyengine.errors import KilolockError
 from pyengine.state_url import state_path
 
 STATE_FILE: Final = "terraform.tfstate"
@@ -25,9 +26,20 @@ _LOCAL_WORKSPACE: Final = re.compile(r"(.*/|)terraform\.tfstate\.d/([^/]+)/terra
 _WORKSPACE: Final = re.compile(r"(.*[^/])@(?!\.\.?\Z|default\Z)([^/@]+)")
 _AZURE_WORKSPACE: Final = re.compile(r"(.*\.tfstate)env:([^/]+)")
 _BACKUP: Final = re.compile(r"(.+?)(?:\.\d+)?\.backup")
+# A suffix that people give to a backup, perhaps with a date or a number on either side.
+_MANUAL_BACKUP: Final = re.compile(
+    r"(?i)(.+?)(?:~|(?:[._-]\d[\dTZ:._-]*)?[._-](?:bak|bkp|backup|old|orig|save)[\dTZ:._-]*)"
+)
 # The directories in which a .tfstate file is usually no root module's state.
 CACHES: Final = frozenset({".terraform", ".terragrunt-cache", ".git"})
 START_BYTES: Final = 65536  # of a file, to recognize a state
+
+
+class UnusableError(KilolockError):
+    """A file or a revision cannot be imported, and another attempt would not change that."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__("migration_failed", message)
 
 
 class Presence(Enum):
@@ -36,6 +48,7 @@ class Presence(Enum):
     PRESENT = auto()
     DELETED = auto()  # its latest S3 version is a delete marker
     UNLISTED = auto()  # only an earlier import knows it
+    REFUSED = auto()  # the key is a prefix that the credentials may not list
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,10 +72,15 @@ class Revision:
 
     id: str
     written_at: datetime
+    # The credentials may not list the revisions before this one.
+    hides_history: bool = False
 
 
-class Store(Protocol):
+class Source(Protocol):
     """A bucket or a directory tree. Methods block, and raise KilolockError or OSError."""
+
+    # Its own location, with any prefix, and without credentials.
+    url: str
 
     def find(self, origins: Collection[str]) -> Iterator[Entry]:
         """Yield every file, and an entry for each of the `origins` here whose file is gone."""
@@ -72,18 +90,16 @@ class Store(Protocol):
         """Return the first `START_BYTES` of a file."""
         ...
 
-    def keys_for(
-        self, name: str, siblings: Sequence[Entry], origins: Mapping[str, str]
-    ) -> list[str]:
-        """Return the key for a state that has no file yet; several if it is ambiguous.
-
-        `siblings` are the files of its other Terraform workspaces. `origins` has the location
-        that each of its workspaces was imported from, with "" for the default workspace.
-        """
+    def is_listed_as(self, key: str, revision_id: str) -> bool:
+        """Return whether a file of `find` has this revision, without a download."""
         ...
 
-    def is_unchanged_and_unlocked(self, key: str, revision_id: str) -> bool:
-        """Return whether a file of `find` has this revision and no lock, without a download."""
+    def listed_lock(self, key: str) -> str | None:
+        """Return `lock`, from the listing of `find` if that shows it."""
+        ...
+
+    def listed_revisions(self, key: str) -> list[Revision]:
+        """Return `revisions`, from the listing of `find` if that shows them."""
         ...
 
     def location(self, key: str) -> str:
@@ -102,6 +118,20 @@ class Store(Protocol):
         """Return the content of exactly this version."""
         ...
 
+
+class Store(Source, Protocol):
+    """A source that kl can also write to."""
+
+    def keys_for(
+        self, name: str, siblings: Sequence[Entry], origins: Mapping[str, str]
+    ) -> list[str]:
+        """Return the key for a state that has no file yet; several if it is ambiguous.
+
+        `siblings` are the files of its other Terraform workspaces. `origins` has the location
+        that each of its workspaces was imported from, with "" for the default workspace.
+        """
+        ...
+
     def write(self, key: str, document: bytes, replaces: Revision | None) -> None:
         """Write a file atomically. Fails if its current version is not `replaces`."""
         ...
@@ -109,6 +139,39 @@ class Store(Protocol):
     def repair(self, key: str, revision: Revision, *, dry_run: bool) -> bool:
         """Fix metadata for which Terraform would reject a file. Return whether any was wrong."""
         ...
+
+
+def keys_below(root: str, prefix: str, origins: Collection[str]) -> set[str]:
+    """Return the keys of the origins that are in the bucket at `root`, and have a prefix."""
+    return {origin.removeprefix(root) for origin in origins if origin.startswith(root + prefix)}
+
+
+def object_entries(
+    names: Mapping[str, str], sizes: Mapping[str, int | None], imported: Container[str]
+) -> Iterator[Entry]:
+    """Yield the entries of a bucket.
+
+    `names` has the state name of each listed or imported key. `sizes` has the listed keys, with
+    None for a delete marker.
+    """
+    # Only these can have backups. Any other key that ends with .backup may be a backend's key.
+    state_keys = {key for key, size in sizes.items() if size and key.endswith(".tfstate")}
+    for key, name in sorted(names.items()):
+        size = sizes.get(key)
+        has_suffix = key.endswith(".tfstate") or _AZURE_WORKSPACE.fullmatch(key)
+        if key in imported or (has_suffix and CACHES.isdisjoint(key.split("/"))):
+            presence = Presence.PRESENT
+            if size is None:
+                presence = Presence.DELETED if key in sizes else Presence.UNLISTED
+            yield Entry(key, name, is_known_state=True, presence=presence)
+        elif size is None:
+            continue
+        elif is_backup(key, state_keys):
+            yield Entry(key, name, ignored_as="backup")
+        elif size == 0 or key.endswith(".tflock"):
+            yield Entry(key, name, ignored_as="other")
+        else:
+            yield Entry(key, name)
 
 
 def has_state_content(start: bytes) -> bool:
@@ -132,6 +195,16 @@ def is_backup(key: str, keys: Container[str]) -> bool:
     """Return whether a key is the local backend's backup of one of `keys`."""
     match = _BACKUP.fullmatch(key)
     return match is not None and match[1] in keys
+
+
+def has_backup_suffix(key: str, keys: Container[str]) -> bool:
+    """Return whether a key looks like a backup that a person has made, such as app.tfstate.bak."""
+    match = _MANUAL_BACKUP.fullmatch(key)
+    if match is None:
+        return False
+    # Without .tfstate, the suffix may be part of a name, as in the workspace prod-old.
+    is_beside_original = match[1] in keys and key.endswith((".bak", ".orig", "~"))
+    return match[1].endswith(".tfstate") or is_beside_original
 
 
 def state_name(path: str, workspace: str = "") -> str:

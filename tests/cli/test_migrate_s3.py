@@ -64,7 +64,7 @@ def before_read(monkeypatch, number, action):
 
 
 def test_paged_history_with_delete_markers(migrate, bucket, app, service, name, monkeypatch):
-    monkeypatch.setattr("cli.migration.bucket.PAGE_SIZE", 2)
+    monkeypatch.setattr("cli.migration.bucket_listing.PAGE_SIZE", 2)
     recreated = state(1, lineage=OTHER_LINEAGE)
     bucket.put(KEY, *HISTORY)
     bucket.delete(KEY)

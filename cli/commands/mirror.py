@@ -1,0 +1,117 @@
+"""kl mirror: the import for a schedule. It prints only what is new since its last run."""
+
+from collections import defaultdict
+from dataclasses import replace
+from typing import Any, Final
+
+import click
+
+from cli.client import call, use
+from cli.commands.migrate_options import batch_of, import_options, open_source, server_url
+from cli.commands.migrate_report import print_totals, read_incomplete_notice
+from cli.migration.findings import Cause, Finding
+from cli.migration.importing import Importer
+from cli.migration.transfer import TransferResult
+from cli.options import TEXT, format_of, shared_options
+from cli.output import escaped, print_notice
+from pyengine.errors import EXIT_FAILED
+from pyengine.wording import count
+
+_QUERY: Final = "select account, type, count(*) from inventory group by 1, 2 order by 3 desc"
+# These findings are about files that have no state.
+_OF_FILES: Final = (Cause.NOT_IMPORTED, Cause.NOT_LISTED, Cause.BACKUP)
+
+
+@click.command()
+@click.argument("location", type=TEXT)
+@import_options
+@shared_options
+@click.pass_context
+def mirror(
+    ctx: click.Context,
+    /,
+    location: str,
+    *,
+    no_history: bool,
+    delete_missing: bool,
+    **options: Any,  # noqa: ANN401
+) -> int:
+    """Keep a copy of the states in a bucket, to query them.
+
+    LOCATION is s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, the URL of an Azure container, or a
+    directory, and is only read. Repeat the command on a schedule. Locks, missing history and files
+    that cannot be imported are printed once, and stay in the view incomplete_states. The exit
+    status is 1 if the source is unreachable, a state can no longer be updated, or a write fails.
+
+    Examples:
+      kl mirror s3://acme-states/live
+      kl mirror gs://acme-states -delete-missing
+      kl mirror https://acme.blob.core.windows.net/states -prefix azure
+    """
+    hints: list[str] = []
+    batch = batch_of(open_source(location, options, hints.append, is_mirror=True), options)
+
+    def progress(result: TransferResult, number: int, total: int) -> None:
+        if importer.is_first or result.versions or result.outcome == "removed":
+            batch.progress(result, number, total)
+
+    importer = Importer(
+        replace(batch, progress=progress),
+        history=not no_history,
+        delete_missing=delete_missing,
+        is_mirror=True,
+    )
+    results = use(ctx, importer.run, create=True, pool=True)
+    if importer.is_first:
+        for hint in dict.fromkeys(hints):
+            print_notice(hint)
+    return _print_report(ctx, importer, results)
+
+
+def _print_report(ctx: click.Context, importer: Importer, results: list[TransferResult]) -> int:
+    """Print the news and the totals, and return the exit status."""
+    batch = importer.batch
+    is_json = format_of(ctx) == "json"
+    news = importer.findings if importer.is_first else importer.news
+    failed = {result.location for result in results if result.problems}  # printed in every run
+    _print_findings([finding for finding in news if finding.origin not in failed])
+    for error in importer.errors:
+        print_notice(error)
+
+    has_news = importer.is_first or news or any(result.versions for result in results)
+    incomplete = read_incomplete_notice(ctx, batch) if has_news or is_json else None
+    if incomplete and has_news:
+        print_notice(f"warning: {escaped(incomplete)}")
+    status = print_totals(
+        ctx, batch, results, news=news, ignored=dict(batch.ignored), incomplete=incomplete
+    )
+    has_states = any(result.revision for result in results)
+    if importer.is_first and has_states and not batch.dry_run and not is_json:
+        _print_next_steps(ctx, importer.source)
+    return EXIT_FAILED if importer.errors else status
+
+
+def _print_findings(findings: list[Finding]) -> None:
+    """Print one line for the findings that differ only in their state or file."""
+    groups = defaultdict(list)
+    for finding in findings:
+        subject = finding.origin if finding.cause in _OF_FILES else finding.state
+        groups[finding.cause, finding.detail].append(subject)
+    for (cause, detail), subjects in sorted(groups.items()):
+        line = f"{cause}: {', '.join(sorted(subjects))}: {detail}"
+        print_notice(detail if cause == Cause.COPY else line)
+
+
+def _print_next_steps(ctx: click.Context, source: str) -> None:
+    (totals,) = call(ctx, "count_mirror", mirror=source)
+    server = server_url(ctx)
+    web = f"{server}/ui" if server else "run kld serve, and open http://127.0.0.1:8080/ui"
+    click.echo(
+        f"\nThe mirror has {count(totals['states'], 'state')} with"
+        f" {count(totals['objects'], 'object')} in {count(totals['accounts'], 'account')}.\n"
+        f"Query:   kl query '{_QUERY}'\n"
+        f"Web UI:  {web}"
+    )
+
+
+COMMANDS: Final[tuple[click.Command, ...]] = (mirror,)

@@ -1,0 +1,76 @@
+"""The *findings* of an import: what it has to say about a file, such as a lock.
+
+The server keeps the findings of the last run (import_findings.sql). A run stores only the
+differences, and a mirror prints only the new findings.
+"""
+
+from collections.abc import Collection
+from enum import StrEnum
+
+import msgspec
+
+from cli.client import ServerClient
+from pyengine.errors import KilolockError
+
+
+class Cause(StrEnum):
+    """The kinds of findings, as in kl_internal.finding_causes."""
+
+    NOT_IMPORTED = "not imported"
+    NOT_UPDATED = "not updated"
+    NOT_LISTED = "not listed"
+    MISSING_HISTORY = "missing history"
+    LOCKED = "locked in the source"
+    BACKUP = "backup"
+    COPY = "copy"
+    LEFT = "left the source"
+    UNLINKED = "unlinked reader"
+
+
+class Finding(msgspec.Struct, frozen=True):
+    """A row of kl.source_findings."""
+
+    state: str
+    origin: str
+    cause: str
+    detail: str
+    # The location and -prefix of the import.
+    source: str
+    # The revision of a file that is no valid state.
+    revision: str | None = None
+
+    @property
+    def key(self) -> tuple[str, str, str]:
+        """Return what makes a finding new. Its detail may vary from run to run."""
+        return self.state, self.origin, self.cause
+
+
+async def read_findings(client: ServerClient, *, required: bool = False) -> list[Finding]:
+    """Return the findings of all sources. A server before 0.8 has none, or fails if `required`."""
+    try:
+        return msgspec.json.decode(await client.call("import_findings", {}), type=list[Finding])
+    except KilolockError as exc:
+        if required or exc.code != "server_too_old":
+            raise
+        return []
+
+
+async def replace_findings(
+    client: ServerClient, earlier: Collection[Finding], current: Collection[Finding]
+) -> list[str]:
+    """Store the differences between two runs. Return an error for each that the server refuses."""
+    keys = {finding.key for finding in current}
+    changes = [msgspec.structs.asdict(finding) for finding in set(current) - set(earlier)]
+    ended = [finding for finding in earlier if finding.key not in keys]
+    changes += [msgspec.structs.asdict(finding) | {"detail": None} for finding in ended]
+    errors = []
+    for change in changes:
+        try:
+            await client.call("record_finding", change)
+        except KilolockError as exc:
+            if exc.code == "server_too_old":
+                break
+            if exc.code not in ("forbidden", "invalid_request"):
+                raise
+            errors.append(f"{change['origin']}: cannot record '{change['cause']}': {exc.message}")
+    return errors
