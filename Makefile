@@ -34,7 +34,7 @@ $(PROGRAMS): pyproject.toml
 		|| { echo "Kilolock needs Python 3.11 or later; set PYTHON=/path/to/python3.11" >&2; exit 1; }
 	@[ -x $(BIN)/python ] || $(PYTHON) -m venv .venv
 	@echo 'Installing Kilolock into .venv'
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable .
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[clouds]'
 	@.ci/get-postgresql
 	@touch $@
 
@@ -118,7 +118,7 @@ dist: setup ## build the wheel and the source archive in dist/, with constraints
 	cd $(DIST) && shasum --algorithm 256 kilolock-* constraints.txt >SHA256SUMS
 
 constraints: setup ## pin the newest allowed version of each dependency, for CI and releases
-	$(BIN)/uv pip compile pyproject.toml --extra s3 --universal --python-version 3.11 --upgrade \
+	$(BIN)/uv pip compile pyproject.toml --extra clouds --universal --python-version 3.11 --upgrade \
 		--quiet --no-annotate --custom-compile-command 'make constraints' -o deploy/constraints.txt
 
 clean: ## remove what the other targets made, but not the embedded database

@@ -17,16 +17,22 @@ from msgspec.structs import replace
 
 from cli.client import ServerClient, use_server
 from cli.configuration.ignore_changes import find_ignore_changes
+from cli.migration.mirror import BackendState
 from cli.output import print_notice
+from cli.planning.mirrored_module import MirroredModule
 from cli.planning.provider_blocks import evaluate_blocks
 from cli.planning.root_module import RootModule
+from cli.roots.finding.mirrored import require_variables
+from cli.roots.running.initialization import install_without_backend
+from cli.terraform import flags as terraform_flags
+from cli.terraform.binary import find_binary
 from pyengine.errors import KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.provider.errors import Diagnostic
 from pyengine.refresh.providers import RequiredProvider, Session
 from pyengine.refresh.result import Message, Options, Progress, ProviderBlock, Result, Root
 from pyengine.refresh.run import refresh
-from pyengine.settings import load
+from pyengine.settings import Settings, load
 from pyengine.state_url import StateUrl
 
 Work = Callable[[ServerClient], Coroutine[Any, Any, Any]]
@@ -57,22 +63,70 @@ def refresh_root_module(
             f"{directory} has no initialized Kilolock backend; run: terraform init",
         )
     url = StateUrl.read(settings.state_url)
-    options = replace(options, upgrade=True, slice=url.slice)
-    use = use or partial(use_server, settings)
 
+    def read_root(providers: list[str]) -> Root:
+        module = RootModule.open(directory, started_in or directory, given)
+        with closing(module.runs):  # the plan has secrets, so it is deleted at once
+            blocks = evaluate_blocks(module, providers, flags)
+        return Root(directory, blocks, find_ignore_changes(module.configuration))
+
+    options = replace(options, slice=url.slice)
+    use = use or partial(use_server, settings)
+    return _refresh(directory, url.state, read_root, options, search_path, progress, use)
+
+
+def refresh_mirrored_module(
+    directory: Path,
+    state: BackendState,
+    flags: Sequence[str],
+    options: Options,
+    *,
+    settings: Settings,
+    use: Callable[[Work], Any],
+    started_in: Path | None = None,
+    search_path: Sequence[Path] = (),
+    progress: Progress = lambda _done, _total: None,
+) -> Result:
+    """Refresh the import of a root module that still has its old backend."""
+    directory = directory.resolve()
+
+    async def pull(client: ServerClient) -> bytes:
+        pieces = client.read_state(state.name, {"version": "current", "slice": ""})
+        return b"".join([piece async for piece in pieces])
+
+    def read_root(providers: list[str]) -> Root:
+        binary = find_binary(directory, started_in or directory, settings)
+        binary.variables.clear()  # Terraform does not contact Kilolock, so it gets no token
+        install_without_backend(binary, flags)
+        module = MirroredModule(binary, state.workspace, lambda: use(pull))
+        require_variables(module.configuration, terraform_flags.collect("plan", flags))
+        blocks = evaluate_blocks(module, providers, flags)
+        return Root(directory, blocks, find_ignore_changes(module.configuration))
+
+    return _refresh(directory, state.name, read_root, options, search_path, progress, use)
+
+
+def _refresh(
+    directory: Path,
+    state: str,
+    read_root: Callable[[list[str]], Root],
+    options: Options,
+    search_path: Sequence[Path],
+    progress: Progress,
+    use: Callable[[Work], Any],
+) -> Result:
+    """Refresh a state with what `read_root` finds for the addresses of its providers."""
+    options = replace(options, upgrade=True)
     required: list[RequiredProvider] = use(
         lambda client: Session(client).call(
-            list[RequiredProvider], "required_providers", state=url.state, slice=options.slice
+            list[RequiredProvider], "required_providers", state=state, slice=options.slice
         )
     )
     providers = [entry.provider for entry in required if not entry.is_builtin]
 
     warnings = []
     try:
-        module = RootModule.open(directory, started_in or directory, given)
-        with closing(module.runs):  # the plan has secrets, so it is deleted at once
-            blocks = evaluate_blocks(module, providers, flags)
-        root = Root(directory, blocks, find_ignore_changes(module.configuration))
+        root = read_root(providers)
     except KilolockError as exc:  # stored configurations and providers without arguments still work
         root = Root(directory, dict.fromkeys(providers, ProviderBlock(problem=exc.message)), None)
         notice = Diagnostic("warning", f"ignore_changes was not read: {exc.message}")
@@ -82,7 +136,7 @@ def refresh_root_module(
     result: Result = use(
         lambda client: refresh(
             Session(client),
-            url.state,
+            state,
             options,
             search,
             os.environ,

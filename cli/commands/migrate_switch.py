@@ -14,6 +14,7 @@ import click
 from cli.client import use
 from cli.commands.migrate_options import name_prefixes, server_url
 from cli.commands.migrate_switch_report import print_switch, report_of
+from cli.migration.mirror import read_backend_states, record_switches
 from cli.options import TEXT, Command, format_of, settings_of, shared_options
 from cli.output import print_json
 from pyengine.errors import EXIT_FAILED, KilolockError
@@ -113,6 +114,8 @@ def switch(
     report = report_of(planned, dry_run=dry_run)
     if not dry_run:
         planned.save()
+        states = [imports.state_at(origin) for root in planned.roots for origin in root.origins]
+        use(ctx, lambda client: record_switches(client, states))
 
     if format_of(ctx) == "json":
         print_json(report)
@@ -138,6 +141,11 @@ def _read_imports(ctx: click.Context, prefix: Sequence[str]) -> "Imports":
         if not any(state.startswith(name_prefix) for state in imports.statuses):
             raise invalid(f"-prefix {name_prefix} matches no state that you can read")
     use(ctx, imports.read_contents)
+    imports.look_up = cache(
+        lambda backend, pairs: use(
+            ctx, lambda client: read_backend_states(client, backend, dict(pairs))
+        )
+    )
     if prefix:
         # -prefix may hide an environment of a root module. Only that check needs all imports.
         imports.read_all = cache(

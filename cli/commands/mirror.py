@@ -6,15 +6,15 @@ from typing import Any, Final
 
 import click
 
-from cli.client import call, use
+from cli.client import ServerClient, call, decode, use
 from cli.commands.migrate_options import batch_of, import_options, open_source, server_url
 from cli.commands.migrate_report import print_totals, read_incomplete_notice
 from cli.migration.findings import Cause, Finding
 from cli.migration.importing import Importer
 from cli.migration.transfer import TransferResult
-from cli.options import TEXT, format_of, shared_options
+from cli.options import TEXT, format_of, settings_of, shared_options
 from cli.output import escaped, print_notice
-from pyengine.errors import EXIT_FAILED
+from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.wording import count
 
 _QUERY: Final = "select account, type, count(*) from inventory group by 1, 2 order by 3 desc"
@@ -61,11 +61,27 @@ def mirror(
         delete_missing=delete_missing,
         is_mirror=True,
     )
-    results = use(ctx, importer.run, create=True, pool=True)
+
+    async def run(client: ServerClient) -> list[TransferResult]:
+        results = await importer.run(client)
+        if settings_of(ctx).transport == "sql" and any(result.versions for result in results):
+            await _fill_cache(client)
+        return results
+
+    results = use(ctx, run, create=True, pool=True)
     if importer.is_first:
         for hint in dict.fromkeys(hints):
             print_notice(hint)
     return _print_report(ctx, importer, results)
+
+
+async def _fill_cache(client: ServerClient) -> None:
+    """Do the background work of a server, without which queries are slow."""
+    try:
+        while decode(await client.call("fill_cache", {})):
+            pass
+    except KilolockError as exc:
+        print_notice(f"queries may be slow until kld serve fills their cache: {exc.message}")
 
 
 def _print_report(ctx: click.Context, importer: Importer, results: list[TransferResult]) -> int:

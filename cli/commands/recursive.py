@@ -106,7 +106,9 @@ def show_review(path: Path, *, as_json: bool) -> None:
 
 
 @contextmanager
-def opened_repository(ctx: click.Context, flags: Sequence[str]) -> Iterator["Repository"]:
+def opened_repository(
+    ctx: click.Context, flags: Sequence[str], *, with_unswitched: bool = False
+) -> Iterator["Repository"]:
     """Yield the root modules below the current directory. Any error in the block exits with 1."""
     from cli.roots.finding.repository import Repository
     from cli.roots.finding.servers import Servers
@@ -119,7 +121,14 @@ def opened_repository(ctx: click.Context, flags: Sequence[str]) -> Iterator["Rep
         only, exclude = given.get("only", ()), given.get("exclude", ())
         with tempfile.TemporaryDirectory(prefix="kl-") as scratch:
             repository = Repository(
-                Path.cwd(), shell_directory, servers, flags, Path(scratch), only, exclude
+                Path.cwd(),
+                shell_directory,
+                servers,
+                flags,
+                Path(scratch),
+                only,
+                exclude,
+                with_unswitched=with_unswitched,
             )
             prepare_environment(shell_directory)
             yield repository

@@ -36,7 +36,7 @@ from cli.options import Time, settings_of, shared_options
 from cli.output import print_notice
 from cli.state_options import slice_of, state_argument
 from pyengine import times
-from pyengine.errors import EXIT_FAILED
+from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.result import Options
 from pyengine.settings import load
@@ -155,7 +155,8 @@ def refresh(
     fails, nothing is stored, and the exit status is 1. kl drift lists the changes afterward.
 
     In a root module, providers get the arguments of their blocks unless a configuration is stored,
-    and changes that ignore_changes covers are not listed as drift.
+    and changes that ignore_changes covers are not listed as drift. If its backend is s3, gcs or
+    azurerm, kl refreshes the state that kl mirror has imported, and never writes to the bucket.
 
     Examples:
       kl refresh                                 # this root module's state
@@ -195,18 +196,32 @@ def _refresh_roots(
 ) -> int:
     """Refresh each selected root module in a process of its own, and report on all of them."""
     from cli.commands.refresh_all import RefreshSummary, report, summarize
+    from cli.commands.refresh_mirrored import MirroredRoots
+    from cli.roots.finding.repository import describe_uncovered
     from cli.roots.running.jobs import Jobs
     from cli.roots.running.refreshing import refresh_roots
 
-    with opened_repository(ctx, flags_of(ctx)) as repository:
+    with opened_repository(ctx, flags_of(ctx), with_unswitched=True) as repository:
+        mirrored = MirroredRoots(ctx, repository)
+        warnings = [*describe_uncovered(mirrored.uncovered), *repository.warnings]
+        if not repository.roots and not mirrored.states:
+            raise KilolockError(
+                "invalid_request",
+                f"no root module below {repository.top} has a Kilolock backend or a mirrored state;"
+                f" {'; '.join(warnings)}; to import a bucket, run kl mirror",
+            )
+        refreshes = {root: partial(mirrored.refresh, root) for root in mirrored.states}
         # A refresh never asks for confirmation, and standard output may be JSON.
         processes = Jobs(lambda: False, sys.stderr.buffer)
-        found = refresh_roots(repository, processes, options, search_path, jobs)
-    for warning in repository.warnings:
+        found = refresh_roots(repository, processes, options, search_path, jobs, refreshes)
+    for warning in warnings:
         print_notice(warning)
 
     outcomes = []
     for root, result in found.items():
+        if root in mirrored.states:
+            outcomes.append(mirrored.summarize(root, result))
+            continue
         # The result is an error message if the refresh could not run.
         summary = RefreshSummary(root.name, error=str(result))
         if root.address and root not in repository.errors:
@@ -226,7 +241,8 @@ def _refresh_one(
     ctx: click.Context, name: str | None, search_path: tuple[Path, ...], options: Options
 ) -> int:
     """Refresh one state, print the report, and return the exit status."""
-    from cli.refreshing import Work, refresh_root_module
+    from cli.commands.refresh_mirrored import find_own_state
+    from cli.refreshing import Work, refresh_mirrored_module, refresh_root_module
     from pyengine.refresh.providers import Session
     from pyengine.refresh.run import refresh as run_refresh
 
@@ -240,9 +256,22 @@ def _refresh_one(
 
         return use(ctx, reporting_cancellation, pool=True)
 
-    state, slice_name = slice_of(ctx, name)
+    mirrored = find_own_state(ctx, name)
+    state, slice_name = (mirrored.name, "") if mirrored else slice_of(ctx, name)
     with progress_bar() as progress:
-        if _is_root_module_of(ctx, state, slice_name):
+        if mirrored:
+            result = refresh_mirrored_module(
+                Path.cwd(),
+                mirrored,
+                flags_of(ctx),
+                options,
+                settings=settings_of(ctx),
+                use=connect,
+                started_in=started_in(ctx),
+                search_path=search_path,
+                progress=progress,
+            )
+        elif _is_root_module_of(ctx, state, slice_name):
             result = refresh_root_module(
                 Path.cwd(),
                 flags_of(ctx),

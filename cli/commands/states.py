@@ -167,7 +167,9 @@ def _comparison(source: dict[str, Any]) -> str:
     parts = [f"{cell(moment)} ({ago(moment)})" if moment else "unknown"]
     if source["is_missing"]:
         parts.append("the state has left the source")
-    if source["has_advanced"]:
+    if source.get("has_stopped"):
+        parts.append("its mirror has stopped")
+    if source["has_advanced"] and not source.get("is_mirrored"):
         parts.append("changed in Kilolock since the import")
     return "; ".join(parts)
 

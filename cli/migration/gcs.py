@@ -26,6 +26,7 @@ from cli.migration.store import (
     Entry,
     Revision,
     UnusableError,
+    gcs_state_name,
     keys_below,
     object_entries,
     state_name,
@@ -106,16 +107,14 @@ class GcsBucket:
         return bytes(self._bucket.blob(key, generation=int(revision.id)).download_as_bytes())
 
     def _name(self, key: str) -> str:
-        """Return `app` for app/default.tfstate, and `app@prod` for app/prod.tfstate."""
+        """Name an object as a workspace, unless the backend is unlikely to have written it."""
         path = key.removeprefix(self._prefix)
         directory, file = posixpath.split(path)
-        if file == _DEFAULT_FILE:
-            return state_name(f"{directory}/{STATE_FILE}")
         has_default = key.removesuffix(file) + _DEFAULT_FILE in self._listed
         is_loose_file = not has_default and (not directory or file == STATE_FILE)
         if is_loose_file or not file.endswith(".tfstate"):
             return state_name(path)
-        return state_name(f"{directory}/{STATE_FILE}", file.removesuffix(".tfstate"))
+        return gcs_state_name(path)
 
 
 def _lock_key(key: str) -> str:

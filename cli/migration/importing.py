@@ -241,7 +241,7 @@ class Importer:
         return {name: self._choose(name, found) for name, found in files.items()}, missing
 
     def _choose(self, name: str, entries: list[Entry]) -> list[Entry]:
-        """Return the files for a name. In a mirror, a new namesake does not stop the imported one."""
+        """Return the files for a name. In a mirror, an imported file wins over new ones."""
         if not self.is_mirror:
             return self.batch.prefer_present(entries)
         imported = [entry for entry in entries if self._earlier(name, self._origin(entry))]

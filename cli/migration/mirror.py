@@ -6,7 +6,7 @@ one verifies its states again.
 """
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
@@ -31,6 +31,37 @@ class Import(msgspec.Struct, frozen=True):
     mirror: str | None = None
     # The version that the last import has verified, whatever was written since.
     imported_revision: str | None = None
+
+
+class BackendState(msgspec.Struct, frozen=True):
+    """A row of kl.backend_states."""
+
+    name: str
+    origin: str
+    workspace: str
+
+
+async def read_backend_states(
+    client: ServerClient, backend: str, config: Mapping[str, str | None]
+) -> list[BackendState]:
+    """Return the imports that a backend configuration names. A server before 0.8 finds none."""
+    try:
+        rows = await client.call("backend_states", {"backend": backend, "config": config})
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+        return []
+    return msgspec.json.decode(rows, type=list[BackendState])
+
+
+async def record_switches(client: ServerClient, states: Sequence[str]) -> None:
+    """Record that states have moved in. Without this, their first plan shows it."""
+    for state in states:
+        try:
+            await client.call("record_switch", {"state": state})
+        except KilolockError as exc:
+            if exc.code not in ("server_too_old", "forbidden"):
+                raise
 
 
 async def read_imports(client: ServerClient, prefix: str) -> dict[str, Import]:

@@ -142,7 +142,10 @@ class StateImport(Transfer):
                 file = await to_thread(self.read, revision, parse=is_verified)
                 await self._store(revision, file, after, is_latest=False)
             except KilolockError as exc:
-                is_refused = not is_verified and exc.code in ("invalid_request", "body_too_large")
+                is_refused = not is_verified and exc.code in (
+                    "invalid_request",
+                    "payload_too_large",
+                )
                 if not is_refused and not isinstance(exc, UnusableError):
                     raise
                 self._reasons.append(exc.message)

@@ -223,6 +223,13 @@ def state_name(path: str, workspace: str = "") -> str:
     return f"{name}@{workspace}" if workspace else name
 
 
+def gcs_state_name(path: str) -> str:
+    """Return `app` for app/default.tfstate, and `app@prod` for app/prod.tfstate."""
+    directory, file = posixpath.split(path)
+    workspace = file.removesuffix(".tfstate")
+    return state_name(f"{directory}/{STATE_FILE}", "" if workspace == "default" else workspace)
+
+
 def state_url(server: str, name: str) -> str:
     """Return the address of a state for the http backend."""
     return server + state_path(name)

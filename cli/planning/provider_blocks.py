@@ -27,7 +27,9 @@ from cli.configuration.graph import Configuration
 from cli.configuration.items import FallbackError
 from cli.configuration.provider_graph import ProviderAddress, without_default_host
 from cli.configuration.providers import add_resources, find_problem
+from cli.configuration.scratch import Scratch
 from cli.configuration.variables import Variables
+from cli.planning.mirrored_module import MirroredModule
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Workplace, scratch_workplace
 from cli.terraform import flags as terraform_flags
@@ -41,6 +43,7 @@ from pyengine.refresh.providers import Providers, RequiredProvider, Session
 from pyengine.refresh.result import ProviderBlock
 
 Json = Any
+Module = RootModule | MirroredModule
 Steps = tuple[str | int, ...]  # to a value, such as ("assume_role", 0, "external_id")
 
 _PLAN_FLAGS: Final = ("-refresh=false", "-lock=false", "-no-color")
@@ -51,7 +54,7 @@ _VARIABLE: Final = re.compile(r"\$\{\s*var\s*\.\s*([\w-]+)\s*\}")
 
 
 def evaluate_blocks(
-    root: RootModule, providers: Sequence[str], flags: Sequence[str]
+    root: Module, providers: Sequence[str], flags: Sequence[str]
 ) -> dict[str, ProviderBlock]:
     """Return the arguments for some provider addresses of a state, secrets included.
 
@@ -188,7 +191,7 @@ class _Evaluated(Struct, frozen=True):
         return config
 
 
-def _readable(root: RootModule) -> Configuration:
+def _readable(root: Module) -> Configuration:
     """Return the configuration. A file that cannot be read may hide a provider block."""
     if unreadable := root.configuration.unreadable:
         raise _refusal(f"{unreadable[0]} cannot be read")
@@ -210,7 +213,7 @@ def _address(root: RootModule, block: _Evaluated, sources: Sequence[str]) -> str
     return f"{ProviderAddress(block.node.module, full, alias)}{block.key}"
 
 
-def _evaluate(root: RootModule, nodes: Sequence[Node], flags: Sequence[str]) -> list[_Evaluated]:
+def _evaluate(root: Module, nodes: Sequence[Node], flags: Sequence[str]) -> list[_Evaluated]:
     """Return the values of provider blocks. A block that fails does not stop the others."""
     found, planned = [], []
     for node in nodes:
@@ -232,7 +235,7 @@ def _evaluate(root: RootModule, nodes: Sequence[Node], flags: Sequence[str]) -> 
         return [*found, _Evaluated(planned[0], problem or f"{root.binary.name} plan failed")]
 
 
-def _plan(root: RootModule, nodes: Sequence[Node], flags: Sequence[str]) -> list[_Evaluated]:
+def _plan(root: Module, nodes: Sequence[Node], flags: Sequence[str]) -> list[_Evaluated]:
     """Plan a resource for each provider block. Raises FallbackError and PlanFailedError."""
     configuration = root.configuration
     chosen = cut(configuration, root.statements, Scope(frozenset(), also=frozenset(nodes)))
@@ -244,10 +247,19 @@ def _plan(root: RootModule, nodes: Sequence[Node], flags: Sequence[str]) -> list
     # A block that reads a resource gets the values in the state, not the planned ones.
     held = {node for node in chosen.keep if node.kind == "resource"}
     named = {f"kl_provider_{number}": node for number, node in enumerate(nodes)}
-    with scratch_workplace(root, chosen, held, [*flags, *_PLAN_FLAGS]) as (workplace, scratch):
+
+    def add_blocks(scratch: Scratch) -> dict[str, dict[str, Json]]:
         copy = Configuration(scratch.mirror.root, scratch.data, tofu=root.binary.is_tofu)
-        written = add_resources(copy, named)
-        plan = _plan_and_erase(root, workplace)
+        return add_resources(copy, named)
+
+    if isinstance(root, MirroredModule):
+        with root.scratch(chosen, held) as scratch:
+            written = add_blocks(scratch)
+            plan = msgspec.json.decode(root.plan(scratch, [*flags, *_PLAN_FLAGS]), type=_Plan)
+    else:
+        with scratch_workplace(root, chosen, held, [*flags, *_PLAN_FLAGS]) as (workplace, scratch):
+            written = add_blocks(scratch)
+            plan = _plan_and_erase(root, workplace)
     given = Variables(root.directory, flags).texts
     evaluated = []
     for resource in plan.resource_changes:

@@ -4,7 +4,7 @@ Everything that depends on the directory comes from here, and not from the worki
 process. One process can therefore plan several root modules.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Self
@@ -80,17 +80,8 @@ class RootModule:
         return ["show", "-json", *self.variable_flags(given), path]
 
     def variable_flags(self, given: Sequence[str]) -> list[str]:
-        """Return those flags of a plan that a command needs to read its plan file or its state.
-
-        OpenTofu needs the variables again. Terraform needs them only for `const` variables, and
-        refuses them in the releases that have none.
-        """
-        variables = [flag for flag in given if flag.startswith("-var")]
-        if variables and not self.binary.is_tofu:
-            declared = self.configuration.root("var")
-            if not any(self.configuration.fact(node, "const") for node in declared):
-                return []
-        return variables
+        """Return those flags of a plan that a command needs to read its plan file or its state."""
+        return variables_to_repeat(self.binary, lambda: self.configuration, given)
 
     @cached_property
     def statements(self) -> Statements:
@@ -121,3 +112,19 @@ class RootModule:
         if self.runs.unfinished():
             recover = self.command("recover")
             print_notice(f"an earlier apply in this directory did not finish; run: {recover}")
+
+
+def variables_to_repeat(
+    binary: TerraformBinary, configuration: Callable[[], Configuration], given: Sequence[str]
+) -> list[str]:
+    """Return the variable flags of a plan that later commands need.
+
+    OpenTofu needs the variables again. Terraform needs them only for `const` variables, and refuses
+    them in the releases that have none.
+    """
+    variables = [flag for flag in given if flag.startswith("-var")]
+    if variables and not binary.is_tofu:
+        parsed = configuration()
+        if not any(parsed.fact(node, "const") for node in parsed.root("var")):
+            return []
+    return variables

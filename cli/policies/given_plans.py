@@ -16,12 +16,13 @@ from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 from typing import Final
+from urllib.parse import unquote
 
 import click
 import msgspec
 
 from cli.client import call
-from cli.migration.store import state_name
+from cli.migration.store import gcs_state_name, state_name
 from cli.planning.summary import as_warning
 from cli.policies.plan_json import PlanJson, ResourceChange, parse_plan
 from cli.state_options import slice_of
@@ -185,7 +186,14 @@ def _imported_from(ctx: click.Context, location: str, *, may_be_new: bool) -> st
     If there is none and the state `may_be_new`, infer the name that an import would give it.
     """
     origins = {str(row["name"]): row["origin"] for row in call(ctx, "list_imports")}
+    if location.startswith(("https://", "http://")):
+        location = unquote(location.partition("?")[0])  # without a SAS token
     names = [name for name, origin in origins.items() if origin == location]
+    try:
+        names = names or [str(row["name"]) for row in call(ctx, "imports_at", location=location)]
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
     if not names and may_be_new:
         inferred = _infer_name(location, origins)
         if inferred:
@@ -222,13 +230,18 @@ def _infer_name(location: str, origins: dict[str, str]) -> str | None:
         source = "/".join(parts[:depth]) + "/"
         prefixes = set()
         for name, origin in origins.items():
-            ending = state_name(origin.removeprefix(source))
+            ending = _name_below(source, origin)
             if origin.startswith(source) and f"/{name}".endswith(f"/{ending}"):
                 prefixes.add(name.removesuffix(ending))
         if len(prefixes) == 1:
-            name = prefixes.pop() + state_name(location.removeprefix(source))
+            name = prefixes.pop() + _name_below(source, location)
             return None if name in origins else name
     return None
+
+
+def _name_below(source: str, location: str) -> str:
+    path = location.removeprefix(source)
+    return gcs_state_name(path) if location.startswith("gs://") else state_name(path)
 
 
 def _infer_workspace_name(location: re.Match[str], origins: dict[str, str]) -> str | None:

@@ -95,6 +95,19 @@ _STATES: Final = """
     where s.state_id = any (%(ids)s) and f.state_id = any (%(ids)s)
     order by array_position(%(ids)s::uuid[], s.state_id)
 """
+_STOPPED_MIRRORS: Final = """
+    select source.mirror, count(*) as states, max(source.compared_at) as compared_at
+    from kl.state_sources as source
+    where source.has_stopped
+    group by source.mirror
+    order by source.mirror
+"""
+_SOURCE_LOCKS: Final = """
+    select gap.short_name as name
+    from kl.incomplete_states as gap
+    where gap.cause = 'locked in the source' and not gap.affects_history
+    order by gap.short_name
+"""
 _SET_LOCAL: Final = "select set_config('kl.local', %(value)s, true)"
 _CHANGES: Final = """
     select
@@ -126,6 +139,8 @@ async def show_states(reader: Reader, arguments: Arguments) -> Page:
     return "states.html", {
         "holders": await list_holders(reader),
         "states": await reader.rows(_STATES, ids=matches.page),
+        "stopped_mirrors": await reader.rows(_STOPPED_MIRRORS),
+        "source_locks": [lock.name for lock in await reader.rows(_SOURCE_LOCKS)],
         "matches": matches,
         "directories": matches.directories[: None if arguments.get("all") else _SHOWN_DIRECTORIES],
         "prefix": prefix,

@@ -2,6 +2,7 @@
 
 import json
 import os
+import sys
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -272,7 +273,7 @@ def test_wrong_locations(here, monkeypatch):
     assert here("migrate", "from", "missing").code == "state_not_found"
     for location in ("gs://bucket", "s3:/bucket", "", str(save("a.tfstate", ONE))):
         assert here("migrate", "to", location).exit_code == 2
-    monkeypatch.setattr("cli.commands.migrate.find_spec", lambda _: None)
+    monkeypatch.setitem(sys.modules, "botocore.exceptions", None)
     assert "extra s3" in here("migrate", "from", "s3://b", "-endpoint=invalid").err
 
 

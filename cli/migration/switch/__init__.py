@@ -2,7 +2,7 @@
 
 The switch rewrites backend blocks and *remote state blocks* (`terraform_remote_state`), and adds
 [[root]] tables to .kl.toml. It contacts no bucket. Instead, it compares the blocks with the
-*origin* of each state: the S3 URL or the path that `kl migrate from` imported it from. An apply
+*origin* of each state: the URL or the path that `kl migrate from` imported it from. An apply
 against the wrong state can destroy resources, so a block *stays* on its old backend unless kl is
 sure.
 

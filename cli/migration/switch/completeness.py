@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from cli.migration import findings
 from cli.migration.switch.matching import Candidate, OldBackend
 from cli.migration.switch.patterns import placeholders
 from cli.migration.switch.sources import ARGUMENTS
@@ -28,6 +29,10 @@ def require_complete(backend: OldBackend, candidates: Sequence[Candidate]) -> No
     _require_keys(backend, candidates)
     _require_buckets(backend, candidates)
     _require_no_sibling_keys(backend)
+    for candidate in candidates:
+        _require_no_findings(backend, candidate)
+        if backend.kind == "azurerm":
+            _require_colons(backend, candidate)
 
 
 def require_no_hidden_buckets(backend: OldBackend, candidates: Sequence[Candidate]) -> None:
@@ -49,6 +54,39 @@ def require_no_hidden_buckets(backend: OldBackend, candidates: Sequence[Candidat
                 " option out, or name its bucket in a backend file in this directory"
             )
             raise CannotSwitchError(reason, Cause.AMBIGUOUS)
+
+
+def _require_no_findings(backend: OldBackend, candidate: Candidate) -> None:
+    """Refuse if the last import found a state locked, or left out one of its workspaces."""
+    match = candidate.match
+    for finding in backend.imports.findings:
+        is_own = finding.origin == match.origin
+        if is_own and finding.cause == findings.Cause.LOCKED:
+            reason = f"{finding.state} was locked at its last import ({finding.detail})"
+        elif is_own and finding.cause == findings.Cause.NOT_UPDATED:
+            reason = f"the last import could not update {finding.state}"
+        elif finding.cause == findings.Cause.NOT_IMPORTED and match.has_workspace_at(
+            finding.origin
+        ):
+            reason = f"the last import left out {finding.origin}"
+        else:
+            continue
+        raise CannotSwitchError(reason, Cause.NOT_IMPORTED)
+
+
+def _require_colons(backend: OldBackend, candidate: Candidate) -> None:
+    """Refuse if a download has changed the colon in KEYenv:WORKSPACE, as it must on Windows."""
+    start = f"{candidate.match.bucket_path}/{candidate.match.source.values['key']}env"
+    for origin in backend.imports.states_by_origin:
+        if not origin.startswith(start) or origin.startswith(f"{start}:"):
+            continue
+        # The key `app` has nothing to do with the key `appenvoy`.
+        if start.endswith(".tfstateenv") or not origin.removeprefix(start)[:1].isalnum():
+            reason = (
+                f"{origin} may be one of its workspaces, without the colon of env:; run kl delete"
+                " on the copies, and import the container's URL"
+            )
+            raise CannotSwitchError(reason, Cause.NOT_IMPORTED)
 
 
 def _require_constant(backend: OldBackend, name: str) -> None:
@@ -120,7 +158,9 @@ def _require_buckets(backend: OldBackend, candidates: Sequence[Candidate]) -> No
     constants = {name: value for name, value in passed.items() if not placeholders(value)}
     if not any(candidate.match.is_in_bucket(constants) for candidate in candidates):
         reason = f"no state that you can read was imported from {backend.source.location}"
-        hint = "; name the copy after the bucket" if backend.source.is_copied else ""
+        has_files = any(origin.startswith("/") for origin in backend.imports.states_by_origin)
+        may_be_misnamed = has_files and backend.source.may_be_copied
+        hint = "; name the copy after the bucket" if may_be_misnamed else ""
         raise CannotSwitchError(reason + hint, Cause.NOT_IMPORTED)
 
     has_explicit_state = any(candidate.is_explicit for candidate in candidates)

@@ -15,6 +15,7 @@ from cli.configuration.addresses import Node
 from cli.configuration.checkout import Checkout
 from cli.configuration.statements import Statements
 from cli.migration.switch.backends import OldRoot
+from cli.migration.switch.sources import location_of
 from cli.migration.switch.unswitched import CannotSwitchError, Cause
 from cli.migration.switch.value_files import names_in
 from pyengine.module_directory import configuration_files
@@ -111,10 +112,12 @@ def _resembles(root: OldRoot, origin: str) -> bool:
 def _has_similar_location(root: OldRoot, origin: str) -> bool:
     """Return whether an import's location resembles that of one of a root module's states.
 
-    It does if it has the same key in another S3 bucket, or if the directory's name is a word in
+    It does if it has the same key in another bucket, or if the directory's name is a word in
     both the root module's key and the import's name.
     """
-    key = origin.split("/", 3)[-1] if origin.startswith("s3://") else None
+    location = location_of(origin)
+    depth = 4 if location.startswith("azurerm://") else 3
+    key = None if location.startswith("/") else location.split("/", depth)[-1]
     state = root.backend.imports.states_by_origin[origin][0]
     name = [root.directory.name]
     for candidate in root.candidates:

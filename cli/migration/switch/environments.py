@@ -173,13 +173,13 @@ def match_origin(
     """
     pattern = pattern.strip("/")
     # azurerm appends the workspace to the key.
-    segments = re.sub(r"(?<!/)env:[^/]+$", "", origin).split("/")
+    segments = re.sub(r"(?<!/)env:[^/]+$", "", location_of(origin)).split("/")
     length = pattern.count("/") + 1
     if argument in ("key", "path"):
         texts = ["/".join(segments[-length:])]
     elif argument == "prefix":
         texts = ["/".join(segments[-length - 1 : -1])]
-    elif argument == "bucket" and origin.startswith("s3://"):
+    elif argument == "bucket" and origin.startswith(("s3://", "gs://")):
         texts = [segments[2]]
     else:
         # The argument has no fixed position, so try each one.

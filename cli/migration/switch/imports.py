@@ -1,14 +1,12 @@
 """The server's records of imported states, and the search for those that a backend names.
 
 `kl migrate switch` contacts no bucket. It identifies a state by its *origin*, the location that `kl
-migrate from` imported it from. For the s3 and local backends, that is the URL or path which the
-backend's arguments spell.
+migrate from` imported it from. The server finds the states of a complete backend configuration.
 
-A gcs or azurerm state is imported from a *bucket copy*, a directory into which the user has
-downloaded the bucket. Its origin is a path such as /tmp/acme/app/default.tfstate. That path ends
-with the object's name, and only the directories above it hint at the bucket.
-`SourceState.is_copied` refers to such a directory. `Imports.copies` does not: those are duplicate
-states, as `terraform init -migrate-state` leaves behind.
+A state may also come from a *bucket copy*, a directory into which the user has downloaded the
+bucket. Its origin is a path such as /tmp/acme/app/default.tfstate. That path ends with the object's
+name, and only the directories above it hint at the bucket. `Imports.copies` are something else:
+duplicate states, as `terraform init -migrate-state` leaves behind.
 
 A backend argument is *unknown*, with the value None, if kl cannot read it, for example because it
 is left to -backend-config. The search then tries to infer it from the origins.
@@ -24,16 +22,21 @@ from typing import Any, Final
 
 from cli.client import ServerClient, decode
 from cli.configuration.addresses import Node, node_of
+from cli.migration import findings
 from cli.migration.copies import read_copies
+from cli.migration.mirror import BackendState
 from cli.migration.store import state_url
 from cli.migration.switch.patterns import splits
-from cli.migration.switch.sources import BUCKETS, KEYS, SourceState
+from cli.migration.switch.sources import BUCKETS, KEYS, SCHEMES, SourceState, location_of
 from cli.migration.switch.unswitched import CannotSwitchError, Cause
 from cli.migration.transfer import MigrationStatus, read_status, read_statuses
 from pyengine.errors import KilolockError
 
 # A private-use character. `_origin_regex` puts it around the name of each unknown argument.
 _MARK: Final = "\ue000"
+_OBSTACLES: Final = (findings.Cause.LOCKED, findings.Cause.NOT_UPDATED, findings.Cause.NOT_IMPORTED)
+
+LookUp = Callable[[str, tuple[tuple[str, str | None], ...]], list[BackendState]]
 
 
 @dataclass(frozen=True)
@@ -44,7 +47,7 @@ class Match:
     origin: str
     # The backend arguments that name it.
     source: SourceState
-    # Its S3 bucket, or the directory that is the copy of its bucket.
+    # Its bucket, or the directory that is the copy of its bucket.
     bucket_path: str
 
     @property
@@ -70,6 +73,15 @@ class Match:
                 return found
         return []
 
+    def has_workspace_at(self, origin: str) -> bool:
+        """Return whether a location is that of another workspace of the same backend."""
+        default = self.source.having(workspace="default")
+        in_copy = self.bucket_path.startswith("/")
+        return origin != self.origin and any(
+            _origin_regex(source, {}, in_copy=in_copy).fullmatch(location_of(origin))
+            for source in (default, default.having(workspace=None))
+        )
+
     def is_in_bucket(self, arguments: Mapping[str, str | None]) -> bool:
         """Return whether the origin shows that the state came from the arguments' bucket."""
         names = filter(arguments.get, BUCKETS[self.source.backend])
@@ -94,6 +106,10 @@ class Imports:
         self.buckets: dict[str, set[tuple[str, ...]]] = defaultdict(set)
         # Reads the imports again without -prefix, if that option was given.
         self.read_all: Callable[[], Imports] | None = None
+        # Calls kl.backend_states with a backend and the pairs of its arguments.
+        self.look_up: LookUp = lambda _backend, _arguments: []
+        # The findings of the last imports that can keep a root module from switching.
+        self.findings: list[findings.Finding] = []
         # The managed resources of the state from each origin, unless it is encrypted.
         self.resources: dict[str, set[Node]] = {}
         # For each origin, the origins of the states that manage the same objects, with itself.
@@ -124,7 +140,11 @@ class Imports:
         return cls(server, statuses, decode(await client.call("external_state_reads", {})))
 
     async def read_contents(self, client: ServerClient) -> None:
-        """Fill in `resources`, `serials` and `copies`."""
+        """Fill in `resources`, `serials`, `copies` and `findings`."""
+        for finding in await findings.read_findings(client):
+            # A state that is already written in Kilolock no longer depends on its source.
+            if finding.cause in _OBSTACLES and finding.origin not in self.written_in_kilolock:
+                self.findings.append(finding)
         serials = {
             row["name"]: row["serial"] for row in decode(await client.call("list_states", {}))
         }
@@ -198,7 +218,7 @@ class Imports:
         """
         depth = len(BUCKETS[match.source.backend]) + 1
         directories = "/".join(match.bucket_path.split("/")[-depth:])
-        names = self.states_by_origin[match.origin] if match.source.is_copied else ()
+        names = self.states_by_origin[match.origin] if match.bucket_path.startswith("/") else ()
         return any(f"/{directories}/" in f"/{name.partition('@')[0]}/" for name in names)
 
     def origin_of(self, state: str) -> str:
@@ -208,7 +228,7 @@ class Imports:
 
     def has_bucket(self, backend: str, name: str) -> bool:
         """Return whether anything was imported from a bucket, or from a copy with its name."""
-        return name in (self._s3_buckets if backend == "s3" else self._directories)
+        return (backend, name) in self._buckets or (backend != "s3" and name in self._directories)
 
     def knows_bucket_of(self, source: SourceState) -> bool:
         """Return whether an import of a state would show where it came from."""
@@ -217,7 +237,9 @@ class Imports:
 
     def locate(self, source: SourceState) -> str:
         """Return the origin that an import of a state has. All arguments must be known."""
-        found = [match.origin for match in self.matching(source)] if source.is_copied else []
+        found = (
+            [match.origin for match in self.matching(source)] if source.backend != "local" else []
+        )
         return found[0] if len(found) == 1 else source.location
 
     def matching(
@@ -229,13 +251,34 @@ class Imports:
         """
         if source.backend == "local" and "path" in source.unknown:
             return  # many paths name one file
+        yield from self._look_up(source) or self._search(source, patterns or {})
+
+    def _look_up(self, source: SourceState) -> list[Match]:
+        """Return the server's matches, if nothing but the workspace is unknown."""
+        if source.backend == "local" or set(source.unknown) - {"workspace"}:
+            return []
+        rows = self.look_up(source.backend, tuple(source.having(workspace=None).values.items()))
+        matches = {}
+        for row in sorted(rows, key=lambda row: (row.workspace != "default", row.origin)):
+            is_wanted = source.values["workspace"] in (None, row.workspace)
+            if is_wanted and row.origin in self.states_by_origin:
+                filled = source.having(workspace=row.workspace)
+                bucket = "/".join(filled.buckets)
+                if row.origin.startswith("/"):
+                    bucket = row.origin.removesuffix(f"/{filled.name}")
+                matches[row.origin] = Match(row.origin, filled, bucket)
+        return list(matches.values())
+
+    def _search(self, source: SourceState, patterns: Mapping[str, str]) -> Iterator[Match]:
+        """Compare all origins with a partial location, or with a copy under another name."""
         if "workspace" in source.unknown:
             # The default workspace's location has another form, so it needs a search of its own.
-            yield from self.matching(source.having(workspace="default"), patterns)
+            yield from self._search(source.having(workspace="default"), patterns)
 
-        regex = _origin_regex(source, patterns or {})
-        for origin in sorted(self.states_by_origin):
-            found = regex.fullmatch(origin)
+        for_urls = _origin_regex(source, patterns, in_copy=False)
+        for_files = _origin_regex(source, patterns, in_copy=source.may_be_copied)
+        for origin, location in self._locations.items():
+            found = (for_files if origin.startswith("/") else for_urls).fullmatch(location)
             if found is None:
                 continue
             values = found.groupdict()
@@ -243,7 +286,7 @@ class Imports:
             if values.get("workspace") == "default" or "/" in values.get("workspace", ""):
                 continue
             filled = source.having(**values)
-            match = Match(origin, filled, bucket_copy or "".join(filled.buckets))
+            match = Match(origin, filled, bucket_copy or "/".join(filled.buckets))
             if bucket_copy is None or self._may_be_bucket_copy(match):
                 yield match
 
@@ -267,10 +310,19 @@ class Imports:
         return has_prefix and is_only_bucket and is_top and bucket not in self._directories
 
     @cached_property
-    def _s3_buckets(self) -> set[str]:
-        return {
-            origin.split("/")[2] for origin in self.states_by_origin if origin.startswith("s3://")
-        }
+    def _locations(self) -> dict[str, str]:
+        return {origin: location_of(origin) for origin in sorted(self.states_by_origin)}
+
+    @cached_property
+    def _buckets(self) -> set[tuple[str, str]]:
+        """Return each backend with the buckets, accounts and containers that were imported."""
+        found: set[tuple[str, str]] = set()
+        for backend, scheme in SCHEMES.items():
+            for location in self._locations.values():
+                if location.startswith(scheme):
+                    names = location.removeprefix(scheme).split("/")[: len(BUCKETS[backend])]
+                    found.update((backend, name) for name in names)
+        return found
 
     @cached_property
     def _directories(self) -> set[str]:
@@ -282,16 +334,18 @@ class Imports:
         return names
 
 
-def _origin_regex(source: SourceState, patterns: Mapping[str, str]) -> re.Pattern[str]:
+def _origin_regex(
+    source: SourceState, patterns: Mapping[str, str], *, in_copy: bool
+) -> re.Pattern[str]:
     """Return a regular expression for a state's origin, with a group for each unknown argument."""
     # Only SourceState knows how arguments form a location, so it spells one with marked names.
     marked = source.having(**{name: f"{_MARK}{name}{_MARK}" for name in source.unknown})
-    location = marked.name if source.is_copied else marked.location
+    location = marked.name if in_copy else marked.location
 
     # Every second piece is an argument's name. By default, only the key may contain slashes.
     pieces = re.escape(location).split(_MARK)
     regexes = {KEYS[source.backend]: ".+", **patterns}
     pieces[1::2] = [f"(?P<{name}>{regexes.get(name, '[^/]+')})" for name in pieces[1::2]]
 
-    start = "(?P<bucket_copy>/.*)/" if source.is_copied else ""
+    start = "(?P<bucket_copy>/.*)/" if in_copy else ""
     return re.compile(start + "".join(pieces))

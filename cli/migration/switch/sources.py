@@ -2,11 +2,12 @@
 
 `kl migrate switch` compares that location with the locations that states were imported from. The
 backends name their arguments differently, so the package says *bucket* for those in BUCKETS, and
-*key* for the one in KEYS. kl cannot read gcs or azurerm itself: their states are imported from a
-local copy of the bucket.
+*key* for the one in KEYS. The server looks up a complete location itself (backend_states.sql). The
+locations here serve messages, and the search for a backend with unknown arguments.
 """
 
 import posixpath
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -29,6 +30,7 @@ BUCKETS: Final = {
     "local": (),
 }
 KEYS: Final = {"s3": "key", "gcs": "prefix", "azurerm": "key", "local": "path"}
+SCHEMES: Final = {"s3": "s3://", "gcs": "gs://", "azurerm": "azurerm://"}
 LOCATION_ARGUMENTS: Final = {name for names in ARGUMENTS.values() for name in names}
 # The arguments that kl may copy into .kl.toml. Any other may be a credential.
 PUBLIC_ARGUMENTS: Final = LOCATION_ARGUMENTS | {
@@ -92,8 +94,8 @@ class SourceState:
         return [name for name, value in self.values.items() if value is None]
 
     @property
-    def is_copied(self) -> bool:
-        """Return whether the backend's states are imported from a copy of the bucket."""
+    def may_be_copied(self) -> bool:
+        """Return whether the search also covers downloaded copies of the bucket."""
         return self.backend in ("gcs", "azurerm")
 
     @property
@@ -123,12 +125,18 @@ class SourceState:
 
     @property
     def location(self) -> str:
-        """Return the URL or path. For s3 and local, an import records the same one."""
+        """Return the URL or path, as `location_of` gives it for an import from there."""
         if self.backend == "local":
             return self.name
         buckets = "/".join(self.values[name] or "*" for name in BUCKETS[self.backend])
-        return f"{self.backend}://{buckets}/{self.name}"
+        return f"{SCHEMES[self.backend]}{buckets}/{self.name}"
 
     def having(self, **values: str | None) -> "SourceState":
         """Return a copy with other values."""
         return SourceState(self.backend, self.directory, {**self.values, **values})
+
+
+def location_of(origin: str) -> str:
+    """Return an origin as backend arguments spell it. They do not give the host of Azure's URLs."""
+    in_azure = re.sub(r"^https://([^/.]+)\.([^/]*\.)?blob\.[^/]*", r"azurerm://\1", origin)
+    return re.sub(r"^https?://[^/]*/", "azurerm://", in_azure)

@@ -12,7 +12,7 @@ import os
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from cli.configuration.checkout import Checkout, Directories
 from cli.configuration.declarations import by_directory, read_tables, variable_flags
@@ -29,6 +29,8 @@ from pyengine.backend_block import BACKEND_HINT
 from pyengine.settings.project_file import PROJECT_FILE, DeclaredRoot
 from pyengine.settings.values import invalid
 from pyengine.state_url import StateUrl, lock_address, names_state
+
+OLD_BACKENDS: Final = ("s3", "gcs", "azurerm")
 
 
 class Discovery:
@@ -49,6 +51,8 @@ class Discovery:
         self.roots: list[DiscoveredRoot] = []
         # The other directories that may be root modules, each with the reason.
         self.uncovered: dict[str, str] = {}
+        # Those of them whose states may be mirrored from a bucket.
+        self.unswitched: list[DiscoveredRoot] = []
 
         directories = dict(configuration_directories(top, self._note_unlistable))
         self._tables = read_tables(top, directories)
@@ -124,6 +128,8 @@ class Discovery:
         if not error and (reason := _find_other_backend(kind, block_arguments, table)):
             if not table:
                 self.uncovered[root.name] = reason
+                if kind in OLD_BACKENDS:
+                    self.unswitched.append(root)
                 return
             error = f'{PROJECT_FILE} declares it, but it has no backend "http" block'
 

@@ -49,6 +49,8 @@ class Repository:
         scratch: Path,
         only: Sequence[str] = (),
         exclude: Sequence[str] = (),
+        *,
+        with_unswitched: bool = False,
     ) -> None:
         """Find the roots below `top`, and read their states' heads. Raises KilolockError.
 
@@ -62,11 +64,18 @@ class Repository:
         self.is_destroy: Final = terraform_flags.is_on(flags, "-destroy")
 
         discovery = Discovery(top, flags, scratch)
-        _require_roots(discovery, top)
+        unswitched = discovery.unswitched if with_unswitched else []
+        if not unswitched:
+            _require_roots(discovery, top)
+        # For a refresh: the selected directories with a bucket as their backend, each with the
+        # reason why other commands do not cover it.
+        self.unswitched: Final = {
+            root: discovery.uncovered[root.name] for root in unswitched if self.selects(root.name)
+        }
         # All roots, selected or not.
         self.discovered: Final = tuple(discovery.roots)
         # The roots that -only and -exclude select.
-        self.roots: Final = self._select(discovery)
+        self.roots: Final = self._select(discovery, unswitched)
         self._selected = set(self.roots)
         self._errors = {root: root.error for root in self.roots if root.error}
         # Why a root cannot run. Later steps, such as `Order`, add to their own copies of this.
@@ -230,14 +239,16 @@ class Repository:
             return {}
         return dict(found)
 
-    def _select(self, discovery: Discovery) -> tuple[DiscoveredRoot, ...]:
+    def _select(
+        self, discovery: Discovery, unswitched: list[DiscoveredRoot]
+    ) -> tuple[DiscoveredRoot, ...]:
         """Return the selected roots. Raises if there are none, or a pattern matches nothing."""
-        names = [root.name for root in discovery.roots]
+        names = [root.name for root in (*discovery.roots, *unswitched)]
         _require_matches("-only", self.only, names)
         _require_matches("-exclude", self.exclude, [*names, *discovery.uncovered])
 
         selected = tuple(root for root in discovery.roots if self.selects(root.name))
-        if not selected:
+        if not selected and not self.unswitched:
             raise KilolockError("invalid_request", "-only and -exclude leave no root module")
         return selected
 
@@ -285,7 +296,9 @@ class Repository:
     ) -> tuple[str, ...]:
         """Warn of directories that do not use Kilolock, and of states that have lost their root."""
         selected = {name: reason for name, reason in uncovered.items() if self.selects(name)}
-        warnings = [*_describe_uncovered(selected), *self._warn_of_lost_states(recorded)]
+        for root in self.unswitched:
+            del selected[root.name]
+        warnings = [*describe_uncovered(selected), *self._warn_of_lost_states(recorded)]
         if self.is_destroy and uncovered:
             warnings.append(
                 f"kl has not checked whether {shorten(sorted(uncovered))}, which -recursive"
@@ -322,7 +335,7 @@ def _require_roots(discovery: Discovery, top: Path) -> None:
     """Raise if there is no root, with advice about the directories that were found instead."""
     if discovery.roots:
         return
-    advice = "".join(f"; {line}" for line in _describe_uncovered(discovery.uncovered, most=3))
+    advice = "".join(f"; {line}" for line in describe_uncovered(discovery.uncovered, most=3))
     reasons = set(discovery.uncovered.values())
     if "a Terragrunt unit" in reasons:
         advice += "; -recursive does not cover Terragrunt units, see docs/terragrunt.md"
@@ -363,7 +376,7 @@ def _require_matches(flag: str, patterns: Sequence[str], names: Sequence[str]) -
             )
 
 
-def _describe_uncovered(found: dict[str, str], most: int = 0) -> list[str]:
+def describe_uncovered(found: dict[str, str], most: int = 0) -> list[str]:
     """Return a line for each reason in `found`, with up to `most` directories, or all for 0."""
     by_reason = defaultdict(list)
     for name, reason in found.items():

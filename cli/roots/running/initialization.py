@@ -57,6 +57,22 @@ def initialize(
         lock.take(fcntl.LOCK_SH)
 
 
+def install_without_backend(binary: TerraformBinary, flags: Sequence[str]) -> None:
+    """Install the providers and modules of a root module whose backend kl must not contact.
+
+    A directory that has a recorded backend stays as it is: even -backend=false would load that.
+    """
+    if (binary.data / RECORD).exists():
+        return
+    print_notice(f"running {binary.name} init -backend=false")
+    no_user_flags = {"TF_CLI_ARGS_init": "", "TF_WORKSPACE": "default"}
+    with plugin_cache(Checkout(binary.directory, flags), binary) as variables:
+        code, output = _run_init(binary, ["-backend=false", *flags], variables | no_user_flags)
+        if code:
+            print_output(output)
+            raise KilolockError("terraform_failed", f"{binary.name} init failed")
+
+
 def forget(root: DiscoveredRoot) -> None:
     """Remove the stamp, so that `init` runs next time. That may fix a root that has failed."""
     _stamp_file(root).unlink(missing_ok=True)

@@ -4,7 +4,7 @@ This uses the same scheduler and child processes as a plan, but no root waits fo
 reads. Each root is initialized first, because the refresh needs its providers and modules.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from cli.output import print_notice
@@ -24,33 +24,41 @@ def refresh_roots(
     options: Options,
     search_path: Sequence[Path],
     most_jobs: int,
+    mirrored: Mapping[DiscoveredRoot, Callable[[Options, Sequence[Path]], Result]],
 ) -> dict[DiscoveredRoot, Result | str]:
-    """Return the result or the error message of each root, except those without a state yet."""
+    """Return the result or the error message of each root, except those without a state yet.
+
+    `mirrored` has the roots with another backend, each with the function that refreshes it.
+    """
+    roots = [*repository.roots, *mirrored]
     outcomes: dict[DiscoveredRoot, RootOutcome] = {}
     # Each process changes into its root's directory.
     absolute_paths = [path.absolute() for path in search_path]
 
     def refresh(root: DiscoveredRoot) -> RootOutcome:
-        open_root(root, repository)
-        result = refresh_root_module(
-            root.directory,
-            repository.flags_of(root),
-            options,
-            given=repository.servers.options,
-            search_path=absolute_paths,
-        )
+        if root in mirrored:
+            result = mirrored[root](options, absolute_paths)
+        else:
+            open_root(root, repository)
+            result = refresh_root_module(
+                root.directory,
+                repository.flags_of(root),
+                options,
+                given=repository.servers.options,
+                search_path=absolute_paths,
+            )
         print_notice(f"the refresh {result.status}")
         status = Status.UNCHANGED if result.status == "succeeded" else Status.FAILED
         return RootOutcome(status, refreshed=result)
 
     def decide(root: DiscoveredRoot) -> RootOutcome | Work:
-        if not repository.heads[root].version_no:
+        if root not in mirrored and not repository.heads[root].version_no:
             print_notice(f"{root.name} has no state yet")
             return RootOutcome(Status.SKIPPED)
         return lambda _: refresh(root)
 
     run_roots(
-        repository.roots,
+        roots,
         repository.errors,
         decide,
         outcomes,
@@ -60,6 +68,6 @@ def refresh_roots(
     )
     return {
         root: outcomes[root].refreshed or outcomes[root].detail
-        for root in repository.roots
+        for root in roots
         if outcomes[root].status is not Status.SKIPPED
     }

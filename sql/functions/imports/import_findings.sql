@@ -110,10 +110,14 @@ from (
 create or replace view kl_internal.import_gaps as
 select
     state.id as state_id, state.name as state_name, state.environment_id, finding.cause,
-    null::bigint as objects, known.remedy, finding.origin || ': ' || finding.detail as detail,
+    null::bigint as objects, known.remedy,
+    string_agg(finding.origin || ': ' || finding.detail, '; ' order by finding.origin) as detail,
     known.affects_present, known.affects_history
 from kl_internal.import_findings as finding
 join kl_internal.visible_states as state on state.id = finding.state_id
 join kl_internal.finding_causes as known on known.cause = finding.cause
 where known.remedy is not null
-    and (not known.ends_with_move or kl_internal.is_mirrored(state.id));
+    and (not known.ends_with_move or kl_internal.is_mirrored(state.id))
+group by
+    state.id, state.name, state.environment_id, finding.cause, known.remedy, known.affects_present,
+    known.affects_history;

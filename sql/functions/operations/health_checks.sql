@@ -24,6 +24,8 @@ begin
         select 'outputs', p.* from kl_internal.output_problems() as p
         union all
         select 'coverage', p.* from kl_internal.coverage_problems() as p
+        union all
+        select 'mirrors', p.* from kl_internal.mirror_problems() as p
     )
     select c.name, coalesce(p.status, 'ok'), coalesce(p.message, c.message), p.command
     from (
@@ -36,7 +38,8 @@ begin
             (6, 'backup', 'no backup is overdue'),
             (7, 'places', 'all environments are connected'),
             (8, 'outputs', 'no two slices write the same output'),
-            (9, 'coverage', 'queries see the current objects of all states')
+            (9, 'coverage', 'queries see the current objects of all states'),
+            (10, 'mirrors', 'no mirror has stopped')
     ) as c (no, name, message)
     left join problems as p on p.name = c.name
     order by c.no, p.status, p.message;

@@ -212,7 +212,11 @@ as $$
         cross join kl_internal.read_location(
             jsonb_build_object('attributes', r.attributes), p_origin
         ) as l (origin)
-        join kl_internal.states as s on s.name = kl.unqualified_name(u.name) or s.origin = l.origin
+        join kl_internal.states as s on s.name = kl.unqualified_name(u.name) or s.id in (
+            select known.state_id
+            from kl_internal.state_locations as known
+            where known.location = l.origin
+        )
         join kl_internal.output_secrets as k on k.state_id = s.id and k.is_secret
     ) || kl_internal.planned_secrets(null, p_plan -> 'upstream_outputs');
 $$;

@@ -30,7 +30,7 @@ as $$
         where opened.state_id = p_state_id and opened.opened_no = p_version_no
     )
     update kl_internal.drift as drift
-    set after_id = carried.object_id,
+    set after_id = carried.object_id, imported_id = null,
         reported_id = coalesce(drift.reported_id, drift.after_id),
         -- An unconfirmed deletion has the same object on both sides.
         before_id = case

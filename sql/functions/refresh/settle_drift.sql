@@ -15,6 +15,8 @@
 -- 4. Age. An apply that leaves the object unchanged is no evidence, because it may have used
 --    -target. The drift stays open, and is listed as older (left_no).
 --
+-- An import from another backend has its own rule (mirrored_drift.sql).
+--
 -- Example, for one instance:
 --
 --     version  write    size    drift
@@ -72,6 +74,9 @@ begin
         ) as deletion
         where opened.state_id = p_state_id and opened.opened_no = p_version_no
     );
+    if p_source <> 'refresh' or p_scopes <> '{}' then  -- commit_refresh calls rejoin_drift instead
+        v_ended := v_ended || kl_internal.overwritten_drift(p_state_id, p_version_no);
+    end if;
     update kl_internal.drift as drift
     set settled_no = p_version_no, settled_by = p_source, settled_at = clock_timestamp()
     where drift.state_id = p_state_id and drift.id = any (v_ended);

@@ -35,4 +35,8 @@ create or replace view kl_internal.state_gaps as
 select
     gap.state_id, gap.state_name, gap.environment_id, gap.cause, gap.objects, gap.remedy,
     gap.detail, gap.affects_present, gap.affects_history
-from kl_internal.content_gaps as gap;
+from kl_internal.content_gaps as gap
+
+union all
+
+select gap.* from kl_internal.import_gaps as gap;

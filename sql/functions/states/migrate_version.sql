@@ -49,7 +49,8 @@ begin
     end if;
     -- Pruning and lookups by time need dates that never decrease.
     update kl_internal.state_versions as v
-    set created_at = greatest(v_before.created_at, least(p_written_at, v.created_at)), run_id = null
+    set created_at = greatest(v_before.created_at, least(p_written_at, v.created_at)),
+        run_id = null, imported = true, actor = 'unknown'
     where v.state_id = v_state.id and v.version_no > v_state.version_no;
     perform kl_internal.record_event(v_state.id, 'migrate', json_build_object(
         'origin', p_origin, 'revision', p_revision, 'written_at', p_written_at,

@@ -1,0 +1,118 @@
+"""Evaluate provider blocks in a root module whose state is still in another backend.
+
+Terraform never sees that backend. `init` runs with -backend=false, and the plan runs in a scratch
+copy without the backend block, on a local file with the objects that it needs from the mirror.
+"""
+
+import signal
+import subprocess
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Set as AbstractSet
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from functools import cached_property
+from pathlib import Path
+
+import msgspec
+from msgspec import Raw, Struct
+
+from cli.configuration.addresses import Node, node_of
+from cli.configuration.cut import Cut
+from cli.configuration.graph import Configuration
+from cli.configuration.scratch import Scratch
+from cli.configuration.statements import Statements
+from cli.migration.store import STATE_FILE
+from cli.planning.root_module import variables_to_repeat
+from cli.planning.rounds import PlanFailedError
+from cli.terraform import flags as terraform_flags
+from cli.terraform.binary import TerraformBinary
+from cli.terraform.shown_plan import shown_json
+
+
+class _Resource(Struct):
+    """The address of a resource in a state document."""
+
+    mode: str
+    type: str
+    name: str
+    module: str = ""
+
+    @property
+    def node(self) -> Node:
+        parts = (self.module, "data" if self.mode == "data" else "", self.type, self.name)
+        return node_of(".".join(filter(None, parts)))
+
+
+@dataclass(frozen=True)
+class MirroredModule:
+    """A directory with installed providers and modules, and one of its Terraform workspaces."""
+
+    binary: TerraformBinary
+    workspace: str
+    # Returns the document of the mirrored state.
+    pull: Callable[[], bytes]
+
+    @property
+    def directory(self) -> Path:
+        """Return the root module's directory."""
+        return self.binary.directory
+
+    @cached_property
+    def configuration(self) -> Configuration:
+        """Return the configuration as the binary reads it."""
+        return Configuration(self.directory, self.binary.data, tofu=self.binary.is_tofu)
+
+    @cached_property
+    def statements(self) -> Statements:
+        """Return the configuration's `moved`, `import` and `removed` blocks."""
+        return Statements(self.configuration)
+
+    @contextmanager
+    def scratch(self, cut: Cut, held: AbstractSet[Node]) -> Iterator[Scratch]:
+        """Write a cut with its state. The files have secrets, and are deleted also on SIGTERM."""
+        cut = replace(cut, keep=cut.keep - {Node("", "terraform.backend")})
+        before = signal.signal(signal.SIGTERM, signal.default_int_handler)
+        try:
+            with tempfile.TemporaryDirectory(prefix="kl-") as temporary:
+                scratch = Scratch(self.configuration, cut, held, Path(temporary).resolve())
+                root = scratch.mirror.root
+                for link in root.glob(f"{STATE_FILE}*"):  # to old local states of the checkout
+                    link.unlink()
+                if self.workspace != "default":
+                    root = root / f"{STATE_FILE}.d" / self.workspace
+                    root.mkdir(parents=True)
+                if held:
+                    (root / STATE_FILE).write_bytes(self._state_with(cut.keep | cut.reads))
+                yield scratch
+        finally:
+            signal.signal(signal.SIGTERM, before)
+
+    def plan(self, scratch: Scratch, flags: Sequence[str]) -> bytes:
+        """Plan a scratch directory, and return the plan in JSON. Raises PlanFailedError."""
+        binary, root = self.binary, scratch.mirror.root
+        variables: dict[str, str | None] = dict.fromkeys(terraform_flags.VARIABLES)
+        variables |= {"TF_DATA_DIR": str(scratch.data), "TF_WORKSPACE": self.workspace}
+        plan = scratch.data.with_name("plan")
+        with tempfile.TemporaryFile() as log:
+            args = ["plan", f"-out={plan}", "-input=false", *flags]
+            code = binary.run(args, root, variables, stdout=log, stderr=subprocess.STDOUT)
+            if binary.interrupts:
+                raise KeyboardInterrupt
+            if code:
+                log.seek(0)
+                raise PlanFailedError(scratch.with_real_paths(log.read()))
+        again = variables_to_repeat(binary, lambda: self.configuration, flags)
+        return shown_json(binary.output(["show", "-json", *again, str(plan)], root, variables))
+
+    def _state_with(self, nodes: AbstractSet[Node]) -> bytes:
+        """Return the state with only some resources. A plan would destroy the others."""
+        document = msgspec.json.decode(self.pull(), type=dict[str, Raw])
+        resources = [
+            resource
+            for resource in msgspec.json.decode(document["resources"], type=list[Raw])
+            if msgspec.json.decode(resource, type=_Resource).node in nodes
+        ]
+        return msgspec.json.encode(
+            {**document, "resources": resources, "outputs": {}, "check_results": None}
+        )
