@@ -27,12 +27,26 @@ class Mirror:
 
     def command(self, *words, exit_code=0):
         done = self.kl(*words, f"-state-url={self.server.url}")
-        assert done.exit_code == exit_code, done.err
+        assert done.exit_code == exit_code, (done.err, done.out)
         return done
 
     def update(self, *options, exit_code=0):
         words = "migrate", "from", "source", f"-prefix={self.prefix}"
         return self.command(*words, *options, exit_code=exit_code)
+
+    def run(self, *words, exit_code=0):
+        return self.command("mirror", *words, f"-prefix={self.prefix}", exit_code=exit_code)
+
+    def migrate(self, *words, exit_code=0):
+        return self.command("migrate", *words, f"-prefix={self.prefix}", exit_code=exit_code)
+
+    def stored(self, name):
+        backend = self.backend(name)
+        return [backend.get(f"v{number + 1}").json() for number in range(backend.versions())]
+
+    def findings(self):
+        query = "select state_name, cause from kl.source_findings where state_name ^@ %(name)s"
+        return {name.partition("/")[2]: cause for name, cause in self.backend("").rows(query)}
 
     def backend(self, name):
         return self.server.backend(f"{self.prefix}/{name}")

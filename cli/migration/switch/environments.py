@@ -18,7 +18,7 @@ from pathlib import Path
 from cli.migration.switch.matching import Candidate, OldBackend
 from cli.migration.switch.options import Options
 from cli.migration.switch.patterns import fill, placeholders, splits
-from cli.migration.switch.sources import BUCKETS, LOCATION_ARGUMENTS
+from cli.migration.switch.sources import BUCKETS, LOCATION_ARGUMENTS, location_of
 from cli.migration.switch.tables import Table
 from cli.migration.switch.unswitched import CannotSwitchError, Cause
 from cli.migration.switch.value_files import ValueFiles, environment_of

@@ -30,7 +30,7 @@ select
     -- A daily schedule may run a little late.
     case
         when c.mirror is not null and c.revision is not null
-            and greatest(c.compared_at, i.imported_at) < now() - interval '25 hours'
+            and c.compared_at < now() - interval '25 hours'
             then kl_internal.is_mirrored(s.id)
         else false
     end as has_stopped,

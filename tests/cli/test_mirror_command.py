@@ -1,0 +1,247 @@
+"""kl mirror on untidy sources: what it takes, what it records, and when it fails."""
+
+import sys
+from uuid import uuid4
+
+import pytest
+from botocore.client import BaseClient
+from botocore.exceptions import ClientError
+
+from tests.support.buckets import Bucket, use_cloud
+from tests.support.cloud import running_cloud
+from tests.support.daemons import daemon_directory
+from tests.support.documents import instance, lock_info, resource, state
+from tests.support.mirroring import Mirror
+from tests.support.switching import block, write
+
+pytestmark = pytest.mark.slow
+
+KEY = "live/app.tfstate"
+HISTORY = [state(serial, resource(f"r{serial}")) for serial in range(1, 4)]
+FORMAT_3 = {"version": 3, "serial": 1, "modules": []}
+
+
+@pytest.fixture
+def mirror(kl, service):
+    return Mirror(kl, service, uuid4().hex)
+
+
+@pytest.fixture(scope="module")
+def cloud():
+    with running_cloud() as url:
+        yield url
+
+
+@pytest.fixture
+def bucket(cloud, monkeypatch):
+    use_cloud(monkeypatch, cloud)
+    return Bucket(cloud)
+
+
+def deny(monkeypatch, is_denied):
+    """Refuse some requests, as a role's policy does. moto cannot be told to."""
+    request = BaseClient._make_api_call
+
+    def checked(client, operation, arguments):
+        if is_denied(operation, arguments):
+            status = {"HTTPStatusCode": 403}
+            raise ClientError(
+                {"Error": {"Code": "AccessDenied"}, "ResponseMetadata": status}, operation
+            )
+        return request(client, operation, arguments)
+
+    monkeypatch.setattr(BaseClient, "_make_api_call", checked)
+
+
+@pytest.mark.quick
+def test_clutter_is_named_once_and_fails_no_run(mirror):
+    queue = instance({"id": "q", "arn": "arn:aws:sqs:eu-west-1:111122223333:q"})
+    document = state(1, resource("q", queue, type="aws_sqs_queue"))
+    mirror.save("app.tfstate", document)
+    mirror.save("app.tfstate.bak", document)
+    mirror.save("app-before.tfstate", document, written_at=1e9)
+    mirror.save("legacy.tfstate", FORMAT_3)
+    mirror.save(".app.tfstate.lock.info", lock_info("1"))
+    first = mirror.run("source")
+    assert "The mirror has 2 states with 2 objects in 1 account." in first.lines
+    for text in ("[3/3]", "app.tfstate.bak", "legacy.tfstate", "is a copy of", "may be incomplete"):
+        assert text in first.err
+    assert mirror.names() == ["app", "app-before"]
+    gaps = "select cause, affects_present from kl.incomplete_states where state_name ^@ %(name)s"
+    assert dict(mirror.backend("").rows(gaps)) == {
+        "not imported": True,
+        "locked in the source": False,
+    }
+    assert "Locked in the source" in mirror.page("")
+
+    again = mirror.run("source")
+    assert (again.lines, again.err) == (["3 states: 1 skipped, 2 unchanged"], "")
+    mirror.update(exit_code=1)
+
+
+@pytest.mark.parametrize("end", ["corrected", "removed", "excluded"])
+def test_a_finding_ends_with_its_cause(mirror, end):
+    mirror.save("app.tfstate", state())
+    path = mirror.save("legacy.tfstate", FORMAT_3)
+    mirror.run("source", "-dry-run")
+    assert mirror.findings() == {}
+    mirror.run("source")
+    mirror.run("source", "-only=*/app")
+    assert mirror.findings() == {"legacy": "not imported"}
+    if end == "corrected":
+        mirror.save("legacy.tfstate", state())
+    elif end == "removed":
+        path.unlink()
+    mirror.run("source", f"-exclude={'legacy.tfstate' if end == 'excluded' else 'none'}")
+    assert mirror.findings() == {}
+
+
+def test_only_backup_suffixes_are_left_out(mirror):
+    for suffix in (
+        ".bak",
+        ".BAK2",
+        "~",
+        ".old",
+        "-backup-2024-01-05",
+        ".20240105.bak",
+        "env:a-old",
+    ):
+        mirror.save(f"app.tfstate{suffix}", state())
+    mirror.save("backup.tfstate", state())
+    mirror.run("source")
+    assert mirror.names() == ["app@a-old", "backup"]
+
+
+def test_a_new_namesake_does_not_stop_a_state(mirror):
+    mirror.save("app.tfstate", HISTORY[0])
+    mirror.run("source")
+    mirror.save("app.tfstate", HISTORY[1])
+    mirror.save("app/terraform.tfstate", state())
+    assert "app.tfstate has its name" in mirror.run("source").err
+    assert mirror.stored("app") == HISTORY[:2]
+
+
+@pytest.mark.parametrize("cause", ["invalid", "written"])
+def test_a_state_that_cannot_be_updated_fails_every_run(mirror, cause):
+    mirror.save("app.tfstate", HISTORY[0])
+    mirror.run("source")
+    if cause == "written":
+        mirror.backend("app").post(HISTORY[2]).raise_for_status()
+    mirror.save("app.tfstate", HISTORY[1] if cause == "written" else FORMAT_3)
+    for _ in range(2):
+        assert "app.tfstate" in mirror.run("source", "-delete-missing", exit_code=1).err
+    assert mirror.names() == ["app"]
+
+
+@pytest.mark.parametrize("move", ["import", "switch", "plan"])
+def test_a_stopped_mirror_shows_until_the_move(mirror, move):
+    def signs():
+        checks = mirror.server.rows("select message from kl.health_checks() where name = 'mirrors'")
+        metrics = mirror.server.rows("select labels from kl.metrics() where name ~ 'mirrored'")
+        page = f"{mirror.prefix}</span> has stopped" in mirror.page("")
+        return mirror.prefix in str(checks), mirror.prefix in str(metrics), page
+
+    mirror.save("app/terraform.tfstate", state(1, resource()))
+    mirror.run("source")
+    assert signs() == (False, True, False)
+    app = mirror.backend("app")
+    app.rows(
+        "update kl_internal.source_comparisons set compared_at = now() - interval '2 days'"
+        " where state_id = kl.state_id(%(name)s) returning 1"
+    )
+    assert signs() == (True, True, True)
+    if move == "import":
+        mirror.update()
+    elif move == "switch":
+        write({"source/app/main.tf": 'resource "terraform_data" "a" {}'})
+        mirror.migrate("switch", "source")
+    else:
+        app.lock(lock_info("1")).raise_for_status()
+    assert signs() == (False, False, False)
+
+
+def test_readable_versions_are_imported_beside_the_others(mirror, bucket):
+    bucket.put(KEY, HISTORY[0], StorageClass="GLACIER")
+    bucket.put(KEY, FORMAT_3, *HISTORY[1:])
+    assert "2 earlier versions" in mirror.run(bucket.url).err
+    assert mirror.stored("live/app") == HISTORY[1:]
+    assert mirror.run(bucket.url).err == ""
+    assert "2 earlier versions" in mirror.migrate("from", bucket.url).err
+
+
+def test_the_last_import_names_history_that_nothing_has_recorded(mirror, bucket):
+    bucket.put(KEY, *HISTORY)
+    mirror.migrate("from", bucket.url, "-no-history")
+    mirror.server.rows("delete from kl_internal.import_findings returning 1")
+    assert "2 earlier versions" in mirror.migrate("from", bucket.url).err
+
+
+def test_a_refused_prefix_deletes_nothing(mirror, bucket, monkeypatch):
+    live = f"{bucket.url}/live"
+    bucket.put(KEY, HISTORY[0])
+    bucket.put(f"env:/prod/{KEY}", HISTORY[1])
+    refused = {"env:/"}
+    deny(monkeypatch, lambda _, arguments: arguments.get("Prefix") in refused)
+    assert f"not listed: {bucket.url}/env:/" in mirror.run(live).err
+    assert mirror.run(live).err == ""
+    assert "env:/" in mirror.migrate("from", live, exit_code=1).err
+    mirror.migrate("from", live, "-workspace-key-prefix=live/")
+    refused.clear()
+    mirror.run(live)
+    refused.add("env:/")
+    mirror.run(live, "-delete-missing", exit_code=1)
+    refused.add("live/")
+    mirror.run(live, "-delete-missing", exit_code=1)
+    assert mirror.names() == ["app", "app@prod"]
+
+
+@pytest.mark.parametrize("operation", ["ListObjectVersions", None])
+def test_a_role_without_access_to_versions(mirror, bucket, monkeypatch, operation):
+    bucket.put(KEY, *HISTORY)
+    deny(monkeypatch, lambda name, arguments: name == operation or "VersionId" in arguments)
+    mirror.run(bucket.url)
+    assert mirror.stored("live/app") == HISTORY[-1:]
+    assert mirror.findings() == {"live/app": "missing history"}
+
+
+def test_a_workspace_that_was_left_out_keeps_its_root(mirror, bucket):
+    bucket.put(KEY, state())
+    bucket.put(f"env:/prod/{KEY}", FORMAT_3)
+    mirror.run(bucket.url)
+    write({"main.tf": block(bucket=bucket.name, key=KEY)})
+    assert b"left out" in mirror.migrate("switch", ".", exit_code=1).out
+
+
+def test_an_unchanged_bucket_costs_one_listing_of_objects(mirror, bucket, monkeypatch):
+    bucket.put(KEY, *HISTORY)
+    bucket.put(f"{KEY}.tflock", lock_info("1"))
+    bucket.put("legacy.tfstate", FORMAT_3)
+    mirror.run(bucket.url)
+    operations = []
+    deny(monkeypatch, lambda name, _: operations.append(name))
+    mirror.run(bucket.url)
+    assert operations == ["ListObjectsV2"]
+
+
+@pytest.mark.parametrize(
+    ("marker", "command"),
+    [("pipx_metadata.json", "pipx runpip"), ("uv-receipt.toml", "uv pip install --python")],
+)
+def test_a_missing_extra_gets_the_command_of_the_installer(
+    mirror, monkeypatch, tmp_path, marker, command
+):
+    (tmp_path / marker).touch()
+    monkeypatch.setattr(sys, "prefix", str(tmp_path))
+    monkeypatch.setitem(sys.modules, "cli.migration.bucket", None)
+    assert command in mirror.run("s3://b", "-endpoint=invalid", exit_code=2).err
+
+
+@pytest.mark.costly
+def test_a_mirror_and_its_first_query_need_no_server(mirror, kl):
+    mirror.save("app.tfstate", HISTORY[0])
+    with daemon_directory() as (directory, _), pytest.MonkeyPatch.context() as patch:
+        patch.setenv("KL_DATA_DIR", str(directory / "data"))
+        done = kl("mirror", "source")
+        assert "kld serve" in done.lines[-1], done.err
+        assert "slow" not in done.err
+        assert b"terraform_data" in kl("query", done.lines[-2].split("'")[1]).out

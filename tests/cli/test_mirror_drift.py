@@ -1,0 +1,205 @@
+"""Refreshes of mirrored states: their drift across imports, and their root modules."""
+
+from pathlib import Path
+from uuid import uuid4
+
+import pytest
+
+from tests.support.daemons import require
+from tests.support.documents import instance, resource, state
+from tests.support.mirroring import Mirror
+from tests.support.refreshing import SOURCE, Refreshing, widget
+from tests.support.switching import block, write
+
+pytestmark = pytest.mark.slow
+
+
+def sized(**sizes):
+    return [resource(name, instance({"id": name, "size": size})) for name, size in sizes.items()]
+
+
+@pytest.fixture
+def mirror(kl, service):
+    return Mirror(kl, service, uuid4().hex)
+
+
+class App:
+    """A mirrored state with the objects a and b."""
+
+    def __init__(self, mirror):
+        self.mirror, self.backend, self.serial = mirror, mirror.backend("app"), 0
+        self.apply(a=1, b=1)
+
+    def apply(self, **sizes):
+        """Write the source, and import it."""
+        self.serial += 1
+        self.source = state(self.serial, *sized(**sizes))
+        self.path = self.mirror.save("app.tfstate", self.source)
+        self.mirror.run("source")
+        assert self.backend.get().json() == self.source
+
+    def call(self, function, **arguments):
+        return self.mirror.server.call(function, state=self.backend.name, **arguments)
+
+    def refresh(self, **sizes):
+        """Find only these objects. Return what the refresh announces."""
+        stored = self.backend.rows(
+            "select address, id from kl_internal.objects"
+            " where state_id = kl.state_id(%(name)s) and closed_no is null"
+        )
+        gone = [number for address, number in stored if address[-1] not in sizes]
+        ((run_id,),) = self.backend.rows("select run_id::text from kl.begin_refresh(%(name)s)")
+        (result,) = self.call(
+            "commit_refresh",
+            run_id=run_id,
+            gone=gone,
+            upgraded=[],
+            checked=2,
+            resources=sized(**sizes),
+        )
+        return {change["address"][-1]: change["kind"] for change in result["changes"]}
+
+    def drift(self):
+        return {row["address"][-1]: row["kind"] for row in self.call("open_drift")}
+
+    def changes(self):
+        return self.backend.rows(
+            "select right(address, 1), source from kl.resource_changes"
+            " where state_name = %(name)s and version_no > 1 order by version_no"
+        )
+
+
+@pytest.fixture
+def app(mirror):
+    return App(mirror)
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(("found", "kind"), [({"a": 2}, "changed"), ({}, "deleted")])
+def test_drift_outlasts_imports_and_is_announced_once(app, found, kind):
+    assert app.refresh(b=1, **found) == {"a": kind}
+    for size in (2, 3):
+        app.apply(a=1, b=size)
+        assert app.drift() == {"a": kind}
+    assert app.refresh(b=3, **found) == {}
+    assert app.drift() == {"a": kind}
+    assert app.changes() == [("b", "import")] * 2
+
+
+@pytest.mark.parametrize("applied", [{"a": 2, "b": 1}, {"b": 1}])
+def test_an_apply_that_a_refresh_saw_first_is_no_lasting_drift(app, applied):
+    app.refresh(**applied)
+    app.apply(**applied)
+    assert app.drift() == {}
+    assert app.changes() == [("a", "import")]
+
+
+@pytest.mark.parametrize(("size", "announced", "rows"), [(1, "settled", 0), (3, "changed", 1)])
+def test_carried_drift_can_end_or_grow(app, size, announced, rows):
+    app.refresh(a=2, b=1)
+    app.apply(a=1, b=2)
+    assert app.refresh(a=size, b=2) == {"a": announced}
+    assert len(app.call("open_drift")) == rows
+
+
+def test_accepted_drift_stays_accepted(app):
+    app.refresh(a=2, b=1)
+    app.call("accept_drift", addresses=["terraform_data.a"], reason="agreed")
+    for size in (2, 3):
+        app.apply(a=1, b=size)
+        assert app.refresh(a=2, b=size) == {}
+    assert app.drift() == {}
+
+
+def test_carried_drift_survives_pruning(app):
+    prune = "select from kl.prune_state(%(name)s, '0 seconds', true)"
+    app.refresh(a=2, b=1)
+    app.backend.rows(prune)
+    app.apply(a=1, b=2)
+    app.backend.rows(prune)
+    assert app.refresh(a=2, b=2) == {}
+    assert app.drift() == {"a": "changed"}
+
+
+def test_the_last_import_restores_the_source_and_an_apply_settles(app, mirror):
+    app.refresh(a=2, b=1)
+    assert mirror.run("source").lines == ["1 state: 1 unchanged"]
+    mirror.update()
+    assert app.backend.get().json() == app.source
+    assert app.drift() == {"a": "changed"}
+    app.backend.post(state(9, *sized(a=3, b=1))).raise_for_status()
+    assert app.drift() == {}
+
+
+def test_a_refresh_after_the_switch_is_kept(app, mirror):
+    app.call("record_switch")
+    app.refresh(a=2, b=1)
+    assert mirror.update().lines[0] == "1 state: 1 advanced"
+    assert app.changes() == [("a", "refresh")]
+
+
+def test_a_refreshed_state_can_be_a_copy_and_can_be_deleted(app, mirror):
+    mirror.save("moved.tfstate", app.source)
+    app.refresh(a=2, b=1)
+    assert f"kl delete {app.backend.name}" in mirror.run("source").err
+    app.path.unlink()
+    mirror.run("source", "-delete-missing")
+    assert mirror.names() == ["moved"]
+
+
+@pytest.fixture
+def plugins(mirror, tmp_path, monkeypatch):
+    """The stub provider, which `terraform init` can install."""
+    require("terraform")
+    plugins = Refreshing(mirror.server.database, tmp_path / ".plugins", "")
+    region = {"name": "region", "type": "string", "optional": True}
+    plugins.provider(provider_schema={"block": {"attributes": [region]}})
+    method = f'filesystem_mirror {{ path = "{plugins.mirror}" }}'
+    write({".terraformrc": f"provider_installation {{\n{method}\n}}"})
+    monkeypatch.setenv("TF_CLI_CONFIG_FILE", str(tmp_path / ".terraformrc"))
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / ".cache"))
+    monkeypatch.setenv("CHECKPOINT_DISABLE", "1")
+    return plugins
+
+
+def root(mirror, name, region, more="", key=None):
+    """Write a root module whose backend fails on any use, because it has an unknown argument."""
+    backend = block(bucket=mirror.prefix, key=f"{key or name}.tfstate", unknown="1")
+    required = f'terraform {{\nrequired_providers {{\nwidget = {{ source = "{SOURCE}" }}\n}}\n}}\n'
+    body = f'provider "widget" {{ region = {region} }}\nresource "widget_thing" "a" {{}}\n{more}'
+    write({f"{name}/main.tf": backend + required + body})
+
+
+def regions(plugins):
+    return [call["config"]["region"] for call in plugins.calls("Configure", "ConfigureProvider")]
+
+
+def test_each_workspace_is_refreshed_with_its_provider_block(mirror, plugins):
+    root(mirror, "app", '"in-${terraform.workspace}"')
+    root(mirror, "web", "var.region", 'variable "region" { default = "dev" }')
+    root(mirror, "one", '"x"', key="shared")
+    root(mirror, "two", '"x"', key="shared")
+    root(mirror, "new", '"x"')
+    write({"web/prod.tfvars": 'region = "prod"', "partial/main.tf": block(key="app.tfstate")})
+    for key in ("app", "env:/prod/app", "web", "shared"):
+        mirror.save(f"{mirror.prefix}/{key}.tfstate", state(1, widget("a")))
+    mirror.run("source")
+
+    report = mirror.command("refresh", "-recursive").err
+    assert regions(plugins) == ["in-default", "in-prod"]
+    uncovered = [line for line in report.splitlines() if "not covered" in line]
+    assert {line.rpartition(": ")[2] for line in uncovered} == {"new", "one, two", "partial", "web"}
+    assert list(Path("app").rglob("terraform.tfstate*")) == []
+
+
+def test_one_root_takes_variables_and_stored_objects(mirror, plugins, monkeypatch):
+    more = 'variable "region" { default = "dev" }\nresource "terraform_data" "zone" {}'
+    root(mirror, "web", '"${var.region}-${terraform_data.zone.id}"', more)
+    write({"web/prod.tfvars": 'region = "prod"'})
+    mirror.save(f"{mirror.prefix}/web.tfstate", state(1, widget("a"), resource("zone")))
+    mirror.run("source")
+    monkeypatch.chdir("web")
+    refused = mirror.command("refresh", exit_code=1)
+    assert "prod.tfvars may set" in refused.err + refused.out.decode()
+    mirror.command("refresh", "-var-file=prod.tfvars")
+    assert regions(plugins) == ["prod-zone"]
