@@ -135,10 +135,11 @@ class Importer:
 
         async def import_state(key: str, result: TransferResult) -> None:
             known = self._stored.get((result.state, result.location, Cause.NOT_IMPORTED))
-            invalid = known.revision if known and self.is_mirror else None
-            if known and invalid and await to_thread(batch.store.is_listed_as, key, invalid):
-                result.invalid_revision = invalid
-                raise UnusableError(known.detail)
+            if self.is_mirror and known and known.revision:
+                is_still_invalid = await to_thread(batch.store.is_listed_as, key, known.revision)
+                if is_still_invalid:
+                    result.invalid_revision = known.revision
+                    raise UnusableError(known.detail)
             await begin(key, result).run(is_new=result.state in removed)
 
         return results + await batch.run(files, import_state)

@@ -71,3 +71,10 @@ groups:
         annotations:
           summary: "{{ $labels.state }} was last refreshed {{ $value | humanizeDuration }} ago"
           description: "See whether the scheduled kl refresh still runs."
+
+      - alert: KilolockMirrorStopped
+        expr: time() - min(kilolock_state_mirrored_timestamp_seconds) > 25 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "A mirrored state was last compared {{ $value | humanizeDuration }} ago"
+          description: "See whether the scheduled kl mirror still runs; kld doctor names it."

@@ -140,9 +140,9 @@ def test_an_upgrade_links_stored_readers(mirror):
     mirror.save("old/default.tfstate", with_secret(SECRET))
     mirror.update()
     forget = "delete from kl_internal.{} where state_id = kl.state_id(%(name)s) returning 1"
-    mirror.backend("old").rows(forget.format("state_locations"))
+    mirror.as_owner("old", forget.format("state_locations"))
     mirror.backend("app").post(reader_of("gcs", {"bucket": "old"}, SECRET)).raise_for_status()
-    mirror.backend("app").rows(forget.format("upstreams"))
+    mirror.as_owner("app", forget.format("upstreams"))
     assert shown(mirror, "app") == [SECRET]
     mirror.server.rows("select kl_internal.link_stored_imports()")
     assert shown(mirror, "app") == ["(sensitive value)"]
@@ -173,8 +173,8 @@ def test_a_sas_token_is_neither_stored_nor_printed(mirror, azurite, monkeypatch)
     container.put("old.tfstate", {"version": 3})
     token = container.sas_token()
     runs = [mirror.run(f"{container.url}?{token}", "-json")]
-    for url in (f"{container.url}x", f"http://127.0.0.1:{free_ports(1)[0]}/acme/closed"):
-        runs.append(mirror.run(f"{url}?{token}", exit_code=1))
+    wrong = f"{container.url}x", f"http://127.0.0.1:{free_ports(1)[0]}/acme/closed"
+    runs += [mirror.run(f"{url}?{token}", exit_code=1) for url in wrong]
     runs.append(mirror.migrate("to", f"{container.url}?{token}", exit_code=2))
     assert mirror.names() == ["app"]
     stored = [

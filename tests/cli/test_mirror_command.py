@@ -145,9 +145,10 @@ def test_a_stopped_mirror_shows_until_the_move(mirror, move):
     mirror.run("source")
     assert signs() == (False, True, False)
     app = mirror.backend("app")
-    app.rows(
+    mirror.as_owner(
+        "app",
         "update kl_internal.source_comparisons set compared_at = now() - interval '2 days'"
-        " where state_id = kl.state_id(%(name)s) returning 1"
+        " where state_id = kl.state_id(%(name)s) returning 1",
     )
     assert signs() == (True, True, True)
     if move == "import":

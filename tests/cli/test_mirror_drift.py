@@ -3,6 +3,7 @@
 from pathlib import Path
 from uuid import uuid4
 
+import msgpack
 import pytest
 
 from tests.support.daemons import require
@@ -43,9 +44,10 @@ class App:
 
     def refresh(self, **sizes):
         """Find only these objects. Return what the refresh announces."""
-        stored = self.backend.rows(
+        stored = self.mirror.as_owner(
+            "app",
             "select address, id from kl_internal.objects"
-            " where state_id = kl.state_id(%(name)s) and closed_no is null"
+            " where state_id = kl.state_id(%(name)s) and closed_no is null",
         )
         gone = [number for address, number in stored if address[-1] not in sizes]
         ((run_id,),) = self.backend.rows("select run_id::text from kl.begin_refresh(%(name)s)")
@@ -114,9 +116,9 @@ def test_accepted_drift_stays_accepted(app):
 def test_carried_drift_survives_pruning(app):
     prune = "select from kl.prune_state(%(name)s, '0 seconds', true)"
     app.refresh(a=2, b=1)
-    app.backend.rows(prune)
+    app.mirror.as_owner("app", prune)
     app.apply(a=1, b=2)
-    app.backend.rows(prune)
+    app.mirror.as_owner("app", prune)
     assert app.refresh(a=2, b=2) == {}
     assert app.drift() == {"a": "changed"}
 
@@ -171,7 +173,8 @@ def root(mirror, name, region, more="", key=None):
 
 
 def regions(plugins):
-    return [call["config"]["region"] for call in plugins.calls("Configure", "ConfigureProvider")]
+    configs = [bytes.fromhex(call["config"]) for call in plugins.calls("Configure")]
+    return [msgpack.unpackb(config)["region"] for config in configs]
 
 
 def test_each_workspace_is_refreshed_with_its_provider_block(mirror, plugins):

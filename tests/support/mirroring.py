@@ -44,6 +44,9 @@ class Mirror:
         backend = self.backend(name)
         return [backend.get(f"v{number + 1}").json() for number in range(backend.versions())]
 
+    def as_owner(self, name, query):
+        return self.server.rows(query, name=f"{self.prefix}/{name}")
+
     def findings(self):
         query = "select state_name, cause from kl.source_findings where state_name ^@ %(name)s"
         return {name.partition("/")[2]: cause for name, cause in self.backend("").rows(query)}

@@ -150,6 +150,13 @@ as $$
                 select d.reported_id
                 from kl_internal.drift as d
                 where d.open_state = p_state.id and d.reported_id is not null
+                union all
+                -- The next refresh compares its result with drift that an import has carried.
+                select side.id
+                from kl_internal.drift as d
+                cross join lateral (values (d.before_id), (d.after_id)) as side (id)
+                where d.state_id = p_state.id and d.imported_id is not null
+                    and d.settled_no is null and side.id is not null
             )
         )
     );

@@ -86,10 +86,6 @@ begin
             p_skipped
         );
         if v_state.origin is not null then
-            update kl_internal.state_versions as version
-            set is_mirror_refresh = true
-            where version.state_id = v_state.id and version.version_no = v_version.version_no
-                and kl_internal.is_mirrored(v_state.id);
             perform kl_internal.rejoin_drift(
                 v_state.id, v_version.version_no, v_run.from_no, v_paths, p_skipped
             );

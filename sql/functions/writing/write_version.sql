@@ -230,7 +230,7 @@ begin
     insert into kl_internal.state_versions (
         state_id, version_no, serial, lineage, terraform_version, source, operation, run_id,
         request, actor, principal, identity, rest, rest_no, object_count, output_count, digest,
-        encrypted
+        encrypted, is_mirror_refresh
     )
     select
         p_state_id, p_version_no,
@@ -245,7 +245,8 @@ begin
         coalesce(p_base.digest, 0) # p_changed_bits,
         exists (
             select from kl_internal.staged_chunks as chunk where chunk.xact = pg_current_xact_id()
-        )
+        ),
+        p_origin.source = 'refresh' and kl_internal.is_mirrored(p_state_id)
     returning * into v_version;
     return v_version;
 end;
