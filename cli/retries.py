@@ -30,6 +30,7 @@ READS: Final = frozenset(
     verify_state version_no
     match_workspaces apply_has_saved changes_since_review current_version_id last_refreshes
     copied_imports list_imports list_policies require_importable same_objects
+    backend_states count_mirror import_findings imported_revisions imports_at
     """.split()  # noqa: SIM905 - one name per line would hide the rest of the module
 )
 # Steps of a plan, apply or refresh. A second call changes nothing, or the server refuses it. At
@@ -40,6 +41,7 @@ REPEATABLE_WRITES: Final = frozenset(
     create_slice delete_slice drop_receipts finish_refresh finish_scoped_apply narrow_slice
     record_destroyed record_inventory record_receipts record_root record_state_reads renew_refresh
     announce_drift forget_readings lock_state record_comparisons settle_moves unlock_state
+    fill_cache record_finding record_switch
     """.split()  # noqa: SIM905
 )
 _LONGEST_WAIT_SECONDS: Final = 300

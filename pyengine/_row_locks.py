@@ -23,6 +23,7 @@ LOCK_THE_STATE: Final = frozenset(
         "narrow_slice",
         "record_apply_result",
         "record_destroyed",
+        "record_finding",
         "record_inventory",
         "record_state_reads",
         "remove_drift_rule",

@@ -30,6 +30,7 @@ from pyengine.errors import KilolockError
 from pyengine.origin import Origin
 from pyengine.wording import count
 
+_UNLISTED: Final = "the credentials may not list earlier versions"
 _CHANGED: Final = "the source changed during the import; run the command again"
 
 
@@ -174,7 +175,7 @@ class StateImport(Transfer):
 
         missing = [revision for revision in revisions[:-1] if revision.id not in imported]
         if revisions and revisions[-1].hides_history:
-            findings[Cause.MISSING_HISTORY] = "the credentials may not list earlier versions"
+            findings[Cause.MISSING_HISTORY] = _UNLISTED
         elif missing:
             days = sorted({str(end.written_at.date()) for end in (missing[0], missing[-1])})
             detail = f"{count(len(missing), 'earlier version')} of {' to '.join(days)}"
@@ -182,6 +183,8 @@ class StateImport(Transfer):
                 detail += f" ({self._reasons[0]})"
             if not findings.get(Cause.MISSING_HISTORY, "").startswith(detail):  # keeps the reason
                 findings[Cause.MISSING_HISTORY] = detail
+        elif findings.get(Cause.MISSING_HISTORY) == _UNLISTED:
+            del findings[Cause.MISSING_HISTORY]
         # Otherwise an earlier finding stays: versions that have since expired are still missing.
 
     def _note_lock(self, lock: str | None) -> None:

@@ -142,8 +142,9 @@ def test_only_refreshes_may_be_imported_over(migrate, service, name):
     save("app.tfstate", ONE)
     migrate("from", "old")
     app.post(state(2, drifted), source="refresh").raise_for_status()
-    assert migrate("from", "old")[0] == {"app": "advanced"}
-    assert "drifted" in app.get().text
+    assert migrate("from", "old")[0] == {"app": "imported"}
+    assert app.get().json() == ONE
+    app.post(state(2, drifted), source="refresh").raise_for_status()
     save("app.tfstate", TWO)
     assert migrate("from", "old")[0] == {"app": "imported"}
     assert app.get().json() == TWO

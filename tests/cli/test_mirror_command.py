@@ -137,7 +137,8 @@ def test_a_state_that_cannot_be_updated_fails_every_run(mirror, cause):
 def test_a_stopped_mirror_shows_until_the_move(mirror, move):
     def signs():
         checks = mirror.server.rows("select message from kl.health_checks() where name = 'mirrors'")
-        metrics = mirror.server.rows("select labels from kl.metrics() where name ~ 'mirrored'")
+        metric = "kilolock_state_mirrored_timestamp_seconds"
+        metrics = mirror.server.rows(f"select labels from kl.metrics() where name = '{metric}'")
         page = f"{mirror.prefix}</span> has stopped" in mirror.page("")
         return mirror.prefix in str(checks), mirror.prefix in str(metrics), page
 

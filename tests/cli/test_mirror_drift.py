@@ -141,8 +141,9 @@ def test_a_refresh_after_the_switch_is_kept(app, mirror):
 
 
 def test_a_refreshed_state_can_be_a_copy_and_can_be_deleted(app, mirror):
+    app.apply(x=1, y=1)  # no other test has these objects
     mirror.save("moved.tfstate", app.source)
-    app.refresh(a=2, b=1)
+    app.refresh(x=2, y=1)
     assert f"kl delete {app.backend.name}" in mirror.run("source").err
     app.path.unlink()
     mirror.run("source", "-delete-missing")
@@ -155,7 +156,7 @@ def plugins(mirror, tmp_path, monkeypatch):
     require("terraform")
     plugins = Refreshing(mirror.server.database, tmp_path / ".plugins", "")
     region = {"name": "region", "type": "string", "optional": True}
-    plugins.provider(provider_schema={"block": {"attributes": [region]}})
+    plugins.provider(tls=True, provider_schema={"block": {"attributes": [region]}})
     method = f'filesystem_mirror {{ path = "{plugins.mirror}" }}'
     write({".terraformrc": f"provider_installation {{\n{method}\n}}"})
     monkeypatch.setenv("TF_CLI_CONFIG_FILE", str(tmp_path / ".terraformrc"))

@@ -65,7 +65,8 @@ def test_a_state_that_is_locked_and_has_drifted(backend: Backend, tmp_path: Path
     used = set(
         re.findall(r"kilolock_\w+", alerts.read_text("utf-8") + dashboard.read_text("utf-8"))
     )
-    assert used <= {name for name, _ in samples} | {"kilolock_replica_up"}
+    tested_elsewhere = {"kilolock_replica_up", "kilolock_state_mirrored_timestamp_seconds"}
+    assert used <= {name for name, _ in samples} | tested_elsewhere
     if promtool := shutil.which("promtool"):
         subprocess.run([promtool, "check", "rules", alerts], check=True)
         subprocess.run([promtool, "check", "metrics"], input=answer.content, check=True)
