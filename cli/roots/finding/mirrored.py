@@ -119,7 +119,8 @@ def _source_of(checkout: Checkout) -> SourceState:
 
 def _recorded_arguments(directory: Path, kind: str) -> dict[str, Any] | None:
     try:
-        backend = json.loads((data_directory(directory) / RECORD).read_bytes())["backend"]
+        record = (data_directory(directory) / RECORD).read_bytes()
+        backend = json.loads(record, parse_float=str)["backend"]
         return dict(backend["config"]) if backend["type"] == kind else None
     except (OSError, ValueError, KeyError, TypeError):
         return None
