@@ -24,6 +24,7 @@ HARMLESS = {
 # They read through views, which check the caller only once there is a row.
 FILTERED = {
     "find_resources", "output_consumers", "search_resources", "list_drift", "last_refreshes",
+    "inventory_at", "inventory_gaps",
 }  # fmt: skip
 VIEW = {
     "blast_radius", "changed_modules", "count_resources", "dependencies_of", "dependency_graph",
