@@ -22,7 +22,18 @@ from pyengine.query import Limits, QueryDoor
 from pyengine.settings import Settings
 from pyengine.state_url import STATES_PATH
 from server import auth, compatibility, logs, web
-from server.api import backend, call, check, engine, health, metrics, openapi, query, token
+from server.api import (
+    backend,
+    call,
+    check,
+    engine,
+    go_client,
+    health,
+    metrics,
+    openapi,
+    query,
+    token,
+)
 from server.bodies import DRAIN_BYTES
 from server.connections import refuse_odd_headers
 from server.oidc import Verifier
@@ -83,13 +94,14 @@ def create_app(settings: Settings) -> App:
     app.add_route(home, "/", methods=["GET"])
     app.ctx.probing = asyncio.Lock()
     app.ctx.scraping = asyncio.Lock()
-    api = (backend, call, check, engine, health, metrics, openapi, query, token)
+    api = (backend, call, check, engine, go_client, health, metrics, openapi, query, token)
     for module in (*api, compatibility, web):
         app.blueprint(module.blueprint())
     app.add_signal(refuse_odd_headers, "http.lifecycle.request")
     app.register_middleware(logs.begin, "request")
     app.register_middleware(auth.refuse_cross_site, "request")
     app.register_middleware(auth.Authenticator().check, "request")
+    app.register_middleware(go_client.refuse_engine, "request")
     at_end: tuple[Any, ...] = (logs.end, app.ctx.requests.count)  # Sanic's type has one argument
     for middleware in at_end:
         app.register_middleware(middleware, "response")

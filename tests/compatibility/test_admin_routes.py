@@ -51,4 +51,4 @@ def test_a_token_for_outputs_can_use_no_route(newest_cluster):
             for method, path in routes()
             if path.startswith("/v1/admin/")
         ]
-    assert statuses == [403] * 17
+    assert statuses == [403] * 18
