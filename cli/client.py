@@ -61,6 +61,13 @@ class ServerClient(Protocol):
         """Call a function of `kl` with named arguments, and return its result as JSON."""
         ...
 
+    async def engine(self, route: str, body: dict[str, Any]) -> bytes:
+        """Send a repeatable request of the state engine protocol, and return its JSON response.
+
+        `route` is below /v1/state-engine. `{apply_id}` in it stands for that field of `body`.
+        """
+        ...
+
     async def write_state(self, state: str, document: bytes, options: dict[str, str]) -> bytes:
         """Store a state document, and return the outcome as JSON.
 
@@ -231,6 +238,12 @@ class SqlClient:
         return await calls.call(
             self._places, self._caller, function, msgspec.json.encode(arguments)
         )
+
+    async def engine(self, route: str, body: dict[str, Any]) -> bytes:
+        """Call the function behind the route."""
+        from pyengine._engine import request
+
+        return await request(self._places, self._caller, route, body)
 
     async def write_state(self, state: str, document: bytes, options: dict[str, str]) -> bytes:
         """Store a document, sending only the objects that the state does not have yet."""

@@ -81,6 +81,11 @@ class HttpClient:
         repeatable = retries.is_repeatable(function, arguments)
         return await self._post(f"/v1/call/{function}", body, {}, repeatable=repeatable)
 
+    async def engine(self, route: str, body: dict[str, Any]) -> bytes:
+        """Post a repeatable request to /v1/state-engine/ROUTE."""
+        path = f"/v1/state-engine/{route.format_map(body)}"
+        return await self._post(path, msgspec.json.encode(body), {})
+
     async def query(self, sql: str) -> bytes:
         """Run a read-only SQL query, and return its result as JSON."""
         return await self._post("/v1/query", msgspec.json.encode({"sql": sql}), {})

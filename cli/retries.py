@@ -27,16 +27,17 @@ READS: Final = frozenset(
     recorded_reads refresh_page require_access require_not_deleted required_providers resource_at
     resource_timeline sibling_roots slice_access stale_states state_heads state_history state_id
     state_outline state_status stored_providers unconfigured_resources unmatched_receipts
-    verify_state version_no
+    verify_state version_no expand_scope fetch_slice
     match_workspaces apply_has_saved changes_since_review current_version_id last_refreshes
     copied_imports list_imports list_policies require_importable same_objects
     backend_states count_mirror import_findings imported_revisions imports_at
     """.split()  # noqa: SIM905 - one name per line would hide the rest of the module
 )
-# Steps of a plan, apply or refresh. A second call changes nothing, or the server refuses it. At
-# most it leaves a trace: a second event, or an unused refresh run, which expires.
+# Steps of a plan, apply, edit or refresh. A second call changes nothing, or the server refuses it.
+# At most it leaves a trace: a second event, or an unused refresh run, which expires.
 REPEATABLE_WRITES: Final = frozenset(
     """
+    acquire_native_lock acquire_reservations begin_apply_run finish_apply_run preview_edit
     begin_refresh begin_scoped_apply cache_provider_schema commit_refresh continue_scoped_apply
     create_slice delete_slice drop_receipts finish_refresh finish_scoped_apply narrow_slice
     record_destroyed record_inventory record_receipts record_root record_state_reads renew_refresh

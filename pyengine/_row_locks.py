@@ -21,6 +21,7 @@ LOCK_THE_STATE: Final = frozenset(
         "lock_state",
         "move_resources",
         "narrow_slice",
+        "preview_edit",
         "record_apply_result",
         "record_destroyed",
         "record_finding",

@@ -15,7 +15,7 @@ from pyengine.places import Places, Work
 from pyengine.states import stage_objects
 
 # They also take `resources`, as in a state document. These are staged in the same transaction.
-TAKE_RESOURCES: Final = ("commit_refresh",)
+TAKE_RESOURCES: Final = ("commit_refresh", "preview_edit")
 # Each database needs the schemas to mask sensitive attributes.
 _EVERYWHERE: Final = ("cache_provider_schema", "import_provider_schemas")
 # They follow dependencies between states. Only the main database sees those of all databases.

@@ -164,11 +164,16 @@ def _diff_lines(change: dict[str, Any]) -> Iterator[tuple[object, ...]]:
     """Yield a table row for each changed attribute of an object, and at least one row."""
     head = (change["change"], title(change))
     lines = [
-        (item["path"], _short(item, "old"), _short(item, "new"))
+        change_cells(item)
         for item in [*(change["changes"] or ()), *(change["other_changes"] or ())]
     ]
     for line in lines or [(None, None, None)]:
         yield (*head, *line)
+
+
+def change_cells(change: dict[str, Any]) -> tuple[str | None, ...]:
+    """Return the path, the old value and the new value of a changed attribute, for a table."""
+    return change["path"], _short(change, "old"), _short(change, "new")
 
 
 def _short(change: dict[str, Any], side: str) -> str | None:

@@ -1,7 +1,7 @@
 """kl state and kl rollback: inspect, move, remove and restore the resources of a state.
 
 Each command calls one SQL function and prints its result. None runs Terraform or a provider. `kl
-state pull` and `kl state push` are in documents.py.
+state pull` and `kl state push` are in documents.py, and `kl state edit` is in edit.py.
 """
 
 from itertools import groupby
@@ -12,6 +12,7 @@ import msgspec
 
 from cli.client import call
 from cli.commands.documents import pull, push
+from cli.commands.edit import edit
 from cli.options import VERSION, VERSIONS, Command, Group, format_of, shared_options
 from cli.output import (
     cell,
@@ -47,6 +48,7 @@ def state() -> None:
       kl state list module.network
       kl state show 'aws_subnet.private["a"]'
       kl state history aws_instance.web
+      kl state edit aws_instance.web
       kl state mv aws_instance.web aws_instance.shop
       kl state rm aws_sqs_queue.orders -dry-run
       kl state pull prod -o prod.tfstate
@@ -214,6 +216,7 @@ def mv(
         print_notice("move the blocks, too; kl apply will not undo this move without a prompt")
 
 
+state.add_command(edit)
 state.add_command(pull)
 state.add_command(push)
 

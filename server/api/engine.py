@@ -14,6 +14,7 @@ import msgspec
 from sanic import Blueprint, HTTPResponse, Request
 
 from pyengine import calls, db, statefile, states
+from pyengine._engine import commit_delta, reservation_error
 from pyengine.errors import KilolockError
 from server.api import engine_types as types
 from server.auth import caller_of
@@ -126,13 +127,12 @@ async def acquire(request: Request) -> HTTPResponse:
     deadline = clock.time() + given.wait_seconds
     while True:
         text = await calls.call(places, caller, "acquire_reservations", arguments)
-        result = msgspec.json.decode(text)
-        if "error" not in result:
+        conflict = reservation_error(text)
+        if conflict is None:
             return _json(text)
         left = deadline - clock.time()
         if left <= 0:
-            details = {"conflicts": result["conflicts"]}
-            raise KilolockError(result["error"], result["message"], details)
+            raise conflict
         await asyncio.sleep(min(left, _POLL_SECONDS))
 
 
@@ -142,23 +142,6 @@ async def commit(request: Request) -> HTTPResponse:
     given, head, objects = await asyncio.to_thread(_read_commit, body)
     caller, delta = _caller(request, given), given.delta or types.Delta()
     state, places = given.name(), request.app.ctx.places
-
-    async def commit_delta(conn: db.Connection) -> Any:  # noqa: ANN401
-        await states.stage_objects(conn, objects)
-        return await db.call(
-            conn,
-            "commit_delta",
-            state=state,
-            apply_id=given.apply_id,
-            write_set=delta.write_set,
-            delete_set=delta.delete_set,
-            output_delete_set=delta.output_delete_set,
-            base_serial=given.base_serial,
-            version_id=given.version_id,
-            lineage=delta.lineage,
-            terraform_version=delta.terraform_version,
-            rest=head.rest.decode(),
-        )
 
     async def commit_snapshot(conn: db.Connection, digests: str | None) -> Any:  # noqa: ANN401
         return await db.call(
@@ -179,8 +162,21 @@ async def commit(request: Request) -> HTTPResponse:
         document = statefile.Document(head, objects)
         result = await states.stage_and_write(places, caller, state, document, "", commit_snapshot)
     else:
-        result = await places.run_in_turn(
-            state, caller, lambda database, checked: database.run(commit_delta, checked)
+        result = await commit_delta(
+            places,
+            caller,
+            objects,
+            state=state,
+            apply_id=given.apply_id,
+            write_set=delta.write_set,
+            delete_set=delta.delete_set,
+            output_delete_set=delta.output_delete_set,
+            base_serial=given.base_serial,
+            version_id=given.version_id,
+            lineage=delta.lineage,
+            terraform_version=delta.terraform_version,
+            rest=head.rest.decode(),
+            edit=bool(given.edit),
         )
     return _json(msgspec.json.encode(result))
 
@@ -190,6 +186,8 @@ def _read_commit(body: bytes) -> tuple[types.Commit, statefile.Head, statefile.O
     with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         body = statefile.compact(body)  # msgspec refuses half surrogate pairs
     given = parse(body, types.Commit)
+    if given.edit and given.mode == "snapshot":
+        raise types.invalid("an edit must be a delta, not a snapshot", "/edit")
     delta, pointer = given.delta, "/delta/resources"
     if delta is None or given.mode == "snapshot":
         text, pointer = bytes(given.raw_state), "/raw_state"

@@ -260,9 +260,13 @@ class Delta(Struct, kw_only=True):
 
 
 class Commit(StateBody, kw_only=True):
-    """Commit the changes of a run. `raw_state` is a state document, as JSON or as a string."""
+    """Commit the changes of a run. `raw_state` is a state document, as JSON or as a string.
+
+    `edit` says that a user has changed the delta's attributes by hand, so that it is no apply.
+    """
 
     apply_id: UUID
+    edit: bool | None = None
     mode: Literal["delta", "snapshot"] = "delta"
     base_serial: Serial | None = None
     version_id: UUID | None = None

@@ -23,13 +23,15 @@ select
     kl_internal.strings_in(r.info -> 'overrides') as overrides,
     kl_internal.strings_in(r.info -> 'failed_addresses') as failed_addresses
 from kl_internal.run_results as r
-join kl_internal.visible_states as s on s.id = r.state_id;
+join kl_internal.visible_states as s on s.id = r.state_id
+where not r.is_edit;
 
 comment on view kl.apply_runs is
 'One row for each kl apply and each run of the state engine protocol, finished or not.
 
 kl apply -recursive has a row for each root module that it did not skip. If kl planned a root module
-more than once, the latest row has its result. The client reports the columns from lane on.';
+more than once, the latest row has its result. The client reports the columns from lane on.
+kl state edit is no apply, and has no row.';
 comment on column kl.apply_runs.lane is
 'native-slice or full-trunk-fallback if kl apply made or used a plan, otherwise null.';
 comment on column kl.apply_runs.invocation_id is 'The same in all rows of one kl apply command.';

@@ -106,16 +106,28 @@ $$;
 create or replace view kl_internal.run_results as
 select
     run.*, base.id as from_version_id, last_commit.id as to_version_id,
-    last_commit.serial as last_serial
+    last_commit.serial as last_serial,
+    -- A run that only edits is no apply. Before its first commit, only its info can tell.
+    case
+        when last_commit.id is null then (run.info ->> 'command' = 'state edit') is true
+        when last_commit.source <> 'edit' then false
+        else not exists (
+            select
+            from kl_internal.state_versions as version
+            where version.state_id = run.state_id and version.run_id = run.id::text
+                and version.source <> 'edit'
+            offset 0  -- forces an index lookup, whatever the row estimates
+        )
+    end as is_edit
 from kl_internal.apply_runs as run
 left join kl_internal.state_versions as base
     on base.state_id = run.state_id and base.version_no = run.from_no
 left join lateral (
-    select version.id, version.serial, version.version_no, true as is_own
+    select version.id, version.serial, version.source, version.version_no, true as is_own
     from kl_internal.state_versions as version
     where version.state_id = run.state_id and version.run_id = run.id::text
     union all
-    select version.id, version.serial, version.version_no, false
+    select version.id, version.serial, version.source, version.version_no, false
     from kl_internal.state_versions as version
     where version.state_id = run.state_id and version.serial = run.committed_serial
         and version.principal = run.principal

@@ -54,6 +54,7 @@ begin
             'terraform_visible_native_lock', v_writes,
             'delta_commit', v_writes,
             'snapshot_commit', v_writes,
+            'edit_commit', v_writes,
             'native_state_rm', v_writes,
             'native_state_mv', v_writes,
             'native_resource_rollback', v_writes

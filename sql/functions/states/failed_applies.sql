@@ -8,7 +8,7 @@ from kl_internal.visible_states as s
 cross join lateral (
     select r.id, r.status, r.actor, r.git_commit, r.error_summary, r.finished_at
     from kl_internal.run_results as r
-    where r.state_id = s.id and r.finished_at is not null
+    where r.state_id = s.id and r.finished_at is not null and not r.is_edit
         and (r.status in ('committed', 'failed') or r.to_version_id is not null)
     order by r.finished_at desc
     limit 1

@@ -4,7 +4,8 @@
 --
 -- 1. The others have changed nothing that the run has reserved, for writing or for reading.
 -- 2. The run has reserved the dependencies of the objects that it writes, changed or not. Otherwise
---    two runs could each act on what the other is changing.
+--    two runs could each act on what the other is changing. An edit by hand is exempt, because it
+--    computes nothing from them.
 --
 -- Example: web depends on vpc. A run reads serial 7, and commits web after another client's serial
 -- 8.
@@ -179,7 +180,8 @@ create or replace function kl_internal.require_unchanged(
     p_base    kl_internal.state_versions,
     p_current kl_internal.state_versions,
     p_held    kl_internal.reservations,
-    p_closed  bigint[]
+    p_closed  bigint[],
+    p_is_edit boolean
 )
 returns void
 language plpgsql volatile
@@ -218,6 +220,7 @@ begin
                 p_base.state_id, need.config_path, p_since => p_base.version_no
             ) as object
             where (need.path is null or need.path = object.path) and not v_reserved @> object.path
+                and p_is_edit is not true
         )
         table changed_by_others union table unreserved_dependencies
     );

@@ -14,6 +14,7 @@
 --
 -- The payload is in the staging tables (write_version.sql). The row lock of the state is held from
 -- the checks until the transaction ends. A retry gets the first response (earlier_commit.sql).
+-- A delta that is marked as an edit has further limits (preview_edit.sql).
 
 create or replace function kl.commit_delta(
     p_state             text,
@@ -25,7 +26,8 @@ create or replace function kl.commit_delta(
     p_version_id        uuid default null,
     p_lineage           text default null,
     p_terraform_version text default null,
-    p_rest              json default null
+    p_rest              json default null,
+    p_edit              boolean default false
 )
 returns json
 language plpgsql volatile security definer
@@ -43,7 +45,7 @@ declare
             where staged.xact = pg_current_xact_id()
             order by 1
         )
-    )::text);
+    )::text || case when p_edit then 'edit' else '' end);
     v_run     kl_internal.apply_runs%rowtype := kl_internal.lock_run(p_apply_id, p_state);
     v_answer  json := kl_internal.earlier_commit(
         v_run, v_request, 'delta',
@@ -55,6 +57,7 @@ declare
     v_delta   record;
     v_outputs bigint[];
     v_head    kl_internal.document_head;
+    v_version kl_internal.state_versions%rowtype;
 begin
     if v_answer is not null then
         return v_answer;
@@ -70,7 +73,7 @@ begin
     -- Condition 3.
     v_base := kl_internal.find_base(v_current, p_base_serial, p_version_id);
     perform kl_internal.require_lineage(v_current, p_lineage, p_version_id);
-    perform kl_internal.require_unchanged(v_base, v_current, v_held, v_delta.closed);
+    perform kl_internal.require_unchanged(v_base, v_current, v_held, v_delta.closed, p_edit);
     -- Condition 4.
     v_outputs := kl_internal.change_outputs(v_base, v_current, v_run.id, p_output_delete_set);
     perform kl_internal.require_readable_outputs();
@@ -78,18 +81,26 @@ begin
     v_head.terraform_version := p_terraform_version;
     v_head.rest := kl_internal.merge_check_results(v_current.rest, p_rest);
     perform set_config('kl.actor', v_run.actor, true);
-    return kl_internal.describe_commit(
-        kl_internal.write_version(
+    if p_edit then
+        if v_outputs <> '{}' or v_head.rest::text <> v_current.rest::text then
+            raise exception using
+                errcode = 'KL001', message = 'an edit cannot change outputs or check results',
+                detail = json_build_object('pointer', '/delta');
+        end if;
+        perform kl_internal.check_edit(v_run.state_id, v_delta.closed);
+        v_version := kl_internal.write_edit(v_run.state_id, v_delta.closed, v_run.id, v_request);
+    else
+        v_version := kl_internal.write_version(
             v_run.state_id, ('apply', null, v_run.id::text, v_request), v_delta.closed || v_outputs,
             v_held.writes, v_head
-        ),
-        'delta'
-    );
+        );
+    end if;
+    return kl_internal.describe_commit(v_version, 'delta');
 end;
 $$;
 
 comment on function kl.commit_delta(
-    text, uuid, text[], text[], text[], numeric, uuid, text, text, json
+    text, uuid, text[], text[], text[], numeric, uuid, text, text, json, boolean
 ) is
 'Commit the changes of an apply run: write some instances, delete others, and leave the rest
 unchanged.
@@ -98,7 +109,8 @@ p_write_set, p_delete_set: their addresses. The run must have reserved all of th
 instances and outputs to write, in the same transaction. The base is p_version_id, or the
 first version with p_base_serial. It may be an older version if no other client has changed the
 reserved addresses or the dependencies of the new objects. A repeated request gets the same
-response, unless the run has written those addresses since.
+response, unless the run has written those addresses since. p_edit: a user has changed attributes
+by hand, as kl.preview_edit checks. The version then has the source "edit", and is no apply.
 Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL204, KL206,
 KL301, KL302, KL305, KL306.';
 

@@ -1,0 +1,146 @@
+"""kl state edit: change the attributes of one instance. cli/editing has the steps."""
+
+from typing import Any, BinaryIO
+
+import click
+from msgspec import Raw
+
+from cli.client import call, use
+from cli.commands.history import change_cells
+from cli.editing import editor, json_text, protocol
+from cli.editing.protocol import Reading
+from cli.options import Command, format_of, shared_options
+from cli.output import cell, print_json, print_list, print_table
+from cli.state_options import ADDRESS, state_of, state_option
+from pyengine import textfile
+from pyengine.errors import KilolockError
+
+
+@click.command(cls=Command)
+@click.argument("address", type=ADDRESS)
+@state_option
+@click.option(
+    "-patch",
+    metavar="FILE",
+    type=click.File("rb"),
+    help="Apply this JSON merge patch instead of opening an editor; - is standard input. In it,"
+    " null sets an attribute to null.",
+)
+@click.option("-dry-run", is_flag=True, help="Show the changes, but do not make them.")
+@shared_options
+@click.pass_context
+def edit(ctx: click.Context, address: str, patch: BinaryIO | None, *, dry_run: bool) -> None:
+    """Edit the attributes of one resource instance.
+
+    Opens the instance at ADDRESS in $EDITOR, with its secrets, and stores the result as a new
+    version. Only the state changes: nothing in the cloud is touched. No lock is held while the
+    editor is open. If the instance changes meanwhile, nothing is written, and your edit is kept.
+
+    Examples:
+      kl state edit aws_db_instance.main
+      kl state edit 'aws_subnet.private["a"]' -patch fix.json -dry-run
+    """
+    state = state_of(ctx)
+    reading = use(ctx, lambda client: protocol.read(client, state, address))
+    try:
+        if patch is None:
+            result = _edit_in_editor(ctx, reading, dry_run=dry_run)
+        else:
+            result = _edit_with_patch(ctx, reading, patch, dry_run=dry_run)
+    except RecursionError:
+        raise KilolockError("invalid_request", "the JSON is nested too deeply to edit") from None
+    _print_result(ctx, result)
+
+
+def _edit_in_editor(ctx: click.Context, reading: Reading, *, dry_run: bool) -> dict[str, Any]:
+    attributes = _attributes_of(reading)
+    # Refuse a read-only token, a mirror or an old server before the user has typed anything.
+    if not dry_run:
+        call(ctx, "require_access", state=reading.state, permission="state:write")
+    _store(ctx, reading, attributes, dry_run=True)
+    with editor.edited(attributes) as edited:
+        return _store(ctx, reading, edited, dry_run=dry_run)
+
+
+def _edit_with_patch(
+    ctx: click.Context, reading: Reading, file: BinaryIO, *, dry_run: bool
+) -> dict[str, Any]:
+    patch = json_text.read_object(textfile.read_stream(file, code="invalid_request"), "the patch")
+    return _store(ctx, reading, json_text.patched(_attributes_of(reading), patch), dry_run=dry_run)
+
+
+def _store(
+    ctx: click.Context, reading: Reading, attributes: str, *, dry_run: bool
+) -> dict[str, Any]:
+    """Preview the new attributes, and commit them if they differ."""
+    stored = _attributes_of(reading)
+    attributes = json_text.respelled(stored, attributes)
+    resources = _with_attributes(reading, attributes)
+    committed: dict[str, Any] = {}
+    try:
+        # This also refuses a server that is too old, and would record the commit as an apply.
+        preview = call(
+            ctx,
+            "preview_edit",
+            state=reading.state,
+            address=reading.address,
+            version_id=reading.version_id,
+            resources=Raw(resources.encode()),
+        )
+        if attributes != stored and not dry_run:
+            committed = use(ctx, lambda client: protocol.commit(client, reading, resources))
+    except KilolockError as exc:
+        if exc.code != "state_serial_conflict":
+            raise
+        message = f"{reading.address} has changed since it was read; nothing was written"
+        raise KilolockError(exc.code, message, exc.details) from exc
+    return {
+        "preview": preview,
+        "committed_serial": committed.get("committed_serial"),
+        "new_version_id": committed.get("new_version_id"),
+    }
+
+
+def _attributes_of(reading: Reading) -> str:
+    """Return the attributes of the instance's current object."""
+    for resource in json_text.elements(reading.resources):
+        for instance in json_text.elements(json_text.fields(resource)["instances"]):
+            fields = json_text.fields(instance)
+            if "deposed" not in fields and fields.get("attributes", "").startswith("{"):
+                return fields["attributes"]
+    raise KilolockError(
+        "invalid_request",
+        f"{reading.address} has no attributes to edit: it is an output, has only deposed objects,"
+        " or is in the format of Terraform 0.11",
+    )
+
+
+def _with_attributes(reading: Reading, attributes: str) -> str:
+    """Return the resources that were read, with other attributes in the current object."""
+    resources = []
+    for resource in json_text.elements(reading.resources):
+        instances = json_text.elements(json_text.fields(resource)["instances"])
+        for position, instance in enumerate(instances):
+            if "deposed" not in json_text.fields(instance):
+                instances[position] = json_text.with_field(instance, "attributes", attributes)
+        resources.append(json_text.with_field(resource, "instances", json_text.array(instances)))
+    return json_text.array(resources)
+
+
+def _print_result(ctx: click.Context, result: dict[str, Any]) -> None:
+    if format_of(ctx) == "json":
+        print_json(result)
+        return
+    preview, serial = result["preview"], result["committed_serial"]
+    if serial is None and not preview["changes"]:
+        click.echo(cell(f"{preview['state']}: nothing differs"))
+        return
+    print_table(("attribute", "old", "new"), map(change_cells, preview["changes"]))
+    unchecked = "not checked, because no refresh has cached their types"
+    print_list(unchecked, preview["unchecked"], "-json")
+    if serial is None:
+        print_list("locked by", [lock["holder"] for lock in preview["conflicts"]], "-json")
+        outcome = "would be edited. Only the state would change, nothing in the cloud"
+    else:
+        outcome = f"edited, serial {serial}. Only the state changed, nothing in the cloud"
+    click.echo(cell(f"{preview['state']}: {preview['address']} {outcome}"))

@@ -1,0 +1,157 @@
+"""Edit JSON as text, so that untouched numbers, escapes and keys stay as Terraform wrote them.
+
+Decoding and encoding would turn 1.10 into 1.1, and Terraform compares the bytes of attributes. So a
+value here is a string of JSON, which `fields` and `elements` split one level at a time.
+"""
+
+import json
+import re
+from collections.abc import Iterable
+from decimal import Decimal
+from typing import Final, NamedTuple, NoReturn
+
+from pyengine.errors import KilolockError
+
+_SEPARATORS: Final = re.compile(r"[\s,:]*")
+# Terraform escapes these characters. Half of a surrogate pair has no other form.
+_ESCAPED: Final = re.compile("[<>&\u2028\u2029\ud800-\udfff]")
+_SKIPPING_DECODER: Final = json.JSONDecoder(parse_int=str, parse_float=str)
+
+
+class _Number(NamedTuple):
+    """A number with all its digits. Unlike 1 in Python, it does not equal true."""
+
+    value: Decimal
+
+
+def read_object(text: str, name: str) -> str:
+    """Return the JSON object that a user has written in the file `name`, after checking it."""
+    try:
+        value = json.loads(text, parse_constant=_refuse_constant, object_pairs_hook=_unique_fields)
+        _decode(text)
+    except ValueError as exc:
+        raise KilolockError("invalid_request", f"{name} is not valid JSON: {exc}") from None
+    except ArithmeticError:
+        raise KilolockError("invalid_request", f"{name} has a number out of range") from None
+    if not isinstance(value, dict):
+        raise KilolockError("invalid_request", f"{name} must hold a JSON object of attributes")
+    return text.strip()
+
+
+def fields(text: str) -> dict[str, str]:
+    """Return the fields of an object."""
+    parts = elements(text)
+    return {json.loads(key): value for key, value in zip(parts[::2], parts[1::2], strict=True)}
+
+
+def elements(text: str) -> list[str]:
+    """Return the elements of an array. For an object, they are its keys and values in turn."""
+    parts: list[str] = []
+    end = 1
+    while True:
+        separators = _SEPARATORS.match(text, end)
+        assert separators is not None
+        start = separators.end()
+        if text[start] in "]}":
+            return parts
+        _, end = _SKIPPING_DECODER.raw_decode(text, start)
+        parts.append(text[start:end])
+
+
+def array(values: Iterable[str]) -> str:
+    """Join values to an array."""
+    return f"[{','.join(values)}]"
+
+
+def with_field(stored: str, name: str, value: str) -> str:
+    """Return an object with another value in one field."""
+    return _object(fields(stored) | {name: value}, stored)
+
+
+def patched(stored: str, patch: str) -> str:
+    """Apply a merge patch. Unlike in RFC 7396, null is a value, and removes no field."""
+    if not stored[0] == patch[0] == "{":
+        return patch
+    merged = fields(stored)
+    for name, value in fields(patch).items():
+        merged[name] = patched(merged.get(name, "null"), value)
+    return _object(merged, stored)
+
+
+def patch_between(stored: str, edited: str) -> str | None:
+    """Return the smallest patch that makes an edit, or None if the edit removes a field."""
+    if not stored[0] == edited[0] == "{":
+        return edited
+    old, new = fields(stored), fields(edited)
+    if old.keys() - new.keys():
+        return None
+    changed = {}
+    for name, value in new.items():
+        if name not in old or _decode(old[name]) != _decode(value):
+            patch = patch_between(old.get(name, "null"), value)
+            if patch is None:
+                return None
+            changed[name] = patch
+    return _object(changed, stored)
+
+
+def respelled(stored: str, edited: str) -> str:
+    """Return the edited value, with the stored spelling and order of all that has not changed."""
+    if _decode(stored) == _decode(edited):
+        return stored
+    if edited[0] == "{":
+        stored = stored if stored[0] == "{" else "{}"
+        old, new = fields(stored), fields(edited)
+        names = [name for name in old | new if name in new]
+        if list(old) == sorted(old):  # as Terraform writes them
+            names.sort()
+        return _object(
+            {name: respelled(old.get(name, "null"), new[name]) for name in names}, stored
+        )
+    if edited[0] == "[":
+        earlier = iter(elements(stored) if stored[0] == "[" else ())
+        return array(respelled(next(earlier, "null"), value) for value in elements(edited))
+    return _string(json.loads(edited)) if edited[0] == '"' else edited
+
+
+def indented(text: str, margin: str = "") -> str:
+    """Return a value with one field or element on each line."""
+    if text[0] not in "[{" or not (parts := elements(text)):
+        return text
+    lines = [indented(part, margin + "  ") for part in parts]
+    if text[0] == "{":
+        lines = [f"{key}: {value}" for key, value in zip(lines[::2], lines[1::2], strict=True)]
+    body = ",\n".join(f"{margin}  {line}" for line in lines)
+    return f"{text[0]}\n{body}\n{margin}{text[-1]}"
+
+
+def _object(values: dict[str, str], stored: str) -> str:
+    """Join fields to an object. The keys that `stored` has keep their spelling."""
+    keys = {json.loads(key): key for key in elements(stored)[::2]}
+    pairs = (f"{keys.get(name) or _string(name)}:{value}" for name, value in values.items())
+    return f"{{{','.join(pairs)}}}"
+
+
+def _string(value: str) -> str:
+    text = json.dumps(value, ensure_ascii=False)
+    return _ESCAPED.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+
+
+def _decode(text: str) -> object:
+    def number(digits: str) -> _Number:
+        return _Number(Decimal(digits))
+
+    return json.loads(text, parse_int=number, parse_float=number)
+
+
+def _refuse_constant(name: str) -> NoReturn:
+    raise ValueError(f"{name} is not a JSON value")
+
+
+def _unique_fields(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    found: dict[str, object] = {}
+    for name, value in pairs:
+        if name in found:
+            raise ValueError(f"the key {_string(name)} appears twice")
+        found[name] = value
+    return found

@@ -1,0 +1,114 @@
+-- The rule: an edit unmasks nothing. Marks belong to the address, so they stay. But some values are
+-- masked only because of the object's age, or because they repeat a secret, and an edit could end
+-- either reason.
+--
+-- Example: password = P is marked, and url = "pg://app:P@db" is masked as its copy. After an edit
+-- of the password alone, url would show P. So url gets a mark of its own.
+
+-- An object whose marks were incomplete stays so, whichever Terraform has saved the state since.
+create or replace function kl_internal.inherit_unmarked(p_state_id uuid, p_closed bigint[])
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    update kl_internal.staged_objects as staged
+    set unmarked = flag.unmarked
+    from unnest(p_closed) as closed (id)
+    cross join lateral kl_internal.object_of(p_state_id, closed.id) as stored
+    cross join lateral kl_internal.unmarked(p_state_id, stored.opened_no, stored.unmarked) as flag
+    where staged.xact = pg_current_xact_id()
+        and kl_internal.object_path(staged.address, staged.deposed) = stored.path;
+$$;
+
+-- Mark the values that the edits of a version would expose.
+create or replace function kl_internal.mark_exposed_values(p_version kl_internal.state_versions)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+begin
+    insert into kl_internal.staged_lists (digest, config_address, list)
+    select
+        kl_internal.mark_digest(exposed.marks, null, null),
+        kl_internal.path_address(edited.config_path), exposed.marks::json
+    from kl_internal.changed_objects(
+        p_version.state_id, p_version.version_no - 1, p_version.version_no
+    ) as change
+    cross join lateral kl_internal.content_of(p_version.state_id, change.old_id) as stored
+    cross join lateral kl_internal.content_of(p_version.state_id, change.new_id) as edited
+    cross join lateral kl_internal.exposed_paths(
+        stored.document -> 'attributes', stored.attributes,
+        edited.document -> 'attributes', edited.attributes
+    ) as exposed (marks)
+    where exposed.marks is not null;
+    if found then
+        perform kl_internal.keep_shared(p_version.state_id);
+        perform kl_internal.fill_if_small(p_version.state_id);
+    end if;
+end;
+$$;
+
+-- The paths to mark after an edit, or null. Each side is given as it is stored, and as it is shown.
+create or replace function kl_internal.exposed_paths(
+    p_old       jsonb,
+    p_old_shown jsonb,
+    p_new       jsonb,
+    p_new_shown jsonb
+)
+returns jsonb
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with masked_before as materialized (
+        select leaf.* from kl_internal.leaves(p_old, p_old_shown) as leaf where leaf.is_masked
+    ),
+    -- The masked strings and numbers that the edit has replaced or moved.
+    displaced as materialized (
+        select distinct secret.value, secret.value #>> '{}' as text
+        from masked_before as secret
+        where p_new #> secret.path is distinct from secret.value
+            and secret.value not in ('""', 'true', 'false')
+    )
+    select jsonb_agg(distinct leaf.mark)
+    from kl_internal.leaves(p_new, p_new_shown) as leaf
+    where not leaf.is_masked and leaf.path in (select masked_before.path from masked_before)
+        -- A copy needs a mark even if it is masked today: without a schema all strings are, and a
+        -- later schema could no longer tell that it is a copy. As in mask_copies, a short secret
+        -- counts only as a whole value.
+        or exists (
+            select
+            from displaced
+            cross join unnest(kl_internal.secret_forms(displaced.text)) as encoded (form)
+            where leaf.value = displaced.value
+                or length(displaced.text) >= 8 and strpos(leaf.value #>> '{}', encoded.form) > 0
+        );
+$$;
+
+-- The strings, numbers and booleans in a value, and whether p_shown masks them. mark is the path in
+-- the form of a sensitive mark, in which {} stands for any element.
+create or replace function kl_internal.leaves(p_value jsonb, p_shown jsonb)
+returns table (path text[], mark jsonb, value jsonb, is_masked boolean)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with recursive nodes (path, mark, value) as (
+        select '{}'::text[], '[]'::jsonb, p_value
+        union all
+        select
+            node.path || coalesce(child.key, (child.no - 1)::text),
+            node.mark || case
+                when child.key is null then '{}'
+                else jsonb_build_object('type', 'get_attr', 'value', child.key)
+            end,
+            child.value
+        from nodes as node
+        cross join lateral kl_internal.members(node.value) with ordinality as child (key, value, no)
+    )
+    select
+        node.path, node.mark, node.value,
+        -- Below a value that is masked as a whole, the path does not exist.
+        coalesce(p_shown #>> node.path = '(sensitive value)', true)
+    from nodes as node
+    where jsonb_typeof(node.value) in ('string', 'number', 'boolean');
+$$;

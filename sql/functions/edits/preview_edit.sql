@@ -1,0 +1,145 @@
+-- The rule: an edit is a delta (commit_delta.sql) that a user has written by hand. It may change
+-- the attribute values of existing instances, and nothing else. No provider has seen those values,
+-- so its version has the source "edit", and covers no scope as an apply does.
+--
+-- Example: {"size": 1} may become {"size": 2} or {"size": null}, but neither {"size": "2"} nor
+-- {"sise": 2} (edited_values.sql). What was masked stays masked (edited_masks.sql), and open drift
+-- stays open (edited_drift.sql).
+
+create or replace function kl.preview_edit(p_state text, p_address text, p_version_id uuid)
+returns json
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+as $$
+declare
+    v_state     kl_internal.states%rowtype := kl_internal.lock_for_operation(p_state, false);
+    v_current   kl_internal.state_versions%rowtype := kl_internal.current_version(v_state.id);
+    v_closed    bigint[];
+    v_unchecked text[];
+    v_version   kl_internal.state_versions%rowtype;
+    v_changes   jsonb;
+begin
+    perform kl_internal.require_current(
+        kl_internal.find_base(v_current, null, p_version_id), v_current, array[p_address], '{}'
+    );
+    v_closed := (kl_internal.read_delta(v_state.id, array[p_address], '{}')).closed;
+    perform kl_internal.require_instances(v_state.id, array[p_address]);
+    v_unchecked := kl_internal.check_edit(v_state.id, v_closed);
+
+    -- Only a written version gets all of its masks, such as those for the secrets of other states.
+    begin
+        v_version := kl_internal.write_edit(v_state.id, v_closed);
+        select kl_internal.value_changes(stored.type, stored.compared, edited.compared)
+        into v_changes
+        from kl_internal.changed_objects(
+            v_state.id, v_current.version_no, v_version.version_no
+        ) as change
+        cross join lateral kl_internal.content_of(v_state.id, change.old_id) as stored
+        cross join lateral kl_internal.content_of(v_state.id, change.new_id) as edited
+        where edited.address = p_address and edited.deposed is null;
+        raise exception using errcode = 'KL999';
+    exception
+        when sqlstate 'KL999' then  -- rolls the version back, but keeps the variables
+            perform kl_internal.clear_stage();
+    end;
+    return json_build_object(
+        'operation', 'edit', 'state', kl_internal.short_name(v_state), 'address', p_address,
+        'changes', coalesce(v_changes, '[]'), 'unchecked', v_unchecked,
+        'conflicts',
+        kl_internal.list_conflicts(kl_internal.operation_conflicts(v_state.id, v_closed)),
+        'touches_cloud_objects', false
+    );
+end;
+$$;
+
+comment on function kl.preview_edit(text, text, uuid) is
+'Check an edit of one instance''s attributes, and show its changes with secrets masked.
+
+Nothing is written, and the permission state:read is enough. First stage the edited instance with
+its deposed objects, in the same transaction. Over HTTP, it is in the field "resources", as in a
+state document. p_version_id: the version that was edited. changes: [{"path", "old", "new"}].
+unchecked: the paths of new values whose type is not known. conflicts: locks on the instance.
+Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL206, KL302, KL402.';
+
+-- Check that the staged objects are an edit of the objects p_closed. Returns the paths of the
+-- values whose type could not be checked. Raises: KL001, KL003.
+create or replace function kl_internal.check_edit(p_state_id uuid, p_closed bigint[])
+returns text[]
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_pair      record;
+    v_unchecked text[] := '{}';
+begin
+    if kl_internal.is_mirrored(p_state_id) then
+        raise exception using
+            errcode = 'KL003', detail = '{}',
+            message = 'this state is a mirror, so Terraform would not see the edit; change the '
+                'state in its source, or first move the root module with kl migrate switch';
+    end if;
+    for v_pair in
+        select
+            coalesce(stored.address, staged.address) as address, block.mode, block.type,
+            coalesce(stored.provider, block.provider) as provider,
+            old_body -> 'attributes' as old_attributes, new_body -> 'attributes' as new_attributes,
+            (staged.block, staged.dependencies, staged.provider, new_body - 'attributes')
+                is not distinct from
+                (stored.block, stored.dependencies, stored.provider, old_body - 'attributes')
+                and (stored.deposed is null or new_body = old_body) as keeps_the_rest
+        from (
+            select object.*
+            from unnest(p_closed) as closed (id)
+            cross join lateral kl_internal.object_of(p_state_id, closed.id) as object
+        ) as stored
+        full join (
+            select object.*
+            from kl_internal.staged_objects as object
+            where object.xact = pg_current_xact_id()
+        ) as staged on kl_internal.object_path(staged.address, staged.deposed) = stored.path
+        left join lateral kl_internal.block_of(p_state_id, stored.block) as block on true
+        cross join lateral kl_internal.whole_jsonb(stored.body) as old_body
+        cross join lateral kl_internal.whole_jsonb(staged.body) as new_body
+        where staged.digest is distinct from stored.digest
+    loop
+        if v_pair.keeps_the_rest is not true then
+            raise exception using
+                errcode = 'KL001', detail = json_build_object('addresses', array[v_pair.address]),
+                message = format(
+                    'an edit may change only the attributes of existing instances, but this one '
+                        'changes more of %s', v_pair.address
+                );
+        end if;
+        v_unchecked := v_unchecked || kl_internal.check_attributes(
+            v_pair.old_attributes, v_pair.new_attributes,
+            kl_internal.resource_type(p_state_id, v_pair.mode, v_pair.type, v_pair.provider)
+        );
+    end loop;
+    return v_unchecked;
+end;
+$$;
+
+-- Write the staged objects as an edit. The document keeps its Terraform version, on which masks
+-- depend. p_run_id and p_request are null for a preview.
+create or replace function kl_internal.write_edit(
+    p_state_id uuid,
+    p_closed   bigint[],
+    p_run_id   uuid default null,
+    p_request  uuid default null
+)
+returns kl_internal.state_versions
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_version kl_internal.state_versions%rowtype;
+begin
+    perform kl_internal.inherit_unmarked(p_state_id, p_closed);
+    v_version := kl_internal.write_version(
+        p_state_id, ('edit', null, p_run_id::text, p_request), p_closed, p_scopes => '{}'
+    );
+    perform kl_internal.mark_exposed_values(v_version);
+    return v_version;
+end;
+$$;
