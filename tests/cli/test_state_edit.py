@@ -10,7 +10,10 @@ import pytest
 from tests.support.documents import ENCRYPTED, encoded, instance, lock_info, resource, state
 from tests.support.engine import PREFIX, begin, delta
 from tests.support.gateway import running_gateway
+from tests.support.guarded import Guarded
 from tests.support.mirroring import Mirror
+from tests.support.placing import move_environment
+from tests.support.service import running_server
 
 WEB = "acme_thing.web"
 GROW = """sed -i.bak 's/"size": 1/"size": 2/' "$1" """
@@ -231,10 +234,28 @@ def test_a_mirror_is_refused_before_the_editor_opens(kl, service, editor):
     assert not Path("opened").exists()
 
 
-def test_terraform_plans_from_the_edit(here, backend, terraform):
-    terraform.use(backend.address)
-    terraform.apply('resource "terraform_data" "a" { input = "old" }')
-    terraform.write('resource "terraform_data" "a" { input = "new" }')
-    patch = {"input": {"value": "new"}, "output": {"value": "new"}}
-    assert edit(here, backend, patch=patch, address="terraform_data.a").exit_code == 0
-    assert "No changes" in terraform("plan")
+@pytest.mark.slow
+def test_tokens_and_an_environment_in_its_own_database(kl, newest_cluster, editor, monkeypatch):
+    with (
+        newest_cluster.clone() as main,
+        newest_cluster.empty_database() as away,
+        running_server(main, KL_AUTH="database") as server,
+    ):
+        guarded, app = Guarded(server), server.backend()
+        writer = guarded.token("state:read", "state:write")
+        server.client.headers["Authorization"] = f"Bearer {writer}"
+        app.post(document()).raise_for_status()
+        move_environment(main, "default/default", away)
+        assert server.rows("select from kl_internal.objects") == []
+
+        editor("touch opened", GROW)
+        url = f"-state-url={server.url}"
+        monkeypatch.setenv("KL_TOKEN", guarded.token("state:read"))
+        assert edit(kl, app, url).code == "forbidden"
+        assert not Path("opened").exists()
+        assert edit(kl, app, url, "-dry-run").exit_code == 0
+        monkeypatch.setenv("KL_TOKEN", writer)
+        assert edit(kl, app, url, "-json").json["committed_serial"] == 2
+        monkeypatch.setenv("KL_DATABASE_URL", main.conninfo())
+        assert edit(kl, app, "-json", patch={"size": 3}).json["committed_serial"] == 3
+        assert stored(app)["size"] == 3

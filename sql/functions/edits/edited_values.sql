@@ -80,7 +80,7 @@ begin
     elsif v_type = '"dynamic"' then
         return kl_internal.check_value(p_path || '.value', null, p_new -> 'value', p_new -> 'type');
     elsif v_type ->> 0 = 'tuple' then
-        if jsonb_array_length(p_new) <> jsonb_array_length(v_type -> 1) then
+        if jsonb_array_length(p_new) <> (select count(*) from kl_internal.members(v_type -> 1)) then
             perform kl_internal.refuse_value(p_path, 'must have as many elements as its type');
         end if;
     end if;
@@ -193,30 +193,6 @@ as $$
         else type.name
     end
     from coalesce(p_type #>> '{0}', p_type #>> '{}') as type (name);
-$$;
-
--- Whether Terraform can read this as a type.
-create or replace function kl_internal.is_type(p_type jsonb)
-returns boolean
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-    if jsonb_typeof(p_type) is distinct from 'array' then
-        return (p_type #>> '{}' in ('string', 'number', 'bool', 'dynamic')) is true;
-    elsif jsonb_array_length(p_type) <> 2 then
-        return false;
-    elsif p_type ->> 0 in ('list', 'set', 'map') then
-        return kl_internal.is_type(p_type -> 1);
-    end if;
-    return (
-        (p_type ->> 0, jsonb_typeof(p_type -> 1)) in (('object', 'object'), ('tuple', 'array'))
-    ) is true and not exists (
-        select
-        from kl_internal.members(p_type -> 1) as member
-        where not kl_internal.is_type(member.value)
-    );
-end;
 $$;
 
 -- The type of a resource's attributes, or null if no refresh has cached its schema.

@@ -77,7 +77,8 @@ begin
         raise exception using
             errcode = 'KL003', detail = '{}',
             message = 'this state is a mirror, so Terraform would not see the edit; change the '
-                'state in its source, or first move the root module with kl migrate switch';
+                'state in its source, or first move the root module with kl migrate switch '
+                '(if you have changed its backend by hand, run a plan there first)';
     end if;
     for v_pair in
         select

@@ -23,7 +23,7 @@ select
     kl_internal.strings_in(r.info -> 'overrides') as overrides,
     kl_internal.strings_in(r.info -> 'failed_addresses') as failed_addresses
 from kl_internal.run_results as r
-join kl_internal.visible_states as s on s.id = r.state_id
+join kl_internal.permitted_states as s on s.id = r.state_id
 where not r.is_edit;
 
 comment on view kl.apply_runs is
