@@ -38,7 +38,7 @@ def edit(ctx: click.Context, address: str, patch: BinaryIO | None, *, dry_run: b
 
     Examples:
       kl state edit aws_db_instance.main
-      kl state edit 'aws_subnet.private["a"]' -patch fix.json -dry-run
+      kl state edit 'aws_subnet.private["a"]' -patch - -dry-run  # reads standard input
     """
     state = state_of(ctx)
     reading = use(ctx, lambda client: protocol.read(client, state, address))

@@ -15,7 +15,8 @@ from pyengine.errors import KilolockError
 _SEPARATORS: Final = re.compile(r"[\s,:]*")
 # Terraform escapes these characters. Half of a surrogate pair has no other form.
 _ESCAPED: Final = re.compile("[<>&\u2028\u2029\ud800-\udfff]")
-_SKIPPING_DECODER: Final = json.JSONDecoder(parse_int=str, parse_float=str)
+# It leaves numbers as text, and unlike msgspec, it tells where a value ends.
+_TEXT_DECODER: Final = json.JSONDecoder(parse_int=str, parse_float=str)
 
 
 class _Number(NamedTuple):
@@ -27,8 +28,13 @@ class _Number(NamedTuple):
 def read_object(text: str, name: str) -> str:
     """Return the JSON object that a user has written in the file `name`, after checking it."""
     try:
-        value = json.loads(text, parse_constant=_refuse_constant, object_pairs_hook=_unique_fields)
-        _decode(text)
+        value = json.loads(
+            text,
+            parse_int=Decimal,
+            parse_float=Decimal,
+            parse_constant=_refuse_constant,
+            object_pairs_hook=_unique_fields,
+        )
     except ValueError as exc:
         raise KilolockError("invalid_request", f"{name} is not valid JSON: {exc}") from None
     except ArithmeticError:
@@ -41,7 +47,7 @@ def read_object(text: str, name: str) -> str:
 def fields(text: str) -> dict[str, str]:
     """Return the fields of an object."""
     parts = elements(text)
-    return {json.loads(key): value for key, value in zip(parts[::2], parts[1::2], strict=True)}
+    return {_unquoted(key): value for key, value in zip(parts[::2], parts[1::2], strict=True)}
 
 
 def elements(text: str) -> list[str]:
@@ -54,7 +60,7 @@ def elements(text: str) -> list[str]:
         start = separators.end()
         if text[start] in "]}":
             return parts
-        _, end = _SKIPPING_DECODER.raw_decode(text, start)
+        _, end = _TEXT_DECODER.raw_decode(text, start)
         parts.append(text[start:end])
 
 
@@ -111,7 +117,7 @@ def respelled(stored: str, edited: str) -> str:
     if edited[0] == "[":
         earlier = iter(elements(stored) if stored[0] == "[" else ())
         return array(respelled(next(earlier, "null"), value) for value in elements(edited))
-    return _string(json.loads(edited)) if edited[0] == '"' else edited
+    return _quoted(_unquoted(edited)) if edited[0] == '"' else edited
 
 
 def indented(text: str, margin: str = "") -> str:
@@ -127,12 +133,16 @@ def indented(text: str, margin: str = "") -> str:
 
 def _object(values: dict[str, str], stored: str) -> str:
     """Join fields to an object. The keys that `stored` has keep their spelling."""
-    keys = {json.loads(key): key for key in elements(stored)[::2]}
-    pairs = (f"{keys.get(name) or _string(name)}:{value}" for name, value in values.items())
+    keys = {_unquoted(key): key for key in elements(stored)[::2]}
+    pairs = (f"{keys.get(name) or _quoted(name)}:{value}" for name, value in values.items())
     return f"{{{','.join(pairs)}}}"
 
 
-def _string(value: str) -> str:
+def _unquoted(text: str) -> str:
+    return str(_TEXT_DECODER.decode(text))
+
+
+def _quoted(value: str) -> str:
     text = json.dumps(value, ensure_ascii=False)
     return _ESCAPED.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
@@ -152,6 +162,6 @@ def _unique_fields(pairs: list[tuple[str, object]]) -> dict[str, object]:
     found: dict[str, object] = {}
     for name, value in pairs:
         if name in found:
-            raise ValueError(f"the key {_string(name)} appears twice")
+            raise ValueError(f"the key {_quoted(name)} appears twice")
         found[name] = value
     return found

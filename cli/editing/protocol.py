@@ -7,7 +7,6 @@ version that was read, and the server refuses it if the instance has changed sin
 repeated if its response is lost.
 """
 
-import json
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
@@ -15,7 +14,7 @@ from uuid import uuid4
 
 from msgspec import Raw
 
-from cli.client import ServerClient
+from cli.client import ServerClient, decode
 from cli.editing import json_text
 from cli.output import print_notice, shorten
 from pyengine.errors import KilolockError
@@ -91,5 +90,5 @@ async def commit(client: ServerClient, reading: Reading, resources: str) -> dict
 
 
 async def _post(client: ServerClient, route: str, **body: object) -> dict[str, Any]:
-    response: dict[str, Any] = json.loads(await client.engine(route, body))
+    response: dict[str, Any] = decode(await client.engine(route, body))
     return response

@@ -31,9 +31,9 @@ def test_edit(server, tmp_path, capfdbinary):
         patch.write_text(f'{{"size": {number}}}')
         where = f"-state-url={server.url}/v1/states/edit-{size}"
         others, own = sum(map(cpu_seconds, processes)), time.process_time()
-        done = kl("state", "edit", large.address(0, 0), where, f"-patch={patch}", "-json")
+        done = kl("state", "edit", large.address(0, 0), where, f"-patch={patch}")
         own = time.process_time() - own
-        assert done.json["committed_serial"] is not None
+        assert b"edited, serial" in done.out, done.err
         return own + sum(map(cpu_seconds, processes)) - others
 
     rounds = [(edit(SMALL, number), edit(LARGE, number)) for number in range(ROUNDS)]

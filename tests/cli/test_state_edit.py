@@ -251,11 +251,11 @@ def test_tokens_and_an_environment_in_its_own_database(kl, newest_cluster, edito
         editor("touch opened", GROW)
         url = f"-state-url={server.url}"
         monkeypatch.setenv("KL_TOKEN", guarded.token("state:read"))
-        assert edit(kl, app, url).code == "forbidden"
+        assert "kl: forbidden" in edit(kl, app, url).err
         assert not Path("opened").exists()
         assert edit(kl, app, url, "-dry-run").exit_code == 0
         monkeypatch.setenv("KL_TOKEN", writer)
-        assert edit(kl, app, url, "-json").json["committed_serial"] == 2
+        assert "edited, serial 2" in edit(kl, app, url).lines[-1]
         monkeypatch.setenv("KL_DATABASE_URL", main.conninfo())
-        assert edit(kl, app, "-json", patch={"size": 3}).json["committed_serial"] == 3
+        assert "edited, serial 3" in edit(kl, app, patch={"size": 3}).lines[-1]
         assert stored(app)["size"] == 3
