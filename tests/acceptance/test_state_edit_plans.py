@@ -3,8 +3,7 @@
 from tests.support.scoped_plans import kl
 
 
-def test_terraform_plans_from_the_edit(folder, backend, tmp_path):
-    terraform = folder(backend)
+def test_terraform_plans_from_the_edit(terraform, backend, tmp_path):
     terraform.apply('resource "terraform_data" "a" { input = "old" }')
     terraform.write('resource "terraform_data" "a" { input = "<new>" }')
     patch = tmp_path / "patch.json"

@@ -113,6 +113,8 @@ def walk_routes(guarded, token, slice_name=None):
             body = {"sql": "select * from resources"}
         elif route == "/v1/check":
             body = {"plans": [{"state": STATE, "slice": slice_name or ""}]}
+        elif route == "/v1/admin/quota/check":
+            body = {"state_name": STATE}
         elif route.startswith(("/ui", "/v1/admin/")):
             params = _parameters(method, route)
         responses[f"{method} {route}"] = guarded.request(

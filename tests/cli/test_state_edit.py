@@ -15,6 +15,8 @@ from tests.support.mirroring import Mirror
 from tests.support.placing import move_environment
 from tests.support.service import running_server
 
+pytestmark = pytest.mark.slow
+
 WEB = "acme_thing.web"
 GROW = """sed -i.bak 's/"size": 1/"size": 2/' "$1" """
 MARKS = [[{"type": "get_attr", "value": "key"}]]
@@ -65,6 +67,7 @@ def editor(tmp_path, monkeypatch):
     return lambda *lines: Path("editor.sh").write_text("\n".join(lines))
 
 
+@pytest.mark.quick
 def test_a_patch_is_shown_stored_and_undone(at, app):
     before, patch = stored(app), {"key": "new-secret", "size": None, "tags": {"b": "y"}}
     diff = [
@@ -125,6 +128,7 @@ def test_the_editor_has_a_private_file_and_no_lock(at, app, editor):
     assert list(Path("temporary").iterdir()) == []
 
 
+@pytest.mark.quick
 def test_an_edit_of_a_changed_object_is_kept_as_a_patch(at, app, editor):
     editor(uploading(app, document(2, id="theirs")), GROW)
     done = edit(at, app)
@@ -167,6 +171,7 @@ def test_only_a_lock_on_the_instance_blocks_an_edit(at, app):
     assert app.rows("select actor from kl.apply_runs where state_name = %(name)s") == [("bob",)]
 
 
+@pytest.mark.quick
 def test_it_follows_the_protocol(kl, app):
     with running_gateway(app.server.url) as gateway:
         assert edit(kl, app, "-state-url", gateway.url, patch={"size": 2}).exit_code == 0
@@ -234,7 +239,7 @@ def test_a_mirror_is_refused_before_the_editor_opens(kl, service, editor):
     assert not Path("opened").exists()
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_tokens_and_an_environment_in_its_own_database(kl, newest_cluster, editor, monkeypatch):
     with (
         newest_cluster.clone() as main,

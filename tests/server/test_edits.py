@@ -7,6 +7,8 @@ import pytest
 from tests.support.documents import instance, output, remote_state, resource, state
 from tests.support.engine import ask, begin, delta
 
+pytestmark = pytest.mark.slow
+
 ADDRESS, SOURCE = "edited_thing.a", "example.com/acme/edited"
 SECRET, NEW_SECRET, MASK = "made-up-Passw0rd", "another-Passw0rd", "(sensitive value)"
 MARKED = {"sensitive_attributes": [[{"type": "get_attr", "value": "key"}]]}
@@ -173,6 +175,7 @@ def test_an_object_of_an_old_terraform_stays_masked(backend, version, shown_id):
     assert (ADDRESS, shown_id) in select(backend, "address, attributes ->> 'id'", "resources")
 
 
+@pytest.mark.quick
 def test_a_typed_secret_of_another_state_is_masked(backend):
     upstream = backend.server.backend()
     upstream.post(state(1, outputs={"password": output(SECRET, sensitive=True)}))
@@ -183,6 +186,7 @@ def test_a_typed_secret_of_another_state_is_masked(backend):
     assert SECRET not in shown(backend)
 
 
+@pytest.mark.quick
 def test_an_edit_is_no_apply(backend):
     backend.post(state(1, thing({"x": 1})))
     begin(backend).end("failed")
