@@ -129,7 +129,7 @@ def _credentials() -> Any:  # noqa: ANN401 - the SDK has no types
         if given := os.environ.get(name, "").strip():
             try:
                 text = given if given.startswith("{") else Path(given).expanduser().read_bytes()
-                return google.auth.load_credentials_from_dict(json.loads(text))[0]
+                return google.auth.load_credentials_from_dict(json.loads(text, parse_float=str))[0]
             except (OSError, ValueError, GoogleAuthError):  # their messages may quote the key
                 message = f"{name} is neither a valid key in JSON nor the path of one"
                 raise KilolockError("invalid_configuration", message) from None

@@ -18,7 +18,7 @@ MAIN_COMMANDS = (
 # These work on the root module's backend, on all states, or on none.
 WITHOUT_STATE = {
     *("plan", "apply", "show", "env", "abort", "recover", "list", "find", "query"),
-    *("login", "token", "version", "migrate from", "migrate switch", "migrate to"),
+    *("login", "token", "version", "migrate from", "migrate switch", "migrate to", "mirror"),
     "provider import",
 }
 

@@ -26,6 +26,8 @@ _LIBRARIES = (
     *("anyio._backends._asyncio", "difflib", "encodings.idna", "httpcore", "pglast"),
     *("platformdirs", "psycopg_pool", "rich.cells", "truststore", "uvloop"),
 )
+# Their SDKs would only make every child larger.
+_RARELY_USED = ("cli.migration.azure_container", "cli.migration.gcs")
 
 
 def main():
@@ -63,7 +65,8 @@ def _preload():
     sys.modules["httpx._main"] = None
     for package in map(import_module, ("cli", "server", "pyengine")):
         for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
-            import_module(module.name)
+            if module.name not in _RARELY_USED:
+                import_module(module.name)
     for name in _LIBRARIES:
         with suppress(ImportError):
             import_module(name)

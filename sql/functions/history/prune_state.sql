@@ -98,6 +98,8 @@ as $$
                 max(v.version_no) filter (where v.created_at <= p_time),
                 max(v.version_no) filter (where v.pruned) + 1, 1
             ),
+            -- The next import is compared with this version, not with the refreshes since.
+            max(v.version_no) filter (where not v.is_mirror_refresh),
             (
                 select min(r.from_no)
                 from kl_internal.apply_runs as r

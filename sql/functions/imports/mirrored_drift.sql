@@ -57,7 +57,7 @@ begin
             p_state_id, p_previous_no, kl_internal.paths_below(array[v_drift.address])
         ) as object
         where object.path = v_drift.path;
-        -- kl prune may have removed the previous import.
+        -- An earlier release may have pruned the previous import.
         v_previous_id := coalesce(v_previous_id, v_drift.before_id);
 
         if not kl_internal.have_same_values(p_state_id, v_previous_id, v_imported_id) then
