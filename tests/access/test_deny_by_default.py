@@ -206,6 +206,7 @@ def test_routes_with_a_slice_token(guarded, asked):
     token = guarded.token("state:read", "state:write", slice="mine")
     responses = walk_routes(guarded, token, asked)
     assert "true" not in responses.pop("GET /v1/state-engine/capabilities").text
+    assert responses.pop("POST /v1/admin/quota/check").is_success  # a constant, for any reader
     if asked:  # no token can delete a slice here
         assert responses.pop("DELETE /v1/states/{name}").status_code == 400
     assert unexpected(responses, ()) == {}
