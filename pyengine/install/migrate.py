@@ -131,14 +131,14 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
     if is_format_1 or has_flagged:  # it first ran without these versions or flags
         repair = "migrations/0010_repair_masks.sql"
         await _run(conn, repair, sql.migrations[repair])
-    if has_states and "0036_type_shapes" in applied:
-        await conn.execute("select kl_internal.flag_stored_untraced()")
     if has_states and "0037_inventory" in applied:
         await conn.execute(
             "select kl_internal.record_stored_predecessors(), kl_internal.mark_stored_namesakes()"
         )
     if applied or deployed.rowcount:  # this release may mask differently
         await _catalog.install(conn)
+        if has_states and "0036_type_shapes" in applied:
+            await conn.execute("select kl_internal.flag_stored_untraced()")
         await conn.execute(
             "select kl_internal.invalidate_states(array(select s.id from kl_internal.states as s))"
         )

@@ -66,6 +66,24 @@ def test_attributes_named_like_secrets_are_masked_until_the_schema_is_known(data
     assert shown(database, "a") == values
 
 
+@pytest.mark.parametrize(
+    ("kind", "given", "copy"),
+    [
+        ("helm_release", "values", "metadata"),
+        ("aws_iam_policy_document", "source_policy_documents", "json"),
+    ],
+)
+def test_a_reformatted_copy_is_masked_with_its_input(database, kind, given, copy):
+    values = {"id": "i-1", given: ["pin: 1234"], copy: '{"pin":1234}', "manifest": None}
+    blocks = [
+        resource(marked, instance(values, sensitive_attributes=marks(marked)), type=kind)
+        for marked in (given, "id")
+    ]
+    put(database, "s", state(1, *blocks))
+    assert shown(database, given) == values | {given: MASK, copy: MASK}
+    assert shown(database, "id") == values | {"id": MASK}
+
+
 def test_a_diff_shows_that_such_an_attribute_changed(database):
     for serial in (1, 2):
         one = instance({"password": f"secret-{serial}"})

@@ -136,6 +136,19 @@ def test_an_import_masks_the_readers_of_a_new_secret(database):
     assert shown(database) == {"prefix": MASK}
 
 
+def test_a_data_source_of_opentofu_has_no_trustworthy_marks(database):
+    sops, aws = "registry.opentofu.org/acme/sops", "registry.opentofu.org/hashicorp/aws"
+    resources = [
+        block("sops_file", {"raw": SECRET}, source=sops, mode="data"),
+        block("sops_file", {"raw": "public"}, "managed", sops),
+        block("aws_vpc", {"id": "vpc-1"}, "known", aws, mode="data"),
+    ]
+    put(database, "s", state(1, *resources))
+    assert shown(database) == {"raw": MASK}
+    assert shown(database, name="managed") == {"raw": "public"}
+    assert shown(database, name="known") == {"id": "vpc-1"}
+
+
 def test_a_diff_compares_the_real_values(database):
     same = {"id": "i", "rule": [{"name": "n"}]}
     before, after = (lock(same | {"size": size, "password": size * 9}) for size in "SM")

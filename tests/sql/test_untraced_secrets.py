@@ -35,6 +35,17 @@ def test_a_later_release_unmasks_only_what_it_saves(database):
     assert prefixes(database) == [MASK, "shop"]
 
 
+@pytest.mark.parametrize("rewritten", [{}, {"status": "tainted"}], ids=["kept", "rewritten"])
+def test_a_copy_stays_masked_if_a_later_release_does_not_mark_it(database, rewritten):
+    password = block("random_password", {"result": SECRET}, "db")
+    copy = block("random_pet", {"id": "cat", "prefix": f"pg://{SECRET}"})
+    copy["instances"][0]["dependencies"] = ["random_password.db"]
+    put(database, "s", old_state(1, password, copy, version="0.14.11"))
+    copy["instances"][0] |= rewritten
+    put(database, "s", old_state(2, password, copy))
+    assert shown(database) == {"id": "cat", "prefix": MASK}
+
+
 def test_a_rollback_a_move_and_an_upgrade_keep_the_masks(database):
     put(database, "s", FIRST, old_state(2, PUBLIC))
     put(database, "t", old_state(1))
@@ -49,7 +60,9 @@ def test_a_rollback_a_move_and_an_upgrade_keep_the_masks(database):
     assert prefixes(database) == [MASK, MASK, MASK, "shop"]
 
 
-@pytest.mark.parametrize("operation", ["state-mv", "migration destination state"])
+@pytest.mark.parametrize(
+    "operation", ["state-mv", "OperationTypeInvalid", "migration destination state"]
+)
 def test_a_command_that_evaluates_nothing_keeps_the_masks(backend, operation):
     backend.post(FIRST).raise_for_status()
     info = lock_info("mine") | {"Operation": operation}

@@ -21,7 +21,11 @@ cross join lateral (
     -- Only names for expressions: each is evaluated where it is used.
     select
         coalesce(o.provider, b.provider) as provider,
-        o.unmarked or o.untraced or kl_internal.omits_marks(v.terraform_version) as is_unmarked,
+        o.unmarked or o.untraced or kl_internal.omits_marks(v.terraform_version) or (
+            -- OpenTofu does not record the schema's marks of a data source.
+            b.mode = 'data'
+            and coalesce(o.provider, b.provider, '') like '%"registry.opentofu.org/%'
+        ) as is_unmarked,
         coalesce(o.abbreviated, kl_internal.projected(o.body)) as document,
         -- A schema masks a type whichever provider the object has.
         array(

@@ -123,3 +123,37 @@ begin
     return p_value;
 end;
 $$;
+
+-- Common types that repeat inputs in another format, where no search finds the copy. Inlined.
+create or replace function kl_internal.reformatted_inputs()
+returns jsonb
+language sql immutable parallel safe
+as $$
+    select '{
+        "aws_iam_policy_document": {
+            "inputs": [
+                "override_json", "override_policy_documents",
+                "source_json", "source_policy_documents"
+            ],
+            "copies": ["json", "minified_json"]
+        },
+        "helm_release": {"inputs": ["values"], "copies": ["manifest", "metadata"]}
+    }'::jsonb;
+$$;
+
+-- Mask those copies if one of the inputs has a mask.
+create or replace function kl_internal.mask_reformatted(p_clear jsonb, p_shown jsonb, p_type text)
+returns jsonb
+language sql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce(p_shown || jsonb_object_agg(copy.name, '(sensitive value)'::text), p_shown)
+    from jsonb_to_record(kl_internal.reformatted_inputs() -> p_type)
+        as rule (inputs text[], copies text[])
+    cross join unnest(rule.copies) as copy (name)
+    where p_shown -> copy.name <> 'null' and exists (
+        select
+        from unnest(rule.inputs) as input (name)
+        where p_shown -> input.name <> p_clear -> input.name
+    );
+$$;

@@ -3,7 +3,7 @@
 
 -- The attributes of an object, or the value of an output, with its known and likely secrets masked.
 -- p_document: the body of the object. p_marks: lists of sensitive paths, in the form that Terraform
--- writes. p_unmarked: Terraform before 1.8 wrote it, so its marks are incomplete, and the caller
+-- writes. p_unmarked: its marks are incomplete, as with Terraform before 1.8, so the caller
 -- must pass the result to kl_internal.mask_unknown.
 create or replace function kl_internal.masked_attributes(
     p_document jsonb,
@@ -63,6 +63,9 @@ begin
             v_value := kl_internal.mask_copies(
                 v_value, array(select kl_internal.hidden_values(v_clear, v_value))
             );
+            if kl_internal.reformatted_inputs() ? p_type then
+                v_value := kl_internal.mask_reformatted(v_clear, v_value, p_type);
+            end if;
         end if;
     end if;
     if p_document ? '(abbreviated)' then

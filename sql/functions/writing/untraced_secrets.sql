@@ -21,10 +21,10 @@ declare
         kl_internal.omits_copies(p_version.terraform_version),
         p_version.source in ('http_backend', 'import')
     );
-    -- Commands such as state mv and init -migrate-state evaluate nothing. Their locks say so.
+    -- Commands such as state mv and import (OperationTypeInvalid) evaluate nothing.
     v_is_applied constant boolean := p_version.source not in ('refresh', 'edit')
         and not p_version.encrypted
-        and coalesce(p_version.operation, '') !~ '^(state-|migration |(un)?taint$|import$)';
+        and coalesce(p_version.operation, '') !~ '^(state-|migration |(un)?taint$|.*Invalid$)';
 begin
     if v_is_copy then
         update kl_internal.objects as opened
@@ -39,14 +39,7 @@ begin
                 offset 0  -- forces an index lookup, whatever the row estimates
             );
     elsif v_is_applied and not v_is_old then
-        update kl_internal.objects as kept
-        set untraced = false
-        where kept.state_id = p_version.state_id and kept.untraced and kept.path <@ p_scopes
-            and kept.opened_no <= p_version.version_no
-            and (kept.closed_no is null or kept.closed_no > p_version.version_no);
-        if found then
-            perform kl_internal.invalidate_states(array[p_version.state_id]);
-        end if;
+        perform kl_internal.trace_secrets(p_version, p_scopes);
     elsif v_is_old or exists (
         select
         from kl_internal.objects as replaced
@@ -58,6 +51,82 @@ begin
         where opened.state_id = p_version.state_id and opened.opened_no = p_version.version_no;
     end if;
 end;
+$$;
+
+-- Clear the flag of the objects that a later release has saved. Nothing tells whether it evaluated
+-- them: the apply may be targeted or unfinished, and an import has no lock. So first mark the
+-- strings that contain a secret of a resource that their object depends on.
+create or replace function kl_internal.trace_secrets(
+    p_version kl_internal.state_versions,
+    p_scopes  kl_internal.paths
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state_id constant uuid := p_version.state_id;
+    v_no       constant bigint := p_version.version_no;
+    v_saved    constant bigint[] := array(
+        select saved.id
+        from kl_internal.objects as saved
+        where saved.state_id = v_state_id and saved.untraced and saved.path <@ p_scopes
+            and saved.opened_no < v_no and (saved.closed_no is null or saved.closed_no >= v_no)
+    );
+    v_secrets  jsonb;
+    v_paths    text[];
+begin
+    if v_saved = '{}' then
+        return;
+    end if;
+    v_secrets := kl_internal.secrets_by_address(v_state_id);
+    with added as (
+        insert into kl_internal.sensitive_marks (state_id, config_path, digest, marks)
+        select
+            v_state_id, content.config_path, kl_internal.mark_digest(copies.marks, null, null),
+            copies.marks
+        from unnest(v_saved) as saved (id)
+        cross join lateral kl_internal.content_of(v_state_id, saved.id) as content
+        cross join lateral kl_internal.marks_of_secrets(content.document -> 'attributes', array(
+            select jsonb_array_elements_text(v_secrets -> (dependency.value #>> '{}'))
+            from kl_internal.dependency_sets as list
+            cross join lateral kl_internal.members(kl_internal.projected(list.dependencies))
+                as dependency
+            where list.state_id = v_state_id and list.digest = content.dependencies
+        )) as copies (marks)
+        where copies.marks <> '[]'
+        on conflict do nothing
+        returning config_path
+    )
+    select array_agg(added.config_path) into v_paths from added;
+    if v_paths is not null then
+        perform kl_internal.follow_marks(v_state_id, v_paths);
+    end if;
+    update kl_internal.objects as kept
+    set untraced = false
+    where kept.state_id = v_state_id and kept.id = any (v_saved)
+        and kept.closed_no is distinct from v_no;
+    perform kl_internal.invalidate_states(array[v_state_id]);
+end;
+$$;
+
+-- The secrets that the resources of a state have ever had, as an array for each address.
+create or replace function kl_internal.secrets_by_address(p_state_id uuid)
+returns jsonb
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select jsonb_object_agg(kl_internal.path_address(resource.config_path), array(
+        select distinct unnest(kl_internal.secret_forms(secret.value))
+        from kl_internal.masked_strings(p_state_id, resource.ids) as secret (value)
+    ))
+    from (
+        select content.config_path, array_agg(content.id) as ids
+        from kl_internal.contents as content
+        where content.state_id = p_state_id
+            and (kl_internal.known_secrets() ? content.type or '[]' <> any (content.marks))
+        group by content.config_path
+    ) as resource;
 $$;
 
 -- Flag the history of an earlier release, by replaying its versions. Their scopes were not
