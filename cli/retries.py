@@ -43,6 +43,7 @@ REPEATABLE_WRITES: Final = frozenset(
     record_destroyed record_inventory record_receipts record_root record_state_reads renew_refresh
     announce_drift forget_readings lock_state record_comparisons settle_moves unlock_state
     fill_cache record_finding record_switch
+    import_provider_schemas
     """.split()  # noqa: SIM905
 )
 _LONGEST_WAIT_SECONDS: Final = 300
