@@ -79,10 +79,13 @@ TAGS = [
     ("google_compute_instance", {"tags": ["web"], "labels": None}, {}),
     ("google_compute_route", {"tags": None}, None),
     ("google_container_cluster", {"resource_labels": OWN}, OWN),
+    ("google_container_node_pool", {"node_config": [{"resource_labels": OWN}]}, OWN),
     ("google_sql_database_instance", {"settings": [{"user_labels": OWN}]}, OWN),
     ("google_cloud_run_service", {"metadata": [{"effective_labels": OWN}]}, OWN),
     ("google_monitoring_notification_channel", {"labels": OWN, "user_labels": None}, {}),
     ("kubernetes_namespace_v1", {"metadata": [{"labels": OWN}]}, OWN),
+    ("kubernetes_manifest", {"manifest": {"value": {"metadata": {"labels": OWN}}}}, OWN),
+    ("kubernetes_manifest", {"manifest": {"value": {"metadata": {"name": "a"}}}}, {}),
     ("datadog_monitor", {"tags": ["team:shop"]}, None),
 ]
 

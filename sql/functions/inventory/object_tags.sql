@@ -36,19 +36,24 @@ language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_result jsonb := '"untaggable"';
+    -- A manifest omits what is not set. Other types have every attribute of their schema.
+    v_result jsonb := case p_type
+        when 'kubernetes_manifest' then '{}'::jsonb else '"untaggable"'
+    end;
     v_path   text;
+    v_step   text;
     v_value  jsonb;
 begin
     if jsonb_typeof(p_attributes) is distinct from 'object' then
         return '"unknown"';
     end if;
     foreach v_path in array kl_internal.tag_paths(p_type) loop
-        v_value := p_attributes -> split_part(v_path, '.', 1);
+        v_value := p_attributes;
+        foreach v_step in array string_to_array(v_path, '.') loop
+            v_value := v_value #> array[v_step];
+            exit when jsonb_typeof(v_value) = 'string';  -- a mask can replace an enclosing block
+        end loop;
         continue when v_value is null;
-        if strpos(v_path, '.') > 0 and jsonb_typeof(v_value) <> 'string' then
-            v_value := p_attributes #> string_to_array(v_path, '.');
-        end if;
         if jsonb_typeof(v_value) = 'array' and (
             p_type in ('aws_autoscaling_group', 'google_deployment_manager_deployment')
             or p_type ^@ 'awscc_'
@@ -85,12 +90,14 @@ as $$
         when p_type ^@ 'aws_' then '{tags_all, tags}'
         when p_type ^@ 'azurerm_' then '{tags}'
         when p_type = 'google_sql_database_instance' then '{settings.0.user_labels}'
+        when p_type = 'google_container_node_pool' then '{node_config.0.resource_labels}'
         when p_type in ('google_cloud_run_service', 'google_cloud_run_domain_mapping')
             then '{metadata.0.effective_labels, metadata.0.terraform_labels, metadata.0.labels}'
         when p_type ^@ 'google_monitoring_' then '{user_labels}'
         -- Google's "tags" are firewall targets or bindings of the Resource Manager.
         when p_type ^@ 'google_'
             then '{effective_labels, terraform_labels, resource_labels, labels}'
+        when p_type = 'kubernetes_manifest' then '{manifest.value.metadata.labels}'
         when p_type ^@ 'kubernetes_' then '{metadata.0.labels}'
         else '{tags_all, tags, labels}'
     end;
