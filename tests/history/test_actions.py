@@ -58,6 +58,20 @@ def test_a_later_apply_creates_another_object_of_the_same_name(history):
     assert history.select("first_seen_at > %(time)s", "inventory", time=gone) == [(True,)]
 
 
+def test_an_object_that_is_forgotten_and_imported_is_not_replaced(history):
+    server = _one("aws_instance", {"id": "i-0123456789abcdef0"})
+    for serial, resources in enumerate((server, [], server)):
+        history.import_version(serial, day(serial / 100), resources)
+    assert history.actions("action") == [("added",), ("removed",)]
+    assert history.select("first_seen_at", "inventory") == [(day(0),)]
+
+
+def test_a_move_shows_the_edit_of_the_same_version(history):
+    history.apply([queue("a", "1", size=1)])
+    history.apply([queue("b", "1", size=2)])
+    assert history.actions("action, changes") == [("moved", [{"path": "size", "old": 1, "new": 2}])]
+
+
 def _one(kind, attributes, name="a", **fields):
     return [resource(name, instance(attributes, **fields), type=kind, provider=AWS)]
 
@@ -91,6 +105,37 @@ _SITUATIONS = {
         _one("random_password", {"id": "none", "result": "x"}),
         _one("random_password", {"id": "none", "result": "y"}, "b"),
         ["added", "removed"],
+    ),
+    "a moved password beside a new one": (
+        _one("random_password", {"id": "none", "result": "y"}),
+        _one("random_password", {"id": "none", "result": "y"}, "b")
+        + _one("random_password", {"id": "none", "result": "x"}, "c"),
+        ["added", "moved"],
+    ),
+    "a cluster of the same name": (
+        _one("aws_eks_cluster", {"id": "ci", "created_at": "2024-01-01T10:00:00Z"}),
+        _one("aws_eks_cluster", {"id": "ci", "created_at": "2025-01-01T10:00:00Z"}),
+        ["replaced"],
+    ),
+    "a new format of the time": (
+        _one("aws_eks_cluster", {"id": "ci", "created_at": "2024-01-01 10:00:00.5 +0000 UTC"}),
+        _one("aws_eks_cluster", {"id": "ci", "created_at": "2024-01-01T10:00:00Z"}),
+        ["updated"],
+    ),
+    "a new version of a secret": (
+        _one("azurerm_key_vault_secret", {"id": "pin/1", "versionless_id": "pin"}),
+        _one("azurerm_key_vault_secret", {"id": "pin/2", "versionless_id": "pin"}),
+        ["updated"],
+    ),
+    "the same key in another bucket": (
+        _one("aws_s3_object", {"id": "index.html", "bucket": "a"}),
+        _one("aws_s3_object", {"id": "index.html", "bucket": "b"}, "b"),
+        ["added", "removed"],
+    ),
+    "an ID that contains an argument": (
+        _one("aws_s3_bucket_acl", {"id": "logs,private", "bucket": "logs"}),
+        _one("aws_s3_bucket_acl", {"id": "logs,public-read", "bucket": "logs"}),
+        ["updated"],
     ),
     "two settings of a bucket": (
         _one("aws_s3_bucket_acl", {"id": "logs"}),

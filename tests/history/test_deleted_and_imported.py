@@ -6,6 +6,7 @@ from tests.support.documents import instance
 from tests.support.histories import day, queue, queues
 from tests.support.readers import marks
 
+_DURING = "tstzrange(created_at, deleted_at) @> %(time)s"
 _BUCKET = [
     (1, day(10), [queue("a", "1")]),
     (2, day(20), [queue("a", "1"), queue("b", "2")]),
@@ -38,7 +39,7 @@ def test_the_marks_of_a_new_state_apply_to_the_deleted_one_of_its_name(history):
     before = history.apply([queue("a", "1", pin="4711-4711")])
     history.delete()
     marked = instance({"id": "1", "pin": "4711-4711"}, sensitive_attributes=marks("pin"))
-    history.apply([queues("a", marked)])
+    history.apply([queue("a", "1")], [queue("renamed", "1")], [queues("renamed", marked)])
     assert history.at(before, "attributes ->> 'pin'") == [("(sensitive value)",)]
 
 
@@ -50,8 +51,7 @@ def test_a_source_that_is_imported_again_counts_once(history, first, second):
     _import(history, _BUCKET[second:])
     for number, count in ((5, 0), (15, 1), (25, 2), (35, 1)):
         assert len(history.at(day(number))) == count
-        during = "tstzrange(created_at, deleted_at) @> %(time)s"
-        assert len(history.select("1", "resource_history", during, time=day(number))) == count
+        assert len(history.select("1", "resource_history", _DURING, time=day(number))) == count
     assert history.select("serial", "state_versions") == [(1,), (2,), (3,)]
     assert history.select("created_at, action", "resource_changes") == [
         (day(10), "added"),
@@ -67,6 +67,17 @@ def test_applies_between_two_imports_stay_in_the_past(history):
     _import(history)
     assert history.at(applied) == [("2",), ("3",)]
     assert history.at(history.now()) == [("2",)]
+    assert history.select("name", "resource_history", _DURING, time=applied) == [("b",), ("c",)]
+    assert history.select("name", "resource_history", "delete_version_no is null") == [("b",)]
+
+
+def test_a_source_without_history_continues_the_deleted_state(history):
+    _import(history)
+    history.delete()
+    history.import_version(5, day(50), [queue("b", "2"), queue("c", "3")])
+    assert history.select("first_seen_at", "inventory") == [(day(20),), (day(50),)]
+    added = history.select("resource_id", "resource_changes", "action = 'added'")
+    assert added == [("1",), ("2",), ("3",)]
 
 
 def test_imported_versions_have_their_own_dates_and_no_author(history):

@@ -71,11 +71,14 @@ class History:
         parameters["name"] = self.name
         root = self.server.superuser
         ids = "array(select id from kl_internal.states where name = %(name)s)"
+        indexing = (
+            "select pg_advisory_xact_lock(kl_internal.filler_key(id)),"
+            f" kl_internal.index_changes(id, 'infinity') from unnest({ids}) as id"
+        )
         results = []
         for preparation in (
             "select",
-            f"select pg_advisory_xact_lock(kl_internal.filler_key(id)),"
-            f" kl_internal.index_changes(id, 'infinity') from unnest({ids}) as id",
+            indexing,
             f"select kl_internal.invalidate_states({ids})",
         ):
             with root.transaction(force_rollback="invalidate" in preparation):

@@ -17,7 +17,13 @@ as $$
             when p_new.mode = 'data' or p_version.source in ('refresh', 'edit') then false
             when p_old.unique_id is not null and p_new.unique_id is not null
                 then p_old.unique_id <> p_new.unique_id
-            when p_version.source = 'apply' and p_old.is_tainted and not p_new.is_tainted then true
+            when p_old.creation_mark <> p_new.creation_mark then true
+            -- Without a lock, only the attributes tell an apply from terraform untaint.
+            when p_old.is_tainted and not p_new.is_tainted and (
+                p_version.source = 'apply'
+                or p_old.document -> 'attributes' <> p_new.document -> 'attributes'
+            ) then true
+            when p_old.stable_id = p_new.stable_id then false
             -- A provider's upgrade of the schema may change the format of the ID.
             when p_old.document -> 'schema_version' <> p_new.document -> 'schema_version'
                 then p_old.object_id <> p_new.object_id and p_old.arn <> p_new.arn
@@ -65,6 +71,7 @@ select
     -- The types between which an object can move have the same kind.
     block.mode || '.' || case
         when block.type = 'null_resource' then 'terraform_data'
+        when block.type = 'cloudflare_record' then 'cloudflare_dns_record'
         when starts_with(block.type, 'kubernetes_') then regexp_replace(block.type, '_v\d+$', '')
         else coalesce(kl_internal.object_kind(block.type), block.type)
     end as kind,
@@ -74,20 +81,20 @@ select
         else named.id
     end as object_id,
     nullif(parsed.document #>> '{attributes,arn}', '') as arn,
-    -- If the ID is a name, it survives a replacement, and a rename changes it. These values do not.
-    nullif(parsed.document #>> case
-        when block.type = 'aws_iam_policy' then '{attributes,policy_id}'
-        when block.type = 'aws_db_instance' then '{attributes,resource_id}'
-        when block.type = 'aws_rds_cluster' then '{attributes,cluster_resource_id}'
-        when block.type = 'aws_ecs_task_definition' then '{attributes,arn}'
-        when block.type = 'google_compute_instance' then '{attributes,instance_id}'
-        when block.type = 'random_password' then '{attributes,result}'
-        when block.type in ('azurerm_linux_virtual_machine', 'azurerm_windows_virtual_machine')
-            then '{attributes,virtual_machine_id}'
-        when starts_with(block.type, 'google_compute_') then '{attributes,creation_timestamp}'
-        when starts_with(block.type, 'kubernetes_') then '{attributes,metadata,0,uid}'
-        else '{attributes,unique_id}'
-    end::text[], '') as unique_id,
+    -- An update can change an ID, such as that of a Key Vault secret, but does not change this.
+    nullif(coalesce(
+        named.attributes ->> 'versionless_id', named.attributes ->> 'resource_manager_id',
+        case when block.type in ('aws_s3_bucket_acl', 'aws_s3_object')
+            then concat_ws('/', named.attributes ->> 'bucket', named.attributes ->> 'key')
+        end
+    ), '') as stable_id,
+    kl_internal.unique_id(block.type, named.attributes) as unique_id,
+    kl_internal.creation_mark(block.type, named.attributes) as creation_mark,
+    -- An ID that is a name may be unique only within these.
+    concat_ws(
+        '/', named.attributes ->> 'namespace', named.attributes ->> 'bucket',
+        named.attributes ->> 'function_name', named.attributes ->> 'cluster_name'
+    ) as parent,
     coalesce(link.first_seen_at, version.created_at) as first_seen_at,
     coalesce(link.changed_at, version.created_at) as changed_at
 from kl_internal.objects as object
@@ -100,11 +107,62 @@ cross join lateral (
     offset 0  -- parsed once for all columns
 ) as parsed (document)
 cross join lateral (
-    select coalesce(
-        -- An update of a Key Vault secret changes its ID.
-        nullif(parsed.document #>> '{attributes,versionless_id}', ''),
-        nullif(parsed.document #>> '{attributes,id}', ''),
-        nullif(parsed.document #>> '{attributes,arn}', '')
-    )
+    select
+        parsed.document -> 'attributes' as attributes,
+        coalesce(
+            nullif(parsed.document #>> '{attributes,id}', ''),
+            nullif(parsed.document #>> '{attributes,arn}', ''),
+            (parsed.document #>> '{attributes,manifest,value,kind}') || concat(
+                '/', parsed.document #>> '{attributes,manifest,value,metadata,namespace}',
+                '/', parsed.document #>> '{attributes,manifest,value,metadata,name}'
+            )
+        ) as id
     offset 0
-) as named (id);
+) as named;
+
+-- A generated value that no other object of the type has, or null. An ID that is a name is none: it
+-- survives a replacement, and a rename changes it. Inlined.
+create or replace function kl_internal.unique_id(p_type text, p_attributes jsonb)
+returns text
+language sql immutable
+as $$
+    select nullif(nullif(case
+        when p_type in ('terraform_data', 'null_resource') then p_attributes ->> 'id'
+        when p_type = 'random_password' then p_attributes ->> 'result'
+        when p_type = 'aws_iam_policy' then p_attributes ->> 'policy_id'
+        when p_type = 'aws_key_pair' then p_attributes ->> 'key_pair_id'
+        when p_type = 'aws_db_instance' then p_attributes ->> 'resource_id'
+        when p_type = 'aws_rds_cluster' then p_attributes ->> 'cluster_resource_id'
+        when p_type = 'aws_ecs_task_definition' then p_attributes ->> 'arn'
+        -- The IDs of EC2, such as vpc-0a1b2c3d4e5f67890.
+        when p_type ^@ 'aws_' and p_attributes ->> 'id' ~ '^[a-z-]+-0[0-9a-f]{16}$'
+            then p_attributes ->> 'id'
+        when p_type ^@ 'aws_' then p_attributes ->> 'unique_id'
+        when p_type = 'google_compute_instance' then p_attributes ->> 'instance_id'
+        when p_type ^@ 'google_' then coalesce(p_attributes ->> 'unique_id', p_attributes ->> 'uid')
+        when p_type in ('azurerm_linux_virtual_machine', 'azurerm_windows_virtual_machine')
+            then p_attributes ->> 'virtual_machine_id'
+        when p_type = 'azurerm_user_assigned_identity' then p_attributes ->> 'principal_id'
+        when p_type ^@ 'azurerm_'
+            then coalesce(p_attributes ->> 'unique_id', p_attributes ->> 'guid')
+        when p_type ^@ 'kubernetes_' then p_attributes #>> '{metadata,0,uid}'
+    end, ''), '(scrubbed)');
+$$;
+
+-- A value that is fixed when an object is created, or null. Two objects may have the same. Inlined.
+create or replace function kl_internal.creation_mark(p_type text, p_attributes jsonb)
+returns text
+language sql immutable
+as $$
+    select nullif(case
+        when p_type = 'random_shuffle' then p_attributes ->> 'result'
+        when p_type in ('local_file', 'local_sensitive_file') then p_attributes ->> 'filename'
+        when p_type = 'helm_release' then p_attributes ->> 'namespace'
+        -- Only the digits up to the seconds, because providers change the format of a time.
+        when p_type ^@ any ('{aws_,google_}') then left(translate(coalesce(
+            p_attributes ->> 'create_time', p_attributes ->> 'creation_timestamp',
+            p_attributes ->> 'creation_time', p_attributes ->> 'time_created',
+            p_attributes ->> 'created_at', p_attributes ->> 'creation_date'
+        ), '-:T ', ''), 14)
+    end, '');
+$$;

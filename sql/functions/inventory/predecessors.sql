@@ -38,65 +38,6 @@ begin
 end;
 $$;
 
--- Step 2 for kl state mv between two states, which writes one version of each.
-create or replace function kl_internal.record_arrivals(
-    p_source kl_internal.state_versions,
-    p_target kl_internal.state_versions
-)
-returns void
-language sql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-    delete from kl_internal.predecessors as link
-    where link.state_id = p_target.state_id
-        and link.id in (select unnest(kl_internal.opened_ids(p_target)));
-    select kl_internal.pair_objects(
-        p_source.state_id, kl_internal.closed_ids(p_source, p_source.version_no - 1),
-        p_target, kl_internal.opened_ids(p_target)
-    );
-$$;
-
--- Apply the rule to the versions that earlier releases have stored.
-create or replace function kl_internal.record_stored_predecessors()
-returns void
-language plpgsql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_version kl_internal.state_versions%rowtype;
-begin
-    delete from kl_internal.predecessors;
-    for v_version in
-        select version.*
-        from kl_internal.state_versions as version
-        -- By time, and within a state by number, even if the clock was set back.
-        order by
-            max(version.created_at) over (
-                partition by version.state_id order by version.version_no
-            ),
-            version.version_no
-    loop
-        perform kl_internal.record_predecessors(v_version);
-        continue when v_version.source <> 'move'
-            or kl_internal.closed_ids(v_version, v_version.version_no - 1) <> '{}';
-        -- The target of a move between states. The source was written right after it.
-        perform kl_internal.record_arrivals(earliest.version, v_version)
-        from (
-            select version
-            from kl_internal.state_versions as version
-            where version.source = 'move' and version.created_at >= v_version.created_at
-                and version.state_id <> v_version.state_id and version.state_id in (
-                    select rename.other_state_id
-                    from kl_internal.renames as rename
-                    where rename.state_id = v_version.state_id
-                )
-            order by version.created_at
-            limit 1
-        ) as earliest;
-    end loop;
-end;
-$$;
-
 -- Steps 1 and 2. Returns the number of pairs.
 create or replace function kl_internal.pair_objects(
     p_old_state_id uuid,
@@ -116,7 +57,7 @@ declare
     v_pairs        bigint := 0;
     v_moves        bigint := 0;
 begin
-    if v_is_one_state then
+    if v_is_one_state or p_version.source <> 'move' then
         with compared as materialized (
             select
                 closed.id as old_id, opened.id as new_id, closed.first_seen_at, closed.changed_at,
@@ -130,7 +71,8 @@ begin
         recorded as (
             insert into kl_internal.predecessors
             select
-                p_version.state_id, pair.new_id, pair.old_id, pair.first_seen_at,
+                p_version.state_id, pair.new_id, case when v_is_one_state then pair.old_id end,
+                pair.first_seen_at,
                 case when pair.relation <> 'updated' then pair.changed_at end, pair.relation
             from compared as pair
             where pair.relation is not null
@@ -166,17 +108,20 @@ as $$
     with ranked as materialized (
         select
             side.is_closed, object.id, object.path, object.address, object.kind, object.arn,
-            object.unique_id, object.first_seen_at, object.changed_at, identity.key,
+            object.unique_id, object.creation_mark, object.first_seen_at, object.changed_at,
+            identity.key,
             row_number() over (
                 partition by side.is_closed, object.kind, identity.key
-                order by object.arn, object.unique_id, object.document -> 'attributes', object.path
+                order by
+                    object.arn, object.creation_mark, object.document -> 'attributes', object.path
             ) as rank
         from (values (true, p_old_state_id, p_closed), (false, p_state_id, p_opened))
             as side (is_closed, state_id, ids)
         cross join lateral kl_internal.identities_of(side.state_id, side.ids) as object
-        cross join lateral kl_internal.text_digest(
-            coalesce(object.object_id, object.document ->> 'attributes')
-        ) as identity (key)
+        cross join lateral kl_internal.text_digest(coalesce(
+            object.unique_id, object.parent || '/' || object.object_id,
+            object.document ->> 'attributes'
+        )) as identity (key)
     ),
     candidates as materialized (
         select closed.*, opened.id as new_id, opened.path as new_path, opened.address as new_address
@@ -185,7 +130,8 @@ as $$
             on (opened.kind, opened.key, opened.rank) = (closed.kind, closed.key, closed.rank)
         where closed.is_closed and not opened.is_closed
             and (p_old_state_id, closed.path) <> (p_state_id, opened.path)
-            and (closed.arn <> opened.arn or closed.unique_id <> opened.unique_id) is not true
+            and (closed.creation_mark <> opened.creation_mark) is not true
+            and (closed.arn <> opened.arn and closed.unique_id is null) is not true
     ),
     -- Terraform moves nothing onto an object that stays. If a list loses its first name, the other
     -- names seem to move up, but Terraform has replaced those instances.
@@ -226,16 +172,19 @@ declare
     v_earlier int8multirange;
 begin
     with pairs as materialized (
-        select opened.id as new_id, previous.id as old_id, previous.closed_no, case
-            when p_version.source = 'rollback' or ending.source in ('remove', 'move')
-                or ending.operation = 'state-rm'
-            then (
-                select forgotten.first_seen_at
-                from kl_internal.identities_of(p_version.state_id, array[previous.id]) as forgotten
-                cross join kl_internal.identities_of(p_version.state_id, array[opened.id]) as back
-                where kl_internal.relation_in_place(forgotten, back, p_version) is not null
-            )
-        end as first_seen_at
+        select opened.id as new_id, previous.id as old_id, previous.closed_no, (
+            select forgotten.first_seen_at
+            from kl_internal.identities_of(p_version.state_id, array[previous.id]) as forgotten
+            cross join kl_internal.identities_of(p_version.state_id, array[opened.id]) as back
+            where previous.closed_no < p_version.version_no
+                and kl_internal.relation_in_place(forgotten, back, p_version) is not null
+                -- An equal name is no proof, unless the writes cannot have created another object.
+                and (
+                    forgotten.unique_id = back.unique_id
+                    or ending.source in ('remove', 'move') or ending.operation = 'state-rm'
+                    or p_version.source = 'rollback' or p_version.operation = 'state-push'
+                )
+        ) as first_seen_at
         from unnest(p_opened) as opened (id)
         cross join lateral (
             select past.id, past.closed_no
@@ -293,79 +242,4 @@ as $$
         offset 0  -- by this index, even if the planner takes the state for empty
     ) as link
     where link.state_id = p_state_id;
-$$;
-
--- Forces an index lookup, whatever the row estimates. Inlined.
-create or replace function kl_internal.version_of(p_state_id uuid, p_version_no bigint)
-returns setof kl_internal.state_versions
-language sql stable rows 1
-as $$
-    select version.*
-    from kl_internal.state_versions as version
-    where version.state_id = p_state_id and version.version_no = p_version_no
-    offset 0;
-$$;
-
--- The resource objects that a version opened.
-create or replace function kl_internal.opened_ids(p_version kl_internal.state_versions)
-returns bigint[]
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-set enable_seqscan = off
-set enable_sort = off  -- so only the index by version gives the order, whatever statistics say
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
-as $$
-begin
-    return array(
-        select object.id
-        from kl_internal.objects as object
-        where object.state_id = p_version.state_id and not starts_with(object.address, 'output.')
-            and object.opened_no between p_version.version_no and p_version.version_no
-        order by object.opened_no
-    );
-end;
-$$;
-
--- The resource objects of the version p_from_no that p_version no longer has.
-create or replace function kl_internal.closed_ids(
-    p_version kl_internal.state_versions,
-    p_from_no bigint
-)
-returns bigint[]
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-set enable_seqscan = off
-set enable_sort = off  -- so only the index by version gives the order, whatever statistics say
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
-as $$
-begin
-    return array(
-        select object.id
-        from kl_internal.objects as object
-        where object.state_id = p_version.state_id and not starts_with(object.address, 'output.')
-            and object.opened_no <= p_from_no
-            and object.closed_no > p_from_no and object.closed_no <= p_version.version_no
-        order by object.closed_no
-    );
-end;
-$$;
-
--- The number of the version from which a version's changes count. The refreshes of a mirror are
--- skipped: each import undoes them, which would look like changes back and forth.
-create or replace function kl_internal.compared_version(p_version kl_internal.state_versions)
-returns bigint
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-set enable_sort = off  -- read backwards by index, whatever statistics say
-as $$
-begin
-    return coalesce((
-        select version.version_no
-        from kl_internal.state_versions as version
-        where version.state_id = p_version.state_id and version.version_no < p_version.version_no
-            and not version.is_mirror_refresh
-        order by version.version_no desc
-        limit 1
-    ), 0);
-end;
 $$;

@@ -33,12 +33,7 @@ begin
         select unreadable.state_id, tstzmultirange(unreadable.period)
         from kl_internal.unreadable_periods as unreadable
         union all
-        select
-            repeat.deleted_id,
-            tstzmultirange(tstzrange(repeat.repeated_from, null)) - repeat.own_period
-        from kl_internal.repeated_imports() as repeat
-        union all
-        select repeat.new_id, repeat.own_period from kl_internal.repeated_imports() as repeat
+        select repeated.state_id, repeated.period from kl_internal.repeated_periods as repeated
     ),
     known (state_id, period) as (
         select
@@ -92,6 +87,32 @@ begin
     cross join lateral kl_internal.version_of(again.id, 1) as oldest
     where deleted.deleted_at is not null;
 end;
+$$;
+
+-- The periods in which one of two such states does not count.
+create or replace view kl_internal.repeated_periods as
+select
+    repeat.deleted_id as state_id,
+    tstzmultirange(tstzrange(repeat.repeated_from, null)) - repeat.own_period as period
+from kl_internal.repeated_imports() as repeat
+union all
+select repeat.new_id, repeat.own_period from kl_internal.repeated_imports() as repeat;
+
+-- The periods in which it does count.
+create or replace function kl_internal.unrepeated_periods()
+returns table (state_id uuid, valid_from timestamptz, valid_to timestamptz)
+language sql stable rows 5
+security definer  -- analysts call it through views
+set search_path = pg_catalog, pg_temp
+as $$
+    select counted.state_id, lower(counted.period), upper(counted.period)
+    from (
+        select
+            repeated.state_id,
+            unnest(tstzmultirange(tstzrange(null, null)) - range_agg(repeated.period)) as period
+        from kl_internal.repeated_periods as repeated
+        group by repeated.state_id
+    ) as counted;
 $$;
 
 -- The versions that such states have in common. The history views list each once:

@@ -20,7 +20,18 @@ select
     ) as run_id,
     listed.change, listed.address, listed.deposed as deposed_key, listed.type,
     kl_internal.changed_parts_of(listed.state_id, listed.old_id, listed.new_id) as changed_parts,
-    kl_internal.attribute_changes_of(listed.state_id, listed.old_id, listed.new_id) as changes,
+    kl_internal.attribute_changes_of(
+        listed.state_id,
+        case
+            when listed.action = 'moved' then (  -- the same version may also have edited it
+                select link.previous_id
+                from kl_internal.predecessors as link
+                where link.state_id = listed.state_id and link.id = listed.new_id
+            )
+            else listed.old_id
+        end,
+        listed.new_id
+    ) as changes,
     kl_internal.other_changes_of(listed.state_id, listed.old_id, listed.new_id) as other_changes,
     (
         select object.path
@@ -86,8 +97,8 @@ comment on column kl.resource_changes.type is 'The resource type, such as aws_in
 comment on column kl.resource_changes.changed_parts is
 'The fields that differ, such as attributes or status. Null unless change is changed.';
 comment on column kl.resource_changes.changes is
-'The attributes that differ, with secrets masked: [{"path", "old", "new"}]. Null unless change is
-changed.';
+'The attributes that differ, with secrets masked: [{"path", "old", "new"}]. Null for an addition or
+a removal, unless the object has moved.';
 comment on column kl.resource_changes.other_changes is
 'The same for the fields other than attributes.';
 comment on column kl.resource_changes.path is 'Sorts in document order; see kl.address_path.';

@@ -75,29 +75,25 @@ select
     end as schema_version,
     c.attributes,
     coalesce(c.document -> 'sensitive_attributes', '[]') as sensitive_attributes,
-    c.opened_no as create_version_no, c.serial as create_serial, c.created_at,
+    c.opened_no as create_version_no, c.serial as create_serial,
+    greatest(c.created_at, counted.valid_from) as created_at,
     c.source as create_source, c.actor as create_actor, c.run_id as create_run_id,
-    coalesce(c.closed_no, deletion.version_no) as delete_version_no,
+    coalesce(
+        c.closed_no, deletion.version_no,
+        case when counted.valid_to is not null then c.opened_no end  -- a later row continues it
+    ) as delete_version_no,
     coalesce(e.serial, deletion.serial)::numeric(20, 0) as delete_serial,
-    least(
-        coalesce(e.created_at, s.deleted_at),
-        case when c.created_at < repeat.repeated_from then repeat.repeated_from end
-    ) as deleted_at,
+    least(coalesce(e.created_at, s.deleted_at), counted.valid_to) as deleted_at,
     coalesce(e.source, deletion.source) as delete_source,
     coalesce(e.actor, deletion.actor) as delete_actor, c.path, s.deleted_at as state_deleted_at
 from kl_internal.permitted_states as s
 left join kl_internal.deletions as deletion on deletion.state_id = s.id
-left join (
-    select
-        repeat.deleted_id, min(repeat.repeated_from) as repeated_from,
-        range_agg(repeat.own_period) as own_period
-    from kl_internal.repeated_imports() as repeat
-    group by repeat.deleted_id
-) as repeat on repeat.deleted_id = s.id
+left join kl_internal.unrepeated_periods() as counted on counted.state_id = s.id
 join kl_internal.contents as c on c.state_id = s.id and c.mode <> 'output'
 left join kl_internal.state_versions as e on e.state_id = c.state_id and e.version_no = c.closed_no
 where case
-    when c.created_at >= repeat.repeated_from and not repeat.own_period @> c.created_at then null
+    when c.created_at >= counted.valid_to
+        or coalesce(e.created_at, s.deleted_at) <= counted.valid_from then null
     else true
 end is not null;  -- keeps the condition out of the row estimate
 

@@ -65,11 +65,15 @@ declare
         from kl_internal.renames as r
         where r.state_id = p_state_id
     );
+    v_namesakes      constant uuid[] := array(
+        select namesake.deleted_id
+        from kl_internal.deleted_namesakes as namesake
+        where namesake.state_id = p_state_id
+    );
 begin
-    perform kl_internal.mark_deleted_namesakes(p_state_id, p_paths);
-    if v_crosses_states is null then
+    if v_crosses_states is null and v_namesakes = '{}' then
         return p_paths;
-    elsif v_crosses_states then
+    elsif v_crosses_states or v_namesakes <> '{}' then
         -- We do not hold the other states' row locks, and a mark must not miss a concurrent rename
         -- there. This mode blocks neither reads nor inserts.
         lock table kl_internal.renames in share update exclusive mode;
@@ -86,6 +90,8 @@ begin
             from kl_internal.renames as r
             where r.state_id = s.state_id and r.config_path = s.config_path
                 and exists (select from kl_internal.states as t where t.id = r.other_state_id)
+            union all
+            select unnest(v_namesakes), s.config_path where s.state_id = p_state_id
             offset 0  -- forces an index lookup, whatever the row estimates
         ) as r
     ),

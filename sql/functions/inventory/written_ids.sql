@@ -1,0 +1,76 @@
+-- Look up a version, and the objects that it opened and closed.
+
+-- Forces an index lookup, whatever the row estimates. Inlined.
+create or replace function kl_internal.version_of(p_state_id uuid, p_version_no bigint)
+returns setof kl_internal.state_versions
+language sql stable rows 1
+as $$
+    select version.*
+    from kl_internal.state_versions as version
+    where version.state_id = p_state_id and version.version_no = p_version_no
+    offset 0;
+$$;
+
+-- The resource objects that a version opened.
+create or replace function kl_internal.opened_ids(p_version kl_internal.state_versions)
+returns bigint[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_sort = off  -- so only the index by version gives the order, whatever statistics say
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return array(
+        select object.id
+        from kl_internal.objects as object
+        where object.state_id = p_version.state_id and not starts_with(object.address, 'output.')
+            and object.opened_no between p_version.version_no and p_version.version_no
+        order by object.opened_no
+    );
+end;
+$$;
+
+-- The resource objects of the version p_from_no that p_version no longer has.
+create or replace function kl_internal.closed_ids(
+    p_version kl_internal.state_versions,
+    p_from_no bigint
+)
+returns bigint[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_sort = off  -- so only the index by version gives the order, whatever statistics say
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return array(
+        select object.id
+        from kl_internal.objects as object
+        where object.state_id = p_version.state_id and not starts_with(object.address, 'output.')
+            and object.opened_no <= p_from_no
+            and object.closed_no > p_from_no and object.closed_no <= p_version.version_no
+        order by object.closed_no
+    );
+end;
+$$;
+
+-- The number of the version from which a version's changes count. The refreshes of a mirror are
+-- skipped: each import undoes them, which would look like changes back and forth.
+create or replace function kl_internal.compared_version(p_version kl_internal.state_versions)
+returns bigint
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_sort = off  -- read backwards by index, whatever statistics say
+as $$
+begin
+    return coalesce((
+        select version.version_no
+        from kl_internal.state_versions as version
+        where version.state_id = p_version.state_id and version.version_no < p_version.version_no
+            and not version.is_mirror_refresh
+        order by version.version_no desc
+        limit 1
+    ), 0);
+end;
+$$;
