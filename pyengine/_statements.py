@@ -68,8 +68,9 @@ def collecting_warnings(conn: db.Connection) -> Iterator[list[str]]:
 
     def collect(notice: psycopg.errors.Diagnostic) -> None:
         message = notice.message_primary or ""
-        is_wanted = notice.sqlstate == _INCOMPLETE and len(warnings) < _MOST_WARNINGS
-        if is_wanted and message not in warnings:
+        if len(warnings) >= _MOST_WARNINGS and message not in warnings:
+            message = "further warnings are not shown"
+        if notice.sqlstate == _INCOMPLETE and message not in warnings:
             warnings.append(message)
 
     conn.add_notice_handler(collect)

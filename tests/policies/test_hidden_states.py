@@ -5,14 +5,14 @@ import json
 from tests.support.documents import ENCRYPTED, resource, state, without_schema
 from tests.support.policies import TAKEN, change, plan
 
-HIDDEN = "queries cannot fully see old (no schema, 1 object)"
+HIDDEN = "queries cannot fully see old (no schema, 1 object of acme_widget)"
 
 
 def test_a_new_policy_gets_one_line(server, kld):
     server.backend("old").post(without_schema("a"))
     server.backend("vault").post(ENCRYPTED)
     _, warning = kld("policy", "add", "taken", "-", sql=f"{TAKEN}; -- the end").splitlines()
-    assert "vault (encrypted), nor old (no schema, 1 object)" in warning
+    assert "vault (encrypted), nor old (no schema, 1 object of acme_widget)" in warning
 
 
 def test_a_policy_of_plans_alone_gets_none(server, kld):

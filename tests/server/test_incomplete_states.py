@@ -17,7 +17,7 @@ NOTICE = (
     " the view incomplete_states has the remedy"
 )
 VAULT = "vault (encrypted)"
-OLD = "team/old (no schema, 2 objects)"
+OLD = "team/old (no schema, 2 objects of acme_widget)"
 BOTH = f"{VAULT}, nor {OLD}"
 
 
@@ -65,6 +65,7 @@ def test_the_view_names_cause_objects_and_remedy(server: Server) -> None:
         ("select * from search_resources('widget')", BOTH),
         ("select * from resources_at('team/old')", OLD),
         ("table outputs", VAULT),
+        ("table check_results", VAULT),
     ],
 )
 def test_a_query_of_objects_gets_one_line(server: Server, sql: str, hidden: str) -> None:
@@ -109,7 +110,13 @@ def test_a_token_learns_only_of_its_states(server: Server, prefix: str, notice: 
 def test_the_warning_of_a_past_inventory_comes_first(server: Server) -> None:
     own, general = warnings_of(server, "select count(*) from inventory_at(now())") or ()
     assert own.endswith(VAULT)
-    assert general == NOTICE.format(BOTH)
+    assert general == NOTICE.format(OLD)
+
+
+def test_a_long_series_of_warnings_says_that_it_is_cut(server: Server) -> None:
+    days = "generate_series(now(), now() + interval '20 days', '1 day') as day"
+    warnings = warnings_of(server, f"select count(*) from {days}, inventory_at(day)")
+    assert "further warnings are not shown" in warnings
 
 
 def test_hidden_history_concerns_only_queries_of_the_past(database: Database) -> None:
@@ -117,7 +124,8 @@ def test_hidden_history_concerns_only_queries_of_the_past(database: Database) ->
     put(database, "decrypted", ENCRYPTED, state(4, resource("b")))
     put(database, "deleted", without_schema("a", "b"))
     hidden = (
-        "decrypted (encrypted in history), nor cleaned, deleted (no schema in history, 3 objects)"
+        "decrypted (encrypted in history),"
+        " nor cleaned, deleted (no schema in history, 3 objects of acme_widget)"
     )
     notices = "select kl.incomplete_notice(), kl.incomplete_notice(p_history => true)"
     with database.connect("postgres") as conn:
@@ -180,7 +188,7 @@ def test_states_in_another_database_count(newest_cluster: Cluster) -> None:
         server.backend(f"{far}/old").post(without_schema("a")).raise_for_status()
         move_environment(main, "acme/far", away)
         assert server.rows("select count(*) from kl.placed_databases()") == [(1,)]
-        notice = NOTICE.format(f"{far}/old (no schema, 1 object)")
+        notice = NOTICE.format(f"{far}/old (no schema, 1 object of acme_widget)")
         assert warnings_of(server, "table resources") == [notice]
         assert server.call("incomplete_notice", environment="acme/far") == notice
         assert server.call("incomplete_notice", environment="") is None

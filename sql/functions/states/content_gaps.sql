@@ -47,9 +47,14 @@ union all
 select
     state.id, state.name, state.environment_id, 'pruned history', null,
     'query a later period, or restore a backup from before kl prune',
-    format('between versions %s and %s', pruned.first_no, pruned.last_no), false, true
+    coalesce((
+        select 'before ' || date_trunc('second', kept.created_at)
+        from kl_internal.state_versions as kept
+        where kept.state_id = state.id and kept.version_no = pruned.last_no + 1
+    ), 'all versions'),
+    false, true
 from (
-    select version.state_id, min(version.version_no) as first_no, max(version.version_no) as last_no
+    select version.state_id, max(version.version_no) as last_no
     from kl_internal.state_versions as version
     where version.pruned
     group by version.state_id

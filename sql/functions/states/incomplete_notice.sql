@@ -38,10 +38,12 @@ begin
     return kl_internal.describe_gaps(
         case
             when 'kl_internal.state_gaps' = any (v_read) then null  -- the query itself reports them
-            when v_read && '{kl.inventory_history, kl.resource_history, kl.resource_changes}'
-                then 'history'
+            when v_read && '{kl.resource_history, kl.resource_changes}' then 'history'
+            when current_setting('kl.periods_checked', true) = 'on'
+                and 'kl_internal.current_resources' <> all (v_read) then 'moment'
+            when 'kl.inventory_history' = any (v_read) then 'history'
             when 'kl_internal.resource_cache' = any (v_read) then 'present'
-            when 'kl_internal.current_contents' = any (v_read) then 'names'
+            when v_read && '{kl_internal.current_contents, kl.check_results}' then 'names'
             when 'kl_internal.contents' = any (v_read) then 'values'
         end,
         p_environment
@@ -60,7 +62,8 @@ Raises: KL101, KL102, KL206.';
 --
 --   present  current objects
 --   history  past objects, too
---   names    outputs or dependencies, which need no schema
+--   moment   only kl.inventory_at, which has already named the states that it cannot read
+--   names    outputs, checks or dependencies, which need no schema
 --   values   drift, or the result of a function, which itself reports a state that it cannot read
 create or replace function kl_internal.describe_gaps(p_subject text, p_environment text)
 returns text
@@ -71,15 +74,10 @@ set enable_nestloop = on  -- the query before it may have run without
 set jit = off
 as $$
 declare
-    v_most_names  constant integer := 3;
     v_masking     constant text[] := array(
         select masking.cause from kl_internal.masking_causes as masking
     );
     v_environment constant text := (kl_internal.named_environment(p_environment)).public_id;
-    -- kl.inventory_gaps has already named these, if they concern the moment of the query.
-    v_named       constant text[] := case current_setting('kl.periods_checked', true)
-        when 'on' then '{encrypted in history, pruned history}' else '{}'
-    end::text[];
     v_causes      text;
 begin
     if p_subject is null then
@@ -87,12 +85,14 @@ begin
     end if;
     with causes as (
         select
-            gap.cause, count(*) as states, sum(gap.objects) as objects,
+            gap.cause, sum(gap.objects) as objects,
+            string_agg(gap.detail, ', ') filter (where gap.cause ^@ any (v_masking)) as types,
             array_agg(gap.short_name order by gap.short_name collate "C") as names
         from kl.incomplete_states as gap
         where (v_environment is null or gap.env_public_id = v_environment) and case p_subject
             when 'present' then gap.affects_present
-            when 'history' then gap.affects_history and gap.cause <> all (v_named)
+            when 'history' then gap.affects_history
+            when 'moment' then gap.affects_history and not gap.cause ^@ any ('{encrypted, pruned}')
             when 'names' then gap.affects_present and not gap.cause ^@ any (v_masking)
             when 'values' then gap.cause ^@ any (v_masking)
         end
@@ -100,13 +100,11 @@ begin
     )
     select string_agg(
         format(
-            '%s%s (%s%s)', array_to_string(causes.names[:v_most_names], ', '),
-            case
-                when causes.states > v_most_names
-                then format(' and %s more', causes.states - v_most_names)
-            end,
-            causes.cause,
-            ', ' || causes.objects || case causes.objects when 1 then ' object' else ' objects' end
+            '%s (%s%s%s)', kl_internal.first_names(causes.names), causes.cause,
+            ', ' || causes.objects || case causes.objects when 1 then ' object' else ' objects' end,
+            ' of ' || kl_internal.first_names(array(
+                select distinct string_to_table(causes.types, ', ') collate "C" order by 1
+            ))
         ),
         ', nor ' order by causes.cause collate "C"
     )
@@ -115,4 +113,16 @@ begin
     return 'results may be incomplete: queries cannot fully see ' || v_causes
         || '; the view incomplete_states has the remedy';
 end;
+$$;
+
+-- "a, b, c and 2 more". Null without names.
+create or replace function kl_internal.first_names(p_names text[])
+returns text
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select nullif(concat(
+        array_to_string(p_names[:3], ', '),
+        case when cardinality(p_names) > 3 then format(' and %s more', cardinality(p_names) - 3) end
+    ), '');
 $$;
