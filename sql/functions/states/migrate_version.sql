@@ -52,6 +52,7 @@ begin
     set created_at = greatest(v_before.created_at, least(p_written_at, v.created_at)),
         run_id = null, imported = true, actor = 'unknown'
     where v.state_id = v_state.id and v.version_no > v_state.version_no;
+    perform kl_internal.continue_deleted_import(kl_internal.current_version(v_state.id));
     perform kl_internal.record_event(v_state.id, 'migrate', json_build_object(
         'origin', p_origin, 'revision', p_revision, 'written_at', p_written_at,
         'is_latest', p_is_latest, 'version_no', v_written.version_no
