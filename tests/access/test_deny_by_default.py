@@ -130,6 +130,8 @@ def walk_routes(guarded, token, slice_name=None):
 
 
 def _parameters(method, route):
+    if route == "/ui/inventory":  # it refuses unknown filters
+        return {}
     if route.startswith("/ui"):
         return {"name": STATE, "state": STATE, "address": f"terraform_data.{THEIRS}"}
     more = {

@@ -202,9 +202,10 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-    v_ids     bigint[];
-    v_id      bigint;
-    v_batches integer := 0;
+    v_ids      bigint[];
+    v_id       bigint;
+    v_has_rows boolean;
+    v_batches  integer := 0;
 begin
     if not pg_try_advisory_xact_lock(kl_internal.filler_key(p_state_id)) then
         return 0;
@@ -230,7 +231,11 @@ begin
             ));
             continue;
         end if;
+        v_has_rows := exists (
+            select from kl_internal.resource_cache as cached where cached.state_id = p_state_id
+        );
         foreach v_id in array v_ids loop  -- a generic plan for "= any" may scan the whole state
+            exit when not v_has_rows;
             delete from kl_internal.resource_cache as c
             where c.state_id = p_state_id and c.id = v_id;
             continue when not found;
