@@ -36,13 +36,15 @@ def find(ctx: click.Context, text: str, *, partial: bool) -> None:
     if not text.strip():
         raise click.UsageError("TEXT is empty", ctx)
     found = call(ctx, "locate_resources", text=text, partial=partial)
+    notice = _find_notice(ctx)
     if not found:
-        notice = _find_notice(ctx)
         raise click.ClickException(
             "no resource matches; check the spelling, or try a part of the ID. Masked values are"
             " not searched" + (f", and {escaped(notice)}" if notice else "")
         )
 
+    if notice:
+        print_notice(f"warning: {notice}")
     found.sort(key=lambda row: (row["state"], row["path"]))
     exact = (row for row in found if row["exact"])
     _add_users(ctx, [row for row in exact if node_of(row["address"]).kind != "data"])

@@ -139,6 +139,10 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
         await _catalog.install(conn)
         if has_states and "0036_type_shapes" in applied:
             await conn.execute("select kl_internal.flag_stored_untraced()")
+            await conn.execute(  # also for the types that the catalog lacks
+                "select kl_internal.follow_schemas(null, array_agg(distinct block.type))"
+                " from kl_internal.blocks as block"
+            )
         await conn.execute(
             "select kl_internal.invalidate_states(array(select s.id from kl_internal.states as s))"
         )

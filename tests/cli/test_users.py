@@ -27,7 +27,7 @@ def test_find_lists_the_users(at, name, shared):
         [name, "terraform_data.user", "parent"],
         [f"{name}-user", "terraform_data.user", "parent"],
     ]
-    (found,) = at("find", shared, "-json").json
+    (found,) = json.loads(at("find", shared, "-json").out)
     assert [user["state"] for user in found["users"]] == [name, f"{name}-user"]
 
 

@@ -10,6 +10,7 @@ import httpx
 import pytest
 
 from pyengine import install
+from tests.support.documents import output, remote_state
 from tests.support.old_states import block, old_state
 from tests.support.releases import Checkout
 from tests.support.service import running_server
@@ -54,7 +55,7 @@ def planted(schema, numbers):
 
 @pytest.fixture(scope="module")
 def documents(tmp_path_factory):
-    """Two versions with every type that has a secret, and a state of 0.14 with an unmarked copy."""
+    """Two versions with every type that has a secret, and states with unmarked copies."""
     mirror = Path(os.environ.get("KL_TEST_PROVIDER_MIRROR", ""), "../../old-clouds/plugins")
     if not mirror.is_dir():
         pytest.skip(".ci/get-tools has not installed aws 4 and azurerm 3")
@@ -72,6 +73,11 @@ def documents(tmp_path_factory):
     ]
     numbers = count()
     made = [("older", old_state(1, block("random_pet", {"id": "planted-0."}), version="0.14.11"))]
+    login = {"url": "pg://planted-upstream@db"}
+    unknown = block("acme_db", {"pin": "planted-upstream"})
+    reader = remote_state("acme"), block("random_pet", {"keepers": login})
+    made.append(("acme", old_state(1, unknown, outputs={"login": output(login, sensitive=True)})))
+    made.append(("acme-reader", old_state(1, *reader)))
     for serial in (1, 2):
         blocks = [block(kind, planted(schema, numbers), mode=mode) for kind, mode, schema in types]
         assert json.dumps(blocks).count("planted-") > 1000

@@ -32,10 +32,13 @@ def test_kl_query_warns_on_standard_error_and_in_json(server, kl):
         assert done.exit_code == 0
 
 
-def test_a_search_without_a_match_names_them(server, kl):
+def test_a_search_names_them(server, kl):
     assert "incomplete" not in kl("find", "xyzzy").err
     server.backend("old").post(without_schema("a"))
     assert HIDDEN in kl("find", "xyzzy").err
+    matched = kl("find", "acme_widget")
+    assert matched.exit_code == 0
+    assert HIDDEN in matched.err
 
 
 def test_a_masked_id_is_not_a_different_one(server, check):

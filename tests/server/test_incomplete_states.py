@@ -151,7 +151,7 @@ def test_terraform_before_0_15_has_its_own_remedy(database: Database) -> None:
     put(database, "ancient", without_schema("a") | {"terraform_version": "0.14.11"})
     with database.connect("kl_query") as conn:
         rows = conn.execute("select cause, remedy from incomplete_states").fetchall()
-    assert rows == [("old Terraform", "apply once with Terraform 0.15 or later")]
+    assert rows == [("old Terraform", "apply a change with Terraform 0.15 or later")]
 
 
 @pytest.mark.slow

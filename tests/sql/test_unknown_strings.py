@@ -129,11 +129,33 @@ def test_a_plugin_keeps_the_rule_on_names_for_an_old_object(database):
 
 
 def test_an_import_masks_the_readers_of_a_new_secret(database):
-    outputs = {"login": output({"pin": SECRET}, sensitive=True)}
-    put(database, "db", old_state(1, lock({"pin": SECRET}), outputs=outputs))
+    outputs = {"login": output({"id": SECRET}, sensitive=True)}
+    put(database, "db", old_state(1, lock({"id": SECRET}), outputs=outputs))
     put(database, "s", state(1, remote_state("db"), block("random_pet", {"prefix": SECRET})))
-    import_shape(database, {"pin": True})
+    assert shown(database) == {"prefix": SECRET}
+    import_shape(database, {"id": True})
     assert shown(database) == {"prefix": MASK}
+
+
+@pytest.mark.parametrize("name", ["password", "pin"])
+def test_a_reader_does_not_show_the_secret_of_an_unknown_provider(database, name):
+    login = {"url": f"pg://u:{SECRET}@db", "region": "eu-west-1"}
+    upstream = lock({name: SECRET, "region": "eu-west-1"})
+    put(database, "db", old_state(1, upstream, outputs={"login": output(login, sensitive=True)}))
+    put(database, "s", old_state(1, remote_state("db"), block("random_pet", {"keepers": login})))
+    assert shown(database) == {"keepers": login | {"url": MASK}}
+
+
+def test_an_unknown_empty_string_hides_nothing(database):
+    put(database, "s", old_state(1, block("aws_vpc", {"id": "vpc-1", "gone": ""})))
+    assert shown(database) == {"id": "vpc-1", "gone": ""}
+
+
+def test_google_beta_shares_the_shapes_of_google(database):
+    beta = "registry.terraform.io/hashicorp/google-beta"
+    bucket = block("google_storage_bucket", {"name": "logs", "preview": "p"}, source=beta)
+    put(database, "s", old_state(1, bucket))
+    assert shown(database) == {"name": "logs", "preview": MASK}
 
 
 def test_a_data_source_of_opentofu_has_no_trustworthy_marks(database):

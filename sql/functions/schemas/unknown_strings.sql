@@ -24,6 +24,10 @@ set jit = off
 as $$
 declare
     v_source  constant text := kl_internal.provider_source(p_provider);
+    -- google-beta has the attributes of google, and more.
+    v_sources constant text[] := array[
+        v_source, replace(v_source, '/hashicorp/google-beta', '/hashicorp/google')
+    ];
     v_unknown jsonb := p_value;
     v_shapes  jsonb;
 begin
@@ -35,7 +39,7 @@ begin
     for v_shapes in
         select known.shapes || '[]'  -- decompresses it only once
         from kl_internal.type_shapes as known
-        where known.type = p_type and known.mode = p_mode and known.source = v_source
+        where known.type = p_type and known.mode = p_mode and known.source = any (v_sources)
     loop
         for v_no in 0 .. jsonb_array_length(v_shapes) - 1 loop
             v_unknown := kl_internal.unknown_part(v_unknown, v_shapes -> v_no);
@@ -115,7 +119,7 @@ begin
         end loop;
         return case when num_nonnulls(variadic v_parts) > 0 then to_jsonb(v_parts) end;
     elsif p_shape = '"any"' or v_kind = 'string' and p_shape = 'false'
-        or not p_value @? 'strict $.** ? (@.type() == "string" && @ != "(sensitive value)")'
+        or not p_value @? 'strict $.** ? (@ > "" && @ != "(sensitive value)")'  -- nothing to hide
     then
         return null;
     end if;

@@ -85,7 +85,7 @@ from (
             'load the schema of the provider release that wrote them, with kl provider import'
         ),
         (
-            'old_terraform', 'old Terraform', 'apply once with Terraform 0.15 or later',
+            'old_terraform', 'old Terraform', 'apply a change with Terraform 0.15 or later',
             'none; Terraform before 0.15 did not mark the copies of secrets'
         )
 ) as known (hidden_cause, cause, remedy, past_remedy);

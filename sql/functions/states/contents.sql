@@ -13,7 +13,7 @@ select
     jsonb_build_array(
         shown.document -> case b.type when '' then 'value' else 'attributes' end, shown.attributes
     ) as compared,
-    given.marks, shown.hidden_cause, shown.hidden_paths
+    given.marks, shown.hidden_cause, shown.hidden_paths, given.is_unmarked
 from kl_internal.objects as o
 join kl_internal.blocks as b on b.state_id = o.state_id and b.digest = o.block
 left join kl_internal.state_versions as v on v.state_id = o.state_id and v.version_no = o.opened_no

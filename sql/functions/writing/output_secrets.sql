@@ -230,10 +230,11 @@ as $$
         select content.id
         from unnest(p_ids) as given (id)
         cross join lateral kl_internal.content_of(p_state_id, given.id) as content
-        -- Only a resource with a mark, or of a type with known secrets, can hide a value.
+        -- A resource with complete marks can hide a value only by a mark or as a known secret.
         where content.type not in ('', 'terraform_remote_state')
             and (
-                kl_internal.known_secrets() ? content.type
+                content.is_unmarked
+                or kl_internal.known_secrets() ? content.type
                 or '[]' <> any (content.marks)
             )
         offset 0  -- parse no other objects
@@ -248,10 +249,19 @@ as $$
         from kl_internal.members(content.document -> 'attributes') as attribute
         where attribute.key is not null
     ) as attributes (clear)
-    cross join lateral kl_internal.hidden_values(attributes.clear, kl_internal.masked_attributes(
-        jsonb_build_object('attributes', attributes.clear),
-        p_state_id, content.provider, content.mode, content.type, content.marks, false
-    )) as hidden (value)
+    cross join lateral (
+        select kl_internal.hidden_values(attributes.clear, kl_internal.masked_attributes(
+            jsonb_build_object('attributes', attributes.clear), p_state_id, content.provider,
+            content.mode, content.type, content.marks, content.is_unmarked
+        ))
+        union all
+        -- A string that no schema knows may be a secret, unless it is named like an identifier.
+        select content.document -> 'attributes'
+            #> array(select jsonb_array_elements_text(path.steps))
+        from jsonb_array_elements(content.hidden_paths) as path (steps)
+        where content.hidden_cause = 'no_schema' and path.steps ->> -1
+            !~ '(^|_)(id|arn|(host|user)?name|host|user|region|location|zone)$'
+    ) as hidden (value)
     cross join lateral kl_internal.long_strings('', to_jsonb(hidden.value #>> '{}')) as string
     where string.is_secret;
 $$;
