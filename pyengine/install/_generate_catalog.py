@@ -25,6 +25,7 @@ RELEASES: Final = {
     "archive": ("2.8.0", "1.3.0"),
     "aws": ("6.46.0", "5.100.0", "4.67.0"),
     "azurerm": ("4.74.0", "3.62.1"),
+    "external": ("2.4.0",),
     "google": ("7.33.0", "6.49.2", "5.42.0", "4.84.0", "3.90.0"),
     "kubernetes": ("3.1.0", "2.38.0", "1.13.3"),
     "local": ("2.9.0", "1.4.0"),
@@ -32,6 +33,23 @@ RELEASES: Final = {
     "random": ("3.9.0", "2.3.0"),
     "time": ("0.14.0",),
     "tls": ("4.3.0", "3.1.0", "2.2.0"),
+}
+# Secrets in computed blocks, as BLOCK.FIELD. A schema has only the type of such a block, no flags.
+_UNFLAGGED: Final = {
+    "azure_blob_storage.sas_url",
+    "bearer_token_config.token",
+    "credentials.consumer_key",
+    "credentials.consumer_secret",
+    "customer_encryption.encryption_key",
+    "hash_config.signer_key",
+    "md5_authentication_keys.key",
+    "peerings.shared_key",
+    "primary_read_key.secret",
+    "primary_write_key.secret",
+    "query_keys.key",
+    "replica_configuration.client_key",
+    "secondary_read_key.secret",
+    "secondary_write_key.secret",
 }
 
 
@@ -52,12 +70,24 @@ def join(types: Iterable[TypeShapes]) -> list[TypeShapes]:
     joined: dict[tuple[str, str, str], list[Shape]] = {}
     for each in types:
         shapes = joined.setdefault((each.source, each.mode, each.type), [])
-        added: Shape | None = each.shapes[0]
+        added: Shape | None = _flagged(each.shapes[0])
         for known in shapes:
             added = _without(added, known)
         if added is not None:
             shapes.append(added)
     return [TypeShapes(*key, joined[key]) for key in sorted(joined)]
+
+
+def _flagged(shape: Shape, block: str = "") -> Shape:
+    """Return a shape in which the unflagged secrets are sensitive."""
+    if isinstance(shape, dict):
+        return {
+            name: True if f"{block}.{name}" in _UNFLAGGED else _flagged(part, name)
+            for name, part in shape.items()
+        }
+    if isinstance(shape, list):
+        return [_flagged(shape[0], block)]
+    return shape
 
 
 def _without(shape: Shape | None, known: Shape | None) -> Shape | None:

@@ -51,7 +51,7 @@ def test_a_complete_state_stays_searchable(database, beside):
     assert not beside or shown(database, "known") == {"password": MASK}
 
 
-def test_attributes_named_like_secrets_are_masked_until_the_schema_is_known(database):
+def test_attributes_named_like_secrets_are_masked_whatever_the_schema_says(database):
     public = {"id": "i-1", "password_policy": "strict", "secret_arn": "arn:1", "api_key": ""}
     values = {"users": [{"admin_password": 'quo"ted\\'}], "auth_token": "abcdefgh"}
     values |= public | {"url": "https://abcdefgh@host"}
@@ -59,11 +59,28 @@ def test_attributes_named_like_secrets_are_masked_until_the_schema_is_known(data
     hidden = {"users": [{"admin_password": MASK}], "auth_token": MASK, "url": MASK}
     assert shown(database, "a") == public | hidden
     with database.connect() as conn:
-        conn.execute(_CACHE, ("{}", json.dumps({"acme_db": {"block": {}}}), "s"))
-        assert shown(database, "a") == public | hidden
         block = {"attributes": [{"name": name} for name in values]}
         conn.execute(_CACHE, ("{}", json.dumps({"acme_db": {"block": block}}), None))
-    assert shown(database, "a") == values
+    assert shown(database, "a") == public | hidden
+
+
+def test_names_match_in_any_case(database):
+    names = ("DB_PASSWORD", "dbPassword", "privateKey", "x-api-key", "AWS_SECRET_ACCESS_KEY")
+    public = {"DB_PASSWORD_ARN": "arn:1", "Key": "k"}
+    blocks = [
+        resource(name, instance(public | {name: "hunter2"}), type="acme_db") for name in names
+    ]
+    put(database, "s", state(1, *blocks))
+    for name in names:
+        assert shown(database, name) == public | {name: MASK}
+
+
+@pytest.mark.parametrize(("kind", "name"), [("String", "/production/env"), ("SecureString", MASK)])
+def test_only_a_secure_parameter_hides_its_name(database, kind, name):
+    values = {"name": "/production/env", "value": "production", "insecure_value": "production"}
+    one = instance(values | {"type": kind}, sensitive_attributes=marks("value"))
+    put(database, "s", state(1, resource("a", one, type="aws_ssm_parameter")))
+    assert shown(database, "a") == dict.fromkeys(values, MASK) | {"type": kind, "name": name}
 
 
 @pytest.mark.parametrize(

@@ -151,6 +151,14 @@ def test_an_unknown_empty_string_hides_nothing(database):
     assert shown(database) == {"id": "vpc-1", "gone": ""}
 
 
+def test_the_catalog_hides_secrets_that_a_schema_does_not_flag(database):
+    computed = block("azurerm_search_service", {"query_keys": [{"name": "n", "key": SECRET}]})
+    data = block("google_redis_instance", {"name": "n", "auth_string": SECRET}, "b", mode="data")
+    put(database, "s", old_state(1, computed, data))
+    assert shown(database) == {"query_keys": [{"name": "n", "key": MASK}]}
+    assert shown(database, name="b") == {"name": "n", "auth_string": MASK}
+
+
 def test_google_beta_shares_the_shapes_of_google(database):
     beta = "registry.terraform.io/hashicorp/google-beta"
     bucket = block("google_storage_bucket", {"name": "logs", "preview": "p"}, source=beta)

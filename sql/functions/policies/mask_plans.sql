@@ -180,7 +180,7 @@ declare
     v_unmarked constant boolean := kl_internal.omits_marks(p_terraform_version)
         and p_terraform_version !~ '^v?1\.[5-7]\.';
     v_value    constant jsonb := kl_internal.masked_attributes(
-        p_document, p_state_id, p_provider, 'managed', p_type, p_marks, v_unmarked
+        p_document, p_type, p_marks, v_unmarked
     );
 begin
     if not v_unmarked then

@@ -27,7 +27,8 @@ cross join lateral (
             and coalesce(o.provider, b.provider, '') like '%"registry.opentofu.org/%'
         ) as is_unmarked,
         coalesce(o.abbreviated, kl_internal.projected(o.body)) as document,
-        -- A schema masks a type whichever provider the object has.
+        -- A schema masks a type whichever provider the object has. Data sources often lack the
+        -- flags of their resource type.
         array(
             select stored.marks
             from kl_internal.sensitive_marks as stored
@@ -35,7 +36,7 @@ cross join lateral (
             union all
             select known.marks
             from kl_internal.type_shapes as known
-            where known.type = b.type and known.mode = b.mode
+            where known.type = b.type and known.mode in (b.mode, 'managed')
             union all
             select shared.marks
             from kl_internal.resource_schemas as shared
@@ -52,7 +53,7 @@ cross join lateral (
     select
         unmarked.document,
         case when unmarked.is_unmarked then unmarked.attributes else kl_internal.masked_attributes(
-            unmarked.document, o.state_id, given.provider, b.mode, b.type, given.marks, false
+            unmarked.document, b.type, given.marks, false
         ) end as attributes,
         case when unmarked.attributes <> unmarked.without_secrets then
             case when o.untraced then 'old_terraform' else 'no_schema' end
@@ -66,7 +67,7 @@ cross join lateral (
             select
                 parsed.is_unmarked, coalesce(parsed.document, given.document) as document,
                 case when parsed.is_unmarked then kl_internal.masked_attributes(
-                    parsed.document, o.state_id, given.provider, b.mode, b.type, given.marks, true
+                    parsed.document, b.type, given.marks, true
                 ) end as without_secrets
             from (
                 select

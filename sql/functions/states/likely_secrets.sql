@@ -90,19 +90,23 @@ begin
 end;
 $$;
 
--- Mask the known secret of a type, and the strings whose attribute is named like a secret.
+-- Mask the known secret of a type, and the strings whose attribute is named like a secret, as
+-- in api_key, API_KEY, apiKey or api-key. No schema overrules that: none flags the key of a map, or
+-- a field of a computed block.
 create or replace function kl_internal.mask_likely(p_value jsonb, p_type text)
 returns jsonb
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_key   constant text := '["_](?:password|passphrase|private_key(?:_pem|_openssh|_pem_pkcs8)?'
-        '|(?:client|shared|signing|webhook)_secret|secret_(?:string|binary|token)'
-        '|(?:api|secret|preshared|primary|secondary|(?:secret|primary|secondary)_access)_key'
-        '|(?:access|api|auth|oauth|refresh|session)_token|connection_string)": ';
+    v_key   constant text := '(?i)(?:password|passphrase|connection[_-]?string'
+        '|private[_-]?key(?:_pem|_openssh|_pem_pkcs8)?'
+        '|(?:client|shared|signing|webhook)[_-]?secret|secret[_-]?(?:string|binary|token)'
+        '|(?:api|preshared|(?:secret|primary|secondary)(?:[_-]?access)?)[_-]?key'
+        '|(?:access|api|auth|refresh|session)[_-]?token)": ';
     v_known constant text := kl_internal.known_secrets() ->> p_type;
     v_text  text;
+    v_lower text;
 begin
     if v_known is not null then
         p_value := kl_internal.mask_path(p_value, jsonb_build_array(
@@ -111,9 +115,11 @@ begin
     end if;
     v_text := replace(p_value::text, ': "(sensitive value)', ':');
     -- The regular expression alone would take as long as all other masking.
-    if strpos(v_text, 'password": "') + strpos(v_text, 'passphrase') + strpos(v_text, 'secret')
-        + strpos(v_text, 'private_key') + strpos(v_text, '_key": "') + strpos(v_text, '_token": "')
-        + strpos(v_text, 'connection_string') > 0 and v_text ~ (v_key || '"[^"]')
+    v_lower := lower(v_text collate "C");
+    if strpos(v_lower, 'password": "') + strpos(v_lower, 'passphrase') + strpos(v_lower, 'secret')
+        + strpos(v_lower, 'key_pem') + strpos(v_lower, 'key_openssh') + strpos(v_lower, 'key": "')
+        + strpos(v_lower, 'token": "') + strpos(v_lower, 'string": "') > 0
+        and v_text ~ (v_key || '"[^"]')
     then
         return kl_internal.mask_values(p_value, jsonb_build_object('values', array(
             select m.found[1]::jsonb

@@ -7,22 +7,18 @@
 -- must pass the result to kl_internal.mask_unknown.
 create or replace function kl_internal.masked_attributes(
     p_document jsonb,
-    p_state_id uuid,
-    p_provider text,
-    p_mode     text,
     p_type     text,
     p_marks    jsonb[],
     p_unmarked boolean
 )
 returns jsonb
-language plpgsql stable parallel safe
+language plpgsql immutable parallel safe
 security definer  -- analysts call it through views, and may not call its helpers
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_clear  constant jsonb := p_document -> case p_type when '' then 'value' else 'attributes' end;
+    v_clear  jsonb := p_document -> case p_type when '' then 'value' else 'attributes' end;
     v_value  jsonb := v_clear;
-    v_likely jsonb;
     v_marks  jsonb;
     v_path   jsonb;
 begin
@@ -51,13 +47,17 @@ begin
         v_value := kl_internal.mask_remote_state(v_value);
     elsif p_type <> '' then
         if p_unmarked or p_type <> 'terraform_data' then  -- which has no secrets of its own
-            v_likely := kl_internal.mask_likely(v_value, p_type);
+            v_value := kl_internal.mask_likely(v_value, p_type);
         end if;
-        -- Only complete marks, and a plugin's schema that knows the whole object, overrule a name.
-        if v_likely <> v_value and (p_unmarked or kl_internal.unknown_to_plugins(
-            v_value, p_state_id, p_provider, p_mode, p_type
-        ) is not null) then
-            v_value := v_likely;
+        -- The provider calls every parameter sensitive. A plain one, such as "production", must not
+        -- hide its own name and tags as copies.
+        if p_type = 'aws_ssm_parameter' and v_clear ->> 'type' in ('String', 'StringList')
+            and v_clear ->> 'value' <> ''
+        then
+            v_clear := v_clear - '{value,insecure_value}'::text[];
+            v_value := kl_internal.mask_path(
+                v_value, '[{"type": "get_attr", "value": "insecure_value"}]'
+            );
         end if;
         if v_value <> v_clear then
             v_value := kl_internal.mask_copies(

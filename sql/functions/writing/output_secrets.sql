@@ -251,8 +251,8 @@ as $$
     ) as attributes (clear)
     cross join lateral (
         select kl_internal.hidden_values(attributes.clear, kl_internal.masked_attributes(
-            jsonb_build_object('attributes', attributes.clear), p_state_id, content.provider,
-            content.mode, content.type, content.marks, content.is_unmarked
+            jsonb_build_object('attributes', attributes.clear),
+            content.type, content.marks, content.is_unmarked
         ))
         union all
         -- A string that no schema knows may be a secret, unless it is named like an identifier.
