@@ -147,6 +147,14 @@ def test_a_pruned_period_is_named_only_where_it_may_matter(database: Database) -
         assert warnings_of(server, "select * from inventory_at(now())") is None
 
 
+def test_objects_in_the_flat_format_are_named(database: Database) -> None:
+    flat = resource("a", {"schema_version": 0, "attributes_flat": {"id": "x"}})
+    put(database, "flat", state(1, flat, terraform_version="0.12.31"))
+    with database.connect("kl_query") as conn:
+        rows = conn.execute("select cause, objects from incomplete_states").fetchall()
+    assert rows == [("old Terraform", 1)]
+
+
 def test_terraform_before_0_15_has_its_own_remedy(database: Database) -> None:
     put(database, "ancient", without_schema("a") | {"terraform_version": "0.14.11"})
     with database.connect("kl_query") as conn:

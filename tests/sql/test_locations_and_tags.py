@@ -34,6 +34,19 @@ LOCATIONS = {
     "aws_lb_target_group_attachment": ({"availability_zone": "all"}, None, None),
     "aws_cloudwatch_event_target": ({"arn": THEIR_TOPIC}, None, None),
     "aws_sns_topic_subscription": ({"arn": THEIR_TOPIC, "owner_id": OURS}, OURS, "us-east-1"),
+    "aws_cloudformation_stack": (
+        {"id": f"arn:aws:cloudformation:{IRELAND}:{OURS}:stack/a/1"},
+        OURS,
+        IRELAND,
+    ),
+    "aws_apigatewayv2_api": (
+        {
+            "arn": f"arn:aws:apigateway:{IRELAND}::/apis/a1",
+            "execution_arn": f"arn:aws:execute-api:{IRELAND}:{OURS}:a1",
+        },
+        OURS,
+        IRELAND,
+    ),
     "aws_guardduty_member": ({"account_id": THEIRS}, None, None),
     "aws_cloudformation_stack_set_instance": ({"region": "us-east-1"}, None, None),
     "aws_ssmincidents_replication_set": ({"region": [{"name": IRELAND}]}, None, None),
@@ -136,6 +149,16 @@ def test_each_provider_configuration_has_its_own_agreement(database):
     assert found["ours"] == (OURS, IRELAND)
     assert found["theirs"] == (THEIRS, "us-east-1")
     assert found["mixed"] == (None, None)
+
+
+def test_an_inferred_value_says_so(database):
+    assert inventory(
+        database,
+        "account_inferred, region_inferred",
+        block("aws_sqs_queue", "queue", {"arn": QUEUE}, alias="ours"),
+        block("aws_route", "route", {}, alias="ours"),
+        block("aws_iam_role", "role", {}, alias="ours"),
+    ) == {"queue": (False, False), "route": (True, True), "role": (True, False)}
 
 
 def test_the_identity_of_the_caller_counts(database):

@@ -126,6 +126,10 @@ as $$
             'aws_cloudwatch_event_target', 'aws_lakeformation_resource',
             'aws_notifications_channel_association'
         ) then null
+        -- The arn of an API or its stage has no account.
+        when p_type ^@ any ('{aws_api_gateway_,aws_apigatewayv2_}')
+            and p_attributes ->> 'execution_arn' ^@ 'arn:' then p_attributes ->> 'execution_arn'
+        when p_type = 'aws_cloudformation_stack' then p_attributes ->> 'id'
         when p_attributes ->> 'arn' ^@ 'arn:' then p_attributes ->> 'arn'
         when p_type = 'aws_ecs_service' then p_attributes ->> 'id'  -- no arn before provider 6
     end;

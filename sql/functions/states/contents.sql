@@ -55,8 +55,10 @@ cross join lateral (
         case when unmarked.is_unmarked then unmarked.attributes else kl_internal.masked_attributes(
             unmarked.document, b.type, given.marks, false
         ) end as attributes,
-        case when unmarked.attributes <> unmarked.without_secrets then
-            case when o.untraced then 'old_terraform' else 'no_schema' end
+        case
+            when unmarked.is_flat then 'old_terraform'
+            when unmarked.attributes <> unmarked.without_secrets
+                then case when o.untraced then 'old_terraform' else 'no_schema' end
         end as hidden_cause,
         kl_internal.hidden_paths(unmarked.without_secrets, unmarked.attributes) as hidden_paths
     from (
@@ -66,6 +68,8 @@ cross join lateral (
         from (
             select
                 parsed.is_unmarked, coalesce(parsed.document, given.document) as document,
+                -- The format of Terraform 0.11, which only the provider can decode.
+                parsed.document ? 'attributes_flat' as is_flat,
                 case when parsed.is_unmarked then kl_internal.masked_attributes(
                     parsed.document, b.type, given.marks, true
                 ) end as without_secrets
