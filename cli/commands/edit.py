@@ -1,5 +1,6 @@
 """kl state edit: change the attributes of one instance. cli/editing has the steps."""
 
+import shlex
 from typing import Any, BinaryIO
 
 import click
@@ -10,7 +11,7 @@ from cli.commands.history import change_cells
 from cli.editing import editor, json_text, protocol
 from cli.editing.protocol import Reading
 from cli.options import Command, format_of, shared_options
-from cli.output import cell, print_json, print_list, print_table
+from cli.output import cell, print_json, print_list, print_notice, print_table
 from cli.state_options import ADDRESS, state_of, state_option
 from pyengine import textfile
 from pyengine.errors import KilolockError
@@ -24,7 +25,7 @@ from pyengine.errors import KilolockError
     metavar="FILE",
     type=click.File("rb"),
     help="Apply this JSON merge patch instead of opening an editor; - is standard input. In it,"
-    " null sets an attribute to null.",
+    " null sets an attribute to null, and removes a key of a map.",
 )
 @click.option("-dry-run", is_flag=True, help="Show the changes, but do not make them.")
 @shared_options
@@ -50,6 +51,10 @@ def edit(ctx: click.Context, address: str, patch: BinaryIO | None, *, dry_run: b
     except RecursionError:
         raise KilolockError("invalid_request", "the JSON is nested too deeply to edit") from None
     _print_result(ctx, result)
+    if result["new_version_id"] and format_of(ctx) != "json":
+        # By then, "previous" may mean a colleague's write.
+        undo = ["kl", "rollback", f"-state={state}", f"-to={reading.version_id}", address]
+        print_notice(f"to undo the edit, run: {shlex.join(undo)}")
 
 
 def _edit_in_editor(ctx: click.Context, reading: Reading, *, dry_run: bool) -> dict[str, Any]:

@@ -74,27 +74,51 @@ def with_field(stored: str, name: str, value: str) -> str:
     return _object(fields(stored) | {name: value}, stored)
 
 
-def patched(stored: str, patch: str) -> str:
-    """Apply a merge patch. Unlike in RFC 7396, null is a value, and removes no field."""
-    if not stored[0] == patch[0] == "{":
-        return patch
-    merged = fields(stored)
+def patched(attributes: str, patch: str) -> str:
+    """Apply a merge patch, in which null sets an attribute to null, and removes a key of a map."""
+    merged = fields(attributes)
     for name, value in fields(patch).items():
-        merged[name] = patched(merged.get(name, "null"), value)
-    return _object(merged, stored)
+        merged[name] = _patched_value(merged.get(name, "null"), value)
+    return _object(merged, attributes)
 
 
-def patch_between(stored: str, edited: str) -> str | None:
-    """Return the smallest patch that makes an edit, or None if the edit removes a field."""
+def _patched_value(stored: str, patch: str) -> str:
+    if patch[0] != "{":
+        return patch
+    stored = stored if stored[0] == "{" else "{}"
+    old, new = fields(stored), fields(patched(stored, patch))
+    # An object that only looks like a map is not harmed: Terraform reads a missing field as null.
+    if _may_be_map(old or new):
+        new = {
+            name: value for name, value in new.items() if value != "null" or old.get(name) == "null"
+        }
+    return _object(new, stored)
+
+
+def _may_be_map(values: dict[str, str]) -> bool:
+    """Return whether fields are all of one kind, and are not a value with its declared type."""
+    kinds = {type(_decode(value)) for value in values.values() if value != "null"}
+    return len(kinds) <= 1 and values.keys() != {"value", "type"}
+
+
+def patch_between(attributes: str, edited: str) -> str | None:
+    """Return a patch that makes an edit and repeats nothing else, or None if there is none."""
+    patch = _difference(attributes, edited)
+    if patch is None or _decode(patched(attributes, patch)) != _decode(edited):
+        return None
+    return patch
+
+
+def _difference(stored: str, edited: str) -> str | None:
+    if edited[0] == "[":  # it would replace the whole list, with a colleague's changes to it
+        return None
     if not stored[0] == edited[0] == "{":
         return edited
     old, new = fields(stored), fields(edited)
-    if old.keys() - new.keys():
-        return None
-    changed = {}
+    changed = {name: "null" for name in old if name not in new}
     for name, value in new.items():
         if name not in old or _decode(old[name]) != _decode(value):
-            patch = patch_between(old.get(name, "null"), value)
+            patch = _difference(old.get(name, "null"), value)
             if patch is None:
                 return None
             changed[name] = patch

@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import tempfile
 from pathlib import Path
 
@@ -91,6 +92,47 @@ def test_a_patch_is_shown_stored_and_undone(at, app):
 
     assert at("rollback", "-state", app.name, "-to=previous").exit_code == 0
     assert stored(app) == before
+
+
+def test_the_printed_undo_leaves_a_later_write(at, app):
+    done = edit(at, app, patch={"size": 2})
+    app.post(document(3, network_size=5, size=2)).raise_for_status()
+    assert at(*shlex.split(done.err.split("run: kl ")[1])).exit_code == 0
+    assert app.get().json() == document(4, network_size=5)
+
+
+@pytest.mark.parametrize(
+    ("old", "patch", "new"),
+    [
+        ({"a": "x", "b": "y"}, {"b": None, "absent": None}, {"a": "x"}),
+        (None, {"a": "x", "b": None}, {"a": "x"}),
+        ({"a": "x", "b": None}, {"a": "y", "b": None}, {"a": "y", "b": None}),
+        ({"a": "x", "b": 1}, {"b": None}, {"a": "x", "b": None}),
+        ({"value": "x", "type": "string"}, {"value": None}, {"value": None, "type": "string"}),
+    ],
+)
+def test_null_removes_only_the_key_of_a_map(here, backend, old, patch, new):
+    backend.post(document(tags=old))
+    assert edit(here, backend, patch={"tags": patch}).exit_code == 0
+    assert stored(backend)["tags"] == new
+
+
+@pytest.mark.parametrize(
+    ("change", "patch"),
+    [
+        ('/"a":/d', {"tags": {"a": None}}),
+        ('s/"x"/null/', None),  # a patch would remove the key
+        ("s/80/81/", None),  # a patch would drop the colleague's port
+    ],
+)
+def test_a_kept_patch_has_only_the_edit(here, backend, editor, change, patch):
+    backend.post(document(ports=[80]))
+    editor(uploading(backend, document(2, ports=[80, 443])), f"sed -i.bak '{change}' \"$1\"")
+    done = edit(here, backend)
+    if patch:
+        assert json.loads(Path(re.search(r"kept in (\S+)", done.err)[1]).read_text()) == patch
+    else:
+        assert "copy your changes" in done.err
 
 
 @pytest.mark.parametrize("patch", [None, {"size": 2}], ids=["editor", "patch"])

@@ -100,6 +100,17 @@ def test_a_schema_gives_null_and_empty_values_a_type(each_service):
         assert edit(backend, thing(empty | wrong), expected=400)["details"]["attribute"] == path
 
 
+def test_an_edit_does_not_contradict_the_identity(each_service):
+    backend, identity = each_service.backend(), {"name": "a", "region": "north", "zone": None}
+    old = {"id": "a", "name": "a", "note": "a", "region": "wrong", "zone": None}
+    backend.post(state(1, thing(old, identity=identity)))
+    for name in ("id", "name"):
+        refusal = edit(backend, thing(old | {name: "b"}, identity=identity), expected=400)
+        assert f'"{name}" is part of the object\'s identity' in refusal["message"]
+    repaired = thing(old | {"note": "b", "region": "north", "zone": "1"}, identity=identity)
+    assert edit(backend, repaired)["committed_serial"] == 2
+
+
 def test_terraform_data_needs_no_schema(backend):
     backend.post(state(1, resource("a", instance({"input": None}))))
     refusal = edit(backend, resource("a", instance({"input": "x"})), expected=400)

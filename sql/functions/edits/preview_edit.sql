@@ -85,6 +85,7 @@ begin
             coalesce(stored.address, staged.address) as address, block.mode, block.type,
             coalesce(stored.provider, block.provider) as provider,
             old_body -> 'attributes' as old_attributes, new_body -> 'attributes' as new_attributes,
+            old_body -> 'identity' as identity,
             (staged.block, staged.dependencies, staged.provider, new_body - 'attributes')
                 is not distinct from
                 (stored.block, stored.dependencies, stored.provider, old_body - 'attributes')
@@ -116,8 +117,37 @@ begin
             v_pair.old_attributes, v_pair.new_attributes,
             kl_internal.resource_type(p_state_id, v_pair.mode, v_pair.type, v_pair.provider)
         );
+        perform kl_internal.check_identity(
+            v_pair.old_attributes, v_pair.new_attributes, v_pair.identity
+        );
     end loop;
     return v_unchecked;
+end;
+$$;
+
+-- An attribute that agrees with the object's identity must stay, because a provider fails a plan if
+-- it reads another identity than the stored one. id may repeat a field of any name. Raises: KL001.
+create or replace function kl_internal.check_identity(p_old jsonb, p_new jsonb, p_identity jsonb)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_name constant text := (
+        select min(attribute.name)
+        from kl_internal.members(p_identity) as field
+        cross join unnest(array[field.key, 'id']) as attribute (name)
+        where field.value <> 'null' and p_old -> attribute.name = field.value
+            and p_new -> attribute.name <> field.value
+    );
+begin
+    if v_name is not null then
+        perform kl_internal.refuse_value(
+            v_name,
+            'is part of the object''s identity, which an edit cannot change; to manage another '
+                'object, use kl state rm and then terraform import'
+        );
+    end if;
 end;
 $$;
 
