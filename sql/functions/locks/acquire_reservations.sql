@@ -62,7 +62,8 @@ comment on function kl.acquire_reservations(text, uuid, json, text, numeric, boo
 p_want: [{"address_glob": "module.db", "mode": "write"}]; "*" is the whole state. A scope may have
 one writer or several readers. Returns {"ok": true, "expires_at"}, or {"error":
 "reservation_conflict", "conflicts"}. p_queue: if rejected, keep the queue position for two seconds;
-retry within that time. p_apply_id: the ID of a run, or a new UUID.
+retry within that time. A run that already has a reservation is not queued.
+p_apply_id: the ID of a run, or a new UUID.
 Locks: state row. Raises: KL001, KL004, KL101, KL102, KL201, KL206, KL306.';
 
 -- widened and note are for older clients: a reservation is never wider than its address.

@@ -1,7 +1,11 @@
 -- The rule: a path can have one writer or several readers, and a request gets all of its paths or
 -- none. A rejected request keeps a place in the queue for a while, and later requests that conflict
 -- with it are rejected too, so that small writers cannot starve a large one. No call waits for a
--- reservation: the client retries.
+-- reservation: the client retries. The exceptions:
+--
+-- - A run that only reads does not block Terraform.
+-- - A run is queued only if it asks for that, and holds nothing yet.
+-- - A queued Terraform lock blocks neither its own user nor a request that covers all of its paths.
 --
 -- Example, in the order of the requests:
 --
@@ -17,6 +21,8 @@
 --     holder                    slice                          ends
 --     a Terraform lock          a name, or '' for the state    on its release (lock_state.sql)
 --     a run of the protocol     null                           also when its lease expires
+--
+-- A slice is a part of a state that Terraform uses as a separate state.
 --
 -- Two requests cannot miss each other, because each first takes the row lock of the state.
 

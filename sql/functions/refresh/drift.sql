@@ -25,9 +25,9 @@ comment on view kl.current_resource_drift is
 'One row for each resource object that was changed or deleted outside Terraform, with secrets
 masked.
 
-Shows only drift found by the last apply of the state, or since. kl.drift also has older rows, and
-those that need no attention. Accepted drift is in kl.drift_history, so the acknowledged_ columns
-are always null.';
+Omits older drift, where a later apply has saved a version that covers the object, and left it
+unchanged. kl.drift also has those rows, and those that need no attention. Accepted drift is in
+kl.drift_history, so the acknowledged_ columns are always null.';
 
 create or replace view kl.drift
 with (security_barrier)
@@ -44,16 +44,16 @@ comment on view kl.drift is
 'One row for each resource object that a refresh or kl apply found changed outside Terraform, until
 the drift is resolved.
 
-A row disappears when a client writes, creates or removes the object, when a refresh finds its
-previous values, or with kl.accept_drift. If the object moves, the row moves with it.
-kl state edit leaves the row as it is.';
+A row disappears when a client changes the object''s attributes or taint, creates or removes it,
+when a refresh finds its previous values, or with kl.accept_drift. If the object moves within its
+state, the row moves with it. kl state edit leaves the row as it is.';
 comment on column kl.drift.drift_kind is
 'changed: an argument that a configuration can set. deleted: the object is gone; it may still be in
 the state. computed: only values that the provider computes or that other resources of the state
 manage. normalized: only the representation, private data or schema version. ignored: only arguments
 that ignore_changes or a rule in kl.drift_rules covers.';
 comment on column kl.drift.is_older is
-'Whether an apply has run since and left the object unchanged.';
+'Whether a later apply has saved a version that covers the object, and left it unchanged.';
 comment on column kl.drift.state_id is 'The ID of the state. Join views on it.';
 comment on column kl.drift.state_name is 'The name of the state within its environment.';
 comment on column kl.drift.address is 'The address of the resource instance.';
@@ -69,7 +69,7 @@ comment on column kl.drift.detected_at is
 comment on column kl.drift.detected_at_serial is 'The serial of the version that recorded it.';
 comment on column kl.drift.detected_at_version_id is 'The ID of the version that recorded it.';
 comment on column kl.drift.refresh_run_id is
-'The run in kl.refresh_runs that found the drift. Null if kl apply found it.';
+'The run in kl.refresh_runs that found the drift. Null if kl apply or a pushed document did.';
 comment on column kl.drift.path is 'Sorts in document order; see kl.address_path.';
 
 -- No join with the objects, so that counting and paging do not read them.
@@ -129,7 +129,7 @@ left join kl_internal.state_versions as settled_in
 comment on view kl.drift_history is
 'One row for each change outside Terraform that was ever found, and how it was resolved.
 
-Secrets are masked. refresh_run_id: null if kl apply found the change.';
+Secrets are masked. refresh_run_id: null if kl apply or a pushed document reported the change.';
 comment on column kl.drift_history.changes is
 'The attributes that differ: [{"path", "old", "new"}]. Null for a deleted object.';
 comment on column kl.drift_history.previous_attributes is

@@ -4,7 +4,9 @@
 --     kind        what differs                                   example
 --     changed     an argument that a configuration can set       size: "small" -> "large"
 --     computed    attributes that are computed and not optional  last_seen: 1 -> 2
---     normalized  only the form, or data outside the attributes  tags: null -> {}
+--     normalized  only the form, or data outside the attributes  schema_version: 1 -> 2
+--
+-- If only the form differs, as in tags: null -> {}, kl refresh stores nothing, so there is no row.
 --
 -- Afterwards, "changed" becomes "computed" if other resources of the state have made the change
 -- (explain_drift.sql), or "ignored" if a rule covers it (apply_drift_rules.sql).

@@ -10,12 +10,13 @@
 --    drift_kind.sql decides. kl apply reports the drift that its plan found (announce_drift.sql).
 -- 2. Settle. There are two kinds of evidence: a refresh finds the previous values again, or another
 --    write changes the object's attributes or taint, removes it, or creates a deleted one again.
--- 3. Follow. If a write only moves the object, or changes its dependencies or private data, the
---    drift stays open, and goes with the object. So it does after an edit (edited_drift.sql).
+-- 3. Follow. If a write only moves the object within its state, or changes its dependencies or
+--    private data, the drift stays open, and goes with the object. So it does after an edit
+--    (edited_drift.sql).
 -- 4. Age. An apply that leaves the object unchanged is no evidence, because it may have used
---    -target. The drift stays open, and is listed as older (left_no).
+--    -target. The drift stays open. Within the apply's scopes, it is listed as older (left_no).
 --
--- An import from another backend has its own rule (mirrored_drift.sql).
+-- An import from another backend has its own rule (imports/mirrored_drift.sql).
 --
 -- Example, for one instance:
 --

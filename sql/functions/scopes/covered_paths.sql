@@ -8,7 +8,8 @@
 --     module.m.x.y  module.m["a"].x.y, if stored   module.m["a"].x.z
 --
 -- No single range has the last one in every module instance. covered_paths lists the stored
--- instances, and shared_paths protects those that do not exist yet.
+-- instances. shared_paths protects those that do not exist yet, but only for a writer of the block:
+-- a reader does not keep others from creating it in a new module instance.
 
 -- The paths that addresses cover, with the module instances that the state has.
 create or replace function kl_internal.covered_paths(p_state_id uuid, p_addresses text[])

@@ -1,7 +1,8 @@
 -- The rule: the scope of a change is the objects that the client selects, which it may write, and
 -- everything that they depend on, directly or indirectly, which it may only read. Their dependents
 -- are not included. Dependencies come from the state, and from the client's description of its
--- configuration. One that neither explains is never dropped: it makes the scope unsafe.
+-- configuration. One that neither explains is never dropped: it makes the scope unsafe. One that is
+-- only in the configuration has yet to be created, so it is reserved for writing.
 --
 -- Example: dns depends on web, web on subnet, and subnet on vpc. The client selects web.
 --
@@ -11,8 +12,7 @@
 --     confidence  when
 --     safe        the scope is complete, as here
 --     widened     it is complete, but may be too large. If subnet has three instances, all are
---     read,
---                 because Terraform stores dependencies without instance keys.
+--                 read, because Terraform stores dependencies without instance keys.
 --     unsafe      it may be incomplete, as when vpc is neither in the state nor in the description
 --
 -- Expansion takes no lock and changes nothing. The client then reserves what the response proposes.

@@ -16,8 +16,7 @@
 --     create  key        key
 
 -- role: write or read for a stored object. Otherwise create (a new resource), removed, unknown,
--- hint
---     (a selected file, beside addresses) or file (only files are selected).
+--     hint (a selected file, beside addresses) or file (only files are selected).
 -- reserve: the address to reserve for the row.
 -- reason: why the row may leave the scope incomplete, or null.
 -- instances: how many instances of a dependency are included, where one may be enough.
@@ -74,8 +73,8 @@ begin
             -- Several items may select one object.
             bool_or(item.role <> 'read') over (partition by object.id) as is_written,
             bool_or(item.role = 'removed') over (partition by object.id) as is_removed,
-            -- In a selected module, each resource is reserved. Otherwise the item itself is,
-            -- because without a key it also means new instances.
+            -- If the item is one module instance, each resource in it is reserved. Otherwise the
+            -- item itself is, because without a key it also means new instances.
             case
                 when starts_with(object.path, item.path || kl_internal.path_dot()) then
                     kl_internal.block_address(block.module, block.mode, block.type, block.name)

@@ -3,12 +3,12 @@
 -- delta must meet two more conditions, and a whole document (commit_snapshot.sql) is refused:
 --
 -- 1. The others have changed nothing that the run has reserved, for writing or for reading.
--- 2. The run has reserved the dependencies of the objects that it writes, changed or not. Otherwise
---    two runs could each act on what the other is changing. An edit by hand is exempt, because it
---    computes nothing from them.
+-- 2. The run has reserved the old and new dependencies of the objects that it writes or deletes,
+--    even if no client has changed them. Otherwise two runs could each act on what the other is
+--    changing. An edit by hand is exempt, because it computes nothing from them.
 --
--- Example: web depends on vpc. A run reads serial 7, and commits web after another client's serial
--- 8.
+-- Example: web depends on vpc. A run reads serial 7, another client writes serial 8, and then the
+-- run commits web.
 --
 --     the run has reserved  serial 8 changed  result
 --     web, vpc              db                accepted

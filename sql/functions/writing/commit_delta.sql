@@ -6,7 +6,8 @@
 -- 2. The run holds an unexpired write reservation for each of those addresses (check_commit.sql).
 -- 3. Its base, the version that the client has read, is recent enough (check_commit.sql). It need
 --    not be the current one, so runs on separate scopes do not disturb each other.
--- 4. No other client has changed an output that the delta changes. Outputs are not reserved.
+-- 4. It gives no new value to an output that another client has changed since the base. Such an
+--    output stays, and the delta may repeat its base or current value. Outputs are not reserved.
 --
 -- Example: two runs read serial 7. One reserves and commits web, which gives serial 8. The other
 -- reserves and commits db, still with the base 7. Serial 9 has both changes. Had it reserved web
@@ -108,9 +109,10 @@ unchanged.
 p_write_set, p_delete_set: their addresses. The run must have reserved all of them. First stage the
 instances and outputs to write, in the same transaction. The base is p_version_id, or the
 first version with p_base_serial. It may be an older version if no other client has changed the
-reserved addresses or the dependencies of the new objects. A repeated request gets the same
-response, unless the run has written those addresses since. p_edit: a user has changed attributes
-by hand, as kl.preview_edit checks. The version then has the source "edit", and is no apply.
+reserved addresses, and the run has reserved the old and new dependencies of all that it writes or
+deletes. A repeated request gets the same response, unless the run has written those addresses
+since. p_edit: a user has changed attributes by hand, as kl.preview_edit checks. The version then
+has the source "edit", is no apply, and needs no reserved dependencies.
 Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL204, KL206,
 KL301, KL302, KL305, KL306.';
 
