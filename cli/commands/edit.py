@@ -95,9 +95,12 @@ def _store(
         if attributes != stored and not dry_run:
             committed = use(ctx, lambda client: protocol.commit(client, reading, resources))
     except KilolockError as exc:
-        if exc.code != "state_serial_conflict":
+        if exc.code == "state_serial_conflict":
+            message = f"{reading.address} has changed since it was read; nothing was written"
+        elif "attribute" in exc.details:
+            message = f"{exc.message}. To change it anyway, use kl state pull and kl state push"
+        else:
             raise
-        message = f"{reading.address} has changed since it was read; nothing was written"
         raise KilolockError(exc.code, message, exc.details) from exc
     return {
         "preview": preview,

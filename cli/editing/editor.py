@@ -3,6 +3,7 @@
 import os
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -30,10 +31,17 @@ def edited(attributes: str) -> Iterator[str]:
     directory = Path(tempfile.mkdtemp(prefix="kl-edit-"))
     path = directory / "attributes.json"
     is_kept = False
+    # A closed terminal and a kill clean up as Ctrl-C does.
+    handlers = {
+        number: signal.signal(number, signal.default_int_handler)
+        for number in (signal.SIGHUP, signal.SIGTERM)
+    }
     try:
         path.touch(mode=0o600)
         path.write_bytes(original)
         _run(editor or "vi", path)
+        if path.read_bytes() == original:
+            print_notice("the file is unchanged; if the editor is still open, add --wait to EDITOR")
         yield _read(path)
     except BaseException:
         is_kept = path.exists() and path.read_bytes() != original
@@ -43,6 +51,8 @@ def edited(attributes: str) -> Iterator[str]:
     finally:
         if not is_kept:
             shutil.rmtree(directory, ignore_errors=True)
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
 
 
 def _run(editor: str, path: Path) -> None:

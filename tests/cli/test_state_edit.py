@@ -1,8 +1,11 @@
 """kl state edit, over SQL and over HTTP. The database's rules are in server/test_edits.py."""
 
 import json
+import os
 import re
 import shlex
+import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
@@ -198,6 +201,26 @@ def test_a_failed_edit_is_kept(here, app, editor, script, problem, kept):
     assert (done.exit_code, app.versions()) == (1, 1)
 
 
+@pytest.mark.parametrize("name", ["HUP", "TERM"])
+def test_a_signal_leaves_no_file(app, tmp_path, name):
+    temporary = tmp_path / "temporary"
+    temporary.mkdir()
+    done = subprocess.run(
+        [Path(sys.executable).with_name("kl"), "state", "edit", WEB, f"-state-url={app.address}"],
+        env=os.environ | {"TMPDIR": str(temporary), "EDITOR": f"kill -{name} $PPID; :"},
+        check=False,
+    )
+    assert done.returncode == 130
+    assert list(temporary.iterdir()) == []
+
+
+def test_an_editor_that_returns_at_once_gets_a_hint(here, app, editor):
+    editor("true")
+    done = edit(here, app)
+    assert "add --wait to EDITOR" in done.err
+    assert (done.exit_code, app.versions()) == (0, 1)
+
+
 def test_only_a_lock_on_the_instance_blocks_an_edit(at, app):
     colleague = begin(app, "acme_thing.net", actor="bob")
     assert edit(at, app, patch={"size": 2}).exit_code == 0
@@ -240,7 +263,7 @@ def test_a_failed_commit_leaves_no_lock_and_no_apply(kl, app):
         (b'{"size": NaN}', "NaN is not a JSON value"),
         (b'{"size": 2, "size": 3}', '"size" appears twice'),
         (b'[{"op": "remove", "path": "/size"}]', "must hold a JSON object"),
-        (b'{"sise": null}', '"sise" is an unknown attribute'),
+        (b'{"sise": null}', '"sise" is an unknown attribute. To change it anyway, use kl'),
         (b'{"size": true}', '"size" must be a JSON number, not a JSON boolean'),
         pytest.param(b"[" * 100_000, "nested too deeply", id="deep"),
     ],

@@ -168,6 +168,30 @@ def test_copies_of_a_secret_stay_masked(each_service, changed):
     assert call(backend, "verify_state") == []
 
 
+@pytest.mark.parametrize("empty", [None, []])
+def test_a_new_block_is_masked_until_a_schema_knows_it(each_service, empty):
+    backend = each_service.backend()
+    backend.post(state(1, thing({"set": empty})))
+    edited = thing({"set": [{"name": "visible", "value": SECRET}]})
+    assert SECRET not in str(preview(backend, edited))
+    edit(backend, edited)
+    assert SECRET not in shown(backend)
+
+    known = [{"name": "name", "type": "string"}, {"name": "value", "sensitive": True}]
+    nested = {"type_name": "set", "nesting": "LIST", "block": {"attributes": known}}
+    cache_schema(backend, {"block_types": [nested]})
+    assert select(backend, "attributes -> 'set'", "resources") == [
+        ([{"name": "visible", "value": MASK}],)
+    ]
+
+
+def test_new_keys_and_elements_hide_nothing(backend):
+    backend.post(state(1, thing({"note": None, "tags": {}, "rule": [{"to": "a"}]})))
+    edited = {"note": "x", "tags": {"a": "x"}, "rule": [{"to": "a"}, {"to": "b"}]}
+    edit(backend, thing(edited))
+    assert select(backend, "attributes", "resources") == [(edited,)]
+
+
 @pytest.mark.parametrize(("version", "shown_id"), [("1.5.7", "visible"), ("0.14.11", MASK)])
 def test_an_object_of_an_old_terraform_stays_masked(backend, version, shown_id):
     attributes = {"id": "visible", "key": SECRET, "url": f"pg://{SECRET}@db", "note": None}

@@ -6,18 +6,46 @@
 -- of the password alone, url would show P. So url gets a mark of its own.
 
 -- An object whose marks were incomplete stays so, whichever Terraform has saved the state since.
+-- They also become incomplete if the edit adds a nested attribute, as in secret = [] ->
+-- [{"value": S}], because Terraform marks only what exists. A cached schema makes up for that.
 create or replace function kl_internal.inherit_unmarked(p_state_id uuid, p_closed bigint[])
 returns void
 language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
     update kl_internal.staged_objects as staged
-    set unmarked = flag.unmarked
+    set unmarked = flag.unmarked or (
+        kl_internal.resource_type(
+            p_state_id, block.mode, block.type, coalesce(stored.provider, block.provider)
+        ) is null
+        and kl_internal.adds_nested_string(
+            kl_internal.whole_jsonb(stored.body) -> 'attributes',
+            kl_internal.whole_jsonb(staged.body) -> 'attributes'
+        )
+    )
     from unnest(p_closed) as closed (id)
     cross join lateral kl_internal.object_of(p_state_id, closed.id) as stored
+    cross join lateral kl_internal.block_of(p_state_id, stored.block) as block
     cross join lateral kl_internal.unmarked(p_state_id, stored.opened_no, stored.unmarked) as flag
     where staged.xact = pg_current_xact_id()
         and kl_internal.object_path(staged.address, staged.deposed) = stored.path;
+$$;
+
+-- Whether a new nested object has a string that no other element of its list had.
+create or replace function kl_internal.adds_nested_string(p_old jsonb, p_new jsonb)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select exists (
+        select
+        from kl_internal.leaves(p_new, null) as leaf
+        cross join generate_subscripts(leaf.path, 1) as depth
+        where jsonb_typeof(leaf.value) = 'string'
+            and jsonb_typeof(p_new #> leaf.path[:depth]) = 'object'
+            and jsonb_typeof(p_old #> leaf.path[:depth]) is distinct from 'object'
+            and leaf.mark not in (select stored.mark from kl_internal.leaves(p_old, null) as stored)
+    );
 $$;
 
 -- Mark the values that the edits of a version would expose.
