@@ -7,6 +7,9 @@
 --
 -- A configuration names a state if its location is one of the state's. Masking uses every such
 -- state. A lookup prefers the bucket itself to a copy.
+--
+-- Terraform 1.5 stores the S3 key a//b or a/./b as a/b, and other clients may take it literally. So
+-- both halves clean the key.
 
 create or replace function kl.backend_states(p_backend text, p_config jsonb)
 returns table (name text, origin text, workspace text)
@@ -33,6 +36,11 @@ begin
     where candidate.workspace not in ('', '.', '..')
         and kl_internal.backend_location(p_backend, p_config, candidate.workspace, null)
             = any (kl_internal.origin_locations(imported.origin))
+        -- Only the same spelling leads to an object whose own key is not clean.
+        and (
+            imported.origin !~ '^s3://.*/\.{0,2}/'
+            or imported.origin = format('s3://%s/%s', p_config ->> 'bucket', p_config ->> 'key')
+        )
     order by starts_with(imported.origin, '/')
     fetch first row with ties;
 end;
@@ -106,7 +114,7 @@ declare
     v_path       text;
 begin
     if p_backend = 's3' and v_is_default then
-        return 's3://' || v_bucket || '/' || v_key;
+        return 's3://' || v_bucket || kl_internal.clean_path(v_key);
     elsif p_backend = 's3' then
         v_path := coalesce(p_config ->> 'workspace_key_prefix', 'env:') || '/' || p_workspace;
         return 's3://' || v_bucket || kl_internal.clean_path(v_path || '/' || v_key);
@@ -138,12 +146,17 @@ language plpgsql immutable strict parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_parts constant text[] := string_to_array(p_origin, '/');
+    v_parts   constant text[] := string_to_array(p_origin, '/');
+    v_cleaned text;
 begin
     if p_origin ~ '^https://[^/.]+\.([^/]*\.)?blob\.' then
         return array[regexp_replace(p_origin, '^https://([^/.]+)[^/]*', 'azurerm://\1')];
     elsif p_origin ~ '^https?://' then  -- Azure's emulator has the account in the path
         return array[regexp_replace(p_origin, '^https?://[^/]*/', 'azurerm://')];
+    elsif starts_with(p_origin, 's3://') then
+        v_cleaned := 's3://' || v_parts[3]
+            || kl_internal.clean_path(array_to_string(v_parts[4:], '/'));
+        return p_origin || array_remove(array[v_cleaned], p_origin);
     elsif not starts_with(p_origin, '/') then
         return array[p_origin];
     end if;
