@@ -29,6 +29,7 @@ from cli.terraform.binary import find_binary
 from pyengine.errors import KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.provider.errors import Diagnostic
+from pyengine.provider.lockfile import read_lock_file
 from pyengine.refresh.providers import RequiredProvider, Session
 from pyengine.refresh.result import Message, Options, Progress, ProviderBlock, Result, Root
 from pyengine.refresh.run import refresh
@@ -72,7 +73,8 @@ def refresh_root_module(
 
     options = replace(options, slice=url.slice)
     use = use or partial(use_server, settings)
-    return _refresh(directory, url.state, read_root, options, search_path, progress, use)
+    find_plugins = partial(SearchPath.from_environment, search_path, directory=directory)
+    return _refresh(directory, url.state, read_root, find_plugins, options, progress, use)
 
 
 def refresh_mirrored_module(
@@ -89,29 +91,38 @@ def refresh_mirrored_module(
 ) -> Result:
     """Refresh the import of a root module that still has its old backend."""
     directory = directory.resolve()
+    module: MirroredModule | None = None
 
     async def pull(client: ServerClient) -> bytes:
         pieces = client.read_state(state.name, {"version": "current", "slice": ""})
         return b"".join([piece async for piece in pieces])
 
     def read_root(providers: list[str]) -> Root:
+        nonlocal module
         binary = find_binary(directory, started_in or directory, settings)
         binary.variables.clear()  # Terraform does not contact Kilolock, so it gets no token
-        install_without_backend(binary, flags)
-        module = MirroredModule(binary, state.workspace, lambda: use(pull))
+        binary, locked_in = install_without_backend(binary, state.workspace, flags)
+        module = MirroredModule(binary, locked_in, state.workspace, lambda: use(pull))
         require_variables(module.configuration, terraform_flags.collect("plan", flags))
         blocks = evaluate_blocks(module, providers, flags)
         return Root(directory, blocks, find_ignore_changes(module.configuration))
 
-    return _refresh(directory, state.name, read_root, options, search_path, progress, use)
+    def find_plugins() -> SearchPath:
+        if module is None:  # nothing was installed
+            return SearchPath.from_environment(search_path, directory=directory)
+        environ = module.binary.environment()
+        search = SearchPath.from_environment(search_path, environ=environ, directory=directory)
+        return replace(search, locked=read_lock_file(module.locked_in))
+
+    return _refresh(directory, state.name, read_root, find_plugins, options, progress, use)
 
 
 def _refresh(
     directory: Path,
     state: str,
     read_root: Callable[[list[str]], Root],
+    find_plugins: Callable[[], SearchPath],
     options: Options,
-    search_path: Sequence[Path],
     progress: Progress,
     use: Callable[[Work], Any],
 ) -> Result:
@@ -132,7 +143,7 @@ def _refresh(
         notice = Diagnostic("warning", f"ignore_changes was not read: {exc.message}")
         warnings.append(Message("", None, "configuration_unreadable", str(notice), (notice,)))
 
-    search = SearchPath.from_environment(search_path, directory=directory)
+    search = find_plugins()  # `read_root` may have installed them
     result: Result = use(
         lambda client: refresh(
             Session(client),

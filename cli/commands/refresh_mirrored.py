@@ -88,7 +88,10 @@ class MirroredRoots:
             if exc.code not in _NO_MIRROR:
                 raise
             self.states.clear()
-            self.uncovered = {root.name: reason for root, reason in repository.unswitched.items()}
+            self.uncovered = {
+                root.name: f"{reason}; cannot look for a mirror: {exc.message}"
+                for root, reason in repository.unswitched.items()
+            }
 
     def refresh(self, root: DiscoveredRoot, options: Options, paths: Sequence[Path]) -> Result:
         """Refresh one root, in a process of its own."""

@@ -94,8 +94,11 @@ def merged(messages: Iterable[Message]) -> list[str]:
     """Return one line for each distinct message, with the first object that it concerns."""
     subjects: dict[str, list[str]] = {}
     for item in messages:
-        subjects.setdefault(item.message, []).append(item.address or item.provider or "kl")
-    return [f"{listed(names, 1)}: {_one_line(message)}" for message, names in subjects.items()]
+        subjects.setdefault(item.message, []).append(item.address or item.provider)
+    return [
+        f"{listed(names, 1)}: {_one_line(message)}" if any(names) else _one_line(message)
+        for message, names in subjects.items()
+    ]
 
 
 def _one_line(text: str) -> str:

@@ -28,6 +28,7 @@ from cli.planning.rounds import PlanFailedError
 from cli.terraform import flags as terraform_flags
 from cli.terraform.binary import TerraformBinary
 from cli.terraform.shown_plan import shown_json
+from pyengine.provider.lockfile import LOCK_FILE
 
 
 class _Resource(Struct):
@@ -49,6 +50,8 @@ class MirroredModule:
     """A directory with installed providers and modules, and one of its Terraform workspaces."""
 
     binary: TerraformBinary
+    # The directory with the lock file of the installed providers.
+    locked_in: Path
     workspace: str
     # Returns the document of the mirrored state.
     pull: Callable[[], bytes]
@@ -79,6 +82,8 @@ class MirroredModule:
                 root = scratch.mirror.root
                 for link in root.glob(f"{STATE_FILE}*"):  # to old local states of the checkout
                     link.unlink()
+                (root / LOCK_FILE).unlink(missing_ok=True)
+                (root / LOCK_FILE).symlink_to(self.locked_in / LOCK_FILE)
                 if self.workspace != "default":
                     root = root / f"{STATE_FILE}.d" / self.workspace
                     root.mkdir(parents=True)

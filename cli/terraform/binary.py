@@ -62,7 +62,7 @@ class TerraformBinary:
     @property
     def data(self) -> Path:
         """Return the directory `.terraform`."""
-        return data_directory(self.directory)
+        return data_directory(self.directory, self.environment())
 
     @cached_property
     def release(self) -> str:

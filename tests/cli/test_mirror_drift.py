@@ -1,5 +1,7 @@
 """Refreshes of mirrored states: their drift across imports, and their root modules."""
 
+import json
+import subprocess
 from pathlib import Path
 from uuid import uuid4
 
@@ -46,10 +48,10 @@ class App:
         """Find only these objects. Return what the refresh announces."""
         stored = self.mirror.as_owner(
             "app",
-            "select address, id from kl_internal.objects"
-            " where state_id = kl.state_id(%(name)s) and closed_no is null",
+            "select address, id from kl_internal.objects where state_id = kl.state_id(%(name)s)",
         )
-        gone = [number for address, number in stored if address[-1] not in sizes]
+        read = {number for row in self.call("required_providers") for number in row["objects"]}
+        gone = [number for address, number in stored if number in read and address[-1] not in sizes]
         ((run_id,),) = self.backend.rows("select run_id::text from kl.begin_refresh(%(name)s)")
         (result,) = self.call(
             "commit_refresh",
@@ -59,6 +61,7 @@ class App:
             checked=2,
             resources=sized(**sizes),
         )
+        assert result["superseded"] == 0
         return {change["address"][-1]: change["kind"] for change in result["changes"]}
 
     def drift(self):
@@ -111,6 +114,56 @@ def test_accepted_drift_stays_accepted(app):
         app.apply(a=1, b=size)
         assert app.refresh(a=2, b=size) == {}
     assert app.drift() == {}
+
+
+@pytest.mark.parametrize(
+    ("size", "announced", "left"), [(1, "settled", {}), (2, "changed", {"a": "changed"})]
+)
+def test_a_deleted_object_returns_without_an_import(app, size, announced, left):
+    app.refresh(b=1)
+    assert app.refresh(b=1) == {}
+    app.mirror.as_owner("app", "select from kl.prune_state(%(name)s, '0 seconds', true)")
+    assert app.refresh(a=size, b=1) == {"a": announced}
+    assert app.drift() == left
+    assert app.backend.get().json()["resources"] == sized(a=size, b=1)
+    assert app.refresh(a=size, b=1) == {}
+    assert app.changes() == []
+
+
+@pytest.mark.parametrize(("failed", "count"), [(0, 2), (1, 1)])
+def test_an_object_that_was_read_unchanged_returns_to_the_inventory(app, failed, count):
+    app.refresh(b=1)
+    run_id = app.call("begin_refresh")["run_id"]
+    (result,) = app.call(
+        "commit_refresh",
+        run_id=run_id,
+        gone=[],
+        upgraded=[],
+        checked=2,
+        failed=failed,
+        resources=[],
+    )
+    assert len(result["changes"]) == count - 1
+    query = "select count(*) from kl.inventory where state_name = %(name)s"
+    assert app.backend.rows(query) == [(count,)]
+
+
+def test_a_deleted_object_is_not_read_after_the_switch(app):
+    app.refresh(b=1)
+    app.call("record_switch")
+    assert [len(row["objects"]) for row in app.call("required_providers")] == [1]
+
+
+@pytest.mark.parametrize(("found", "kind"), [({"a": 2}, "changed"), ({}, "deleted")])
+def test_accepted_drift_can_be_reverted_and_can_recur(app, found, kind):
+    app.refresh(b=1, **found)
+    app.call("accept_drift", addresses=["terraform_data.a"], reason="agreed")
+    assert set(app.refresh(a=1, b=1).values()) <= {"settled"}
+    assert app.drift() == {}
+    assert app.refresh(b=1, **found) == {"a": kind}
+    app.apply(a=1, b=2)
+    assert app.refresh(b=2, **found) == {}
+    assert app.drift() == {"a": kind}
 
 
 def test_carried_drift_survives_pruning(app):
@@ -194,6 +247,59 @@ def test_each_workspace_is_refreshed_with_its_provider_block(mirror, plugins):
     uncovered = [line for line in report.splitlines() if "not covered" in line]
     assert {line.rpartition(": ")[2] for line in uncovered} == {"new", "one, two", "partial", "web"}
     assert list(Path("app").rglob("terraform.tfstate*")) == []
+    assert sorted(path.name for path in Path("app").iterdir()) == [".terraform", "main.tf"]
+    assert f"no state from s3://{mirror.prefix}/new.tfstate" in report
+
+
+def initialized_root(mirror):
+    """Write and import the root module "app", as an earlier `init` has left it."""
+    root(mirror, "app", '"old"')
+    init = ["terraform", "-chdir=app", "init", "-backend=false"]
+    subprocess.run(init, check=True)
+    backend = {"type": "s3", "config": {"bucket": mirror.prefix, "key": "app.tfstate"}}
+    # Terraform refuses this version of the record, so any use of it fails.
+    write({"app/.terraform/terraform.tfstate": json.dumps({"version": 99, "backend": backend})})
+    mirror.save(f"{mirror.prefix}/app.tfstate", state(1, widget("a")))
+    mirror.run("source")
+
+
+def test_an_initialized_checkout_gets_a_new_module_and_stays_as_it_is(mirror, plugins):
+    initialized_root(mirror)
+    root(mirror, "app", "module.m.region", 'module "m" { source = "../m" }')
+    output = 'output "region" { value = trimspace(file("${path.module}/region")) }'
+    write({"m/main.tf": output, "m/region": "new"})
+    before = {path: path.read_bytes() for path in Path("app").rglob("*") if path.is_file()}
+    for _ in range(2):
+        mirror.command("refresh", "-recursive")
+    assert regions(plugins) == ["new", "new"]
+    assert {path: path.read_bytes() for path in before} == before
+
+
+def test_the_last_init_serves_if_nothing_can_be_installed(mirror, plugins, tmp_path):
+    initialized_root(mirror)
+    (tmp_path / "empty").mkdir()
+    method = f'filesystem_mirror {{ path = "{tmp_path}/empty" }}'
+    write({".terraformrc": f"provider_installation {{\n{method}\n}}"})
+    assert "of the last init" in mirror.command("refresh", "-recursive").err
+    assert regions(plugins) == ["old"]
+
+    root(mirror, "app", '"old"', 'module "m" { source = "./missing" }')
+    report = mirror.command("refresh", "-recursive", exit_code=1).err
+    assert "app: ignore_changes was not read" in report
+
+
+def test_a_gcs_block_without_a_prefix_is_not_covered(mirror):
+    write({"app/main.tf": f'terraform {{\nbackend "gcs" {{ bucket = "{mirror.prefix}" }}\n}}'})
+    mirror.save(f"{mirror.prefix}/default.tfstate", state(1))
+    mirror.run("source")
+    assert "without a constant prefix" in mirror.command("refresh", "-recursive", exit_code=1).err
+
+
+def test_local_backends_get_advice_for_imported_states(mirror):
+    write({"app/main.tf": 'terraform {\nbackend "local" {}\n}'})
+    report = mirror.command("refresh", "-recursive", exit_code=1).err
+    assert "kl refresh STATE" in report
+    assert "to import" not in report
 
 
 def test_one_root_takes_variables_and_stored_objects(mirror, plugins, monkeypatch):

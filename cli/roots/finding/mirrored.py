@@ -38,7 +38,9 @@ async def find_states(client: ServerClient, checkout: Checkout) -> list[BackendS
     source = _source_of(checkout)
     found = await read_backend_states(client, source.backend, source.values)
     if not found:
-        raise NotCoveredError(f"backend {source.backend}")
+        raise NotCoveredError(
+            f"the mirror has no state from {source.location}; it was not imported, or was deleted"
+        )
     return found
 
 
@@ -106,6 +108,8 @@ def _source_of(checkout: Checkout) -> SourceState:
     block = SourceState.of(kind, checkout.directory, written)
     recorded = _recorded_arguments(checkout.directory, kind)
     source = block if recorded is None else SourceState.of(kind, checkout.directory, recorded)
+    if kind == "gcs" and recorded is None and "prefix" not in written:
+        source = source.having(prefix=None)  # it is optional, but -backend-config may set it
     if source.unknown:
         raise NotCoveredError(
             f"backend {kind} without a constant {source.unknown[0]}; run terraform init with its"

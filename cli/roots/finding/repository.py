@@ -66,7 +66,7 @@ class Repository:
         discovery = Discovery(top, flags, scratch)
         unswitched = discovery.unswitched if with_unswitched else []
         if not unswitched:
-            _require_roots(discovery, top)
+            _require_roots(discovery, top, for_refresh=with_unswitched)
         # For a refresh: the selected directories with a bucket as their backend, each with the
         # reason why other commands do not cover it.
         self.unswitched: Final = {
@@ -331,7 +331,7 @@ class Repository:
         return warnings
 
 
-def _require_roots(discovery: Discovery, top: Path) -> None:
+def _require_roots(discovery: Discovery, top: Path, *, for_refresh: bool) -> None:
     """Raise if there is no root, with advice about the directories that were found instead."""
     if discovery.roots:
         return
@@ -339,6 +339,11 @@ def _require_roots(discovery: Discovery, top: Path) -> None:
     reasons = set(discovery.uncovered.values())
     if "a Terragrunt unit" in reasons:
         advice += "; -recursive does not cover Terragrunt units, see docs/terragrunt.md"
+    elif reasons and for_refresh:
+        advice += (
+            "; -recursive finds mirrored states only for the s3, gcs and azurerm backends;"
+            " for another imported state, run kl refresh STATE in its directory"
+        )
     elif reasons:
         advice += "; to import them, run kl migrate from, then kl migrate switch"
     raise KilolockError(

@@ -12,13 +12,18 @@ import fcntl
 import hashlib
 import os
 import subprocess
+import sys
+import tempfile
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from cli.configuration.addresses import enclosing
 from cli.configuration.checkout import Checkout
 from cli.configuration.installed import MANIFEST, InstalledModule, read_installed, write_installed
+from cli.configuration.mirror import Mirror
 from cli.configuration.variables import Variables
+from cli.migration.store import STATE_FILE
 from cli.output import print_notice, print_output
 from cli.roots.environment import invalidate_shells
 from cli.roots.root import DiscoveredRoot
@@ -57,20 +62,52 @@ def initialize(
         lock.take(fcntl.LOCK_SH)
 
 
-def install_without_backend(binary: TerraformBinary, flags: Sequence[str]) -> None:
+def install_without_backend(
+    binary: TerraformBinary, workspace: str, flags: Sequence[str]
+) -> tuple[TerraformBinary, Path]:
     """Install the providers and modules of a root module whose backend kl must not contact.
 
-    A directory that has a recorded backend stays as it is: even -backend=false would load that.
+    Even -backend=false loads a recorded backend, and writes the lock file. So `init` runs among
+    links to the checkout, with a data directory of its own. Returns a binary that uses this data
+    directory, and the directory that has the lock file.
     """
-    if (binary.data / RECORD).exists():
-        return
+    # Workspaces are refreshed in parallel, and the list of modules has absolute paths.
+    key = hashlib.sha256(os.fsencode(binary.directory / workspace)).hexdigest()[:16]
+    data = binary.data / "kl" / f"mirror-{key}"
+    private = replace(binary, variables=binary.variables | {"TF_DATA_DIR": str(data)})
+    (data / MANIFEST).parent.mkdir(parents=True, exist_ok=True)
+    if installed := _read(binary.data / MANIFEST):  # these modules need no second download
+        (data / MANIFEST).write_bytes(installed)
+    try:
+        _init_among_links(private, flags)
+    except KilolockError as exc:
+        if not (binary.data / RECORD).exists():
+            raise
+        # The user's own init may have had a -plugin-dir, or credentials for a registry.
+        print_notice(f"{exc.message}; using the providers and modules of the last init")
+        return binary, binary.directory
+    return private, data
+
+
+def _init_among_links(binary: TerraformBinary, flags: Sequence[str]) -> None:
+    """Run `init -backend=false`, and keep the resulting lock file in the data directory."""
     print_notice(f"running {binary.name} init -backend=false")
     no_user_flags = {"TF_CLI_ARGS_init": "", "TF_WORKSPACE": "default"}
-    with plugin_cache(Checkout(binary.directory, flags), binary) as variables:
-        code, output = _run_init(binary, ["-backend=false", *flags], variables | no_user_flags)
-        if code:
-            print_output(output)
+    with (
+        tempfile.TemporaryDirectory(prefix="kl-") as temporary,
+        plugin_cache(Checkout(binary.directory, flags), binary) as variables,
+    ):
+        top = Path(temporary).resolve() / "root"
+        links = Mirror(binary.directory, top, [LOCK_FILE, STATE_FILE]).root
+        if locked := _read(binary.directory / LOCK_FILE):
+            (links / LOCK_FILE).write_bytes(locked)
+        code, output = _run_init(
+            replace(binary, directory=links), ["-backend=false", *flags], variables | no_user_flags
+        )
+        if code:  # standard output may be JSON
+            print(output.decode(errors="replace"), file=sys.stderr, flush=True)
             raise KilolockError("terraform_failed", f"{binary.name} init failed")
+        (binary.data / LOCK_FILE).write_bytes(_read(links / LOCK_FILE) or b"")
 
 
 def forget(root: DiscoveredRoot) -> None:

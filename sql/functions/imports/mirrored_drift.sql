@@ -7,6 +7,8 @@
 --    now stands in its place. Accepted drift is carried, too, so that it stays accepted.
 -- 3. The next refresh finds the same difference again, as a new row. rejoin_drift merges the two
 --    rows, so that nothing is announced twice.
+--
+-- restored_objects.sql has the rule for an apply that leaves the source unchanged.
 
 -- The open or accepted drift that describes the current objects, before an import replaces them.
 create or replace function kl_internal.drift_to_carry(p_state_id uuid)
@@ -16,7 +18,8 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     return array(
-        select drift
+        -- An object may have been deleted several times. Only the last deletion describes it.
+        select distinct on (drift.path, drift.kind) drift
         from kl_internal.drift as drift
         where drift.state_id = p_state_id
             and (drift.settled_at is null or drift.settled_by = 'accepted')
@@ -26,6 +29,7 @@ begin
                 where object.state_id = p_state_id and object.path = drift.path
                     and object.closed_no is null
             )
+        order by drift.path, drift.kind, drift.id desc
     );
 end;
 $$;

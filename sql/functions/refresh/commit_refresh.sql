@@ -45,12 +45,22 @@ declare
     v_paths       kl_internal.paths := (kl_internal.find_slice(v_state.id, v_run.slice)).writes;
     v_unconfirmed bigint[] := '{}';  -- gone objects that stay in the state
     v_confirmed   kl_internal.paths;  -- the paths that the providers have read and found
+    v_removed     bigint[] := array(  -- a mirror's refresh reads these too (restored_objects.sql)
+        select removed.id
+        from kl_internal.removed_imports(v_state.id, v_run.from_no, v_paths) as removed
+    );
+    v_restored    bigint[] := '{}';
     v_closed      bigint[];
     v_conflicts   kl_internal.conflict[];
     v_head        kl_internal.document_head;
     v_version     kl_internal.state_versions%rowtype;
 begin
-    -- Choose the objects to replace or remove.
+    -- Choose the objects to restore, replace or remove.
+    if p_failed = 0 then  -- otherwise an object that is not reported as gone may be unread
+        v_restored := kl_internal.stage_restored(
+            v_state.id, array(select unnest(v_removed) except select unnest(p_gone || p_skipped))
+        );
+    end if;
     if not p_accept_deletions then
         v_unconfirmed := kl_internal.unconfirmed_deletions(
             v_state.id, v_run.from_no, v_paths, p_gone, p_doubtful, p_skipped
@@ -59,7 +69,8 @@ begin
     v_confirmed := kl_internal.confirmed_paths(v_state.id, v_paths, p_skipped || v_unconfirmed);
     select refreshed.closed, refreshed.superseded into v_closed, superseded
     from kl_internal.refreshed_objects(
-        v_state.id, v_run.from_no, array(select unnest(p_gone) except select unnest(v_unconfirmed))
+        v_state.id, v_run.from_no,
+        array(select unnest(p_gone) except select unnest(v_unconfirmed || v_removed)), v_restored
     ) as refreshed;
     v_conflicts := kl_internal.operation_conflicts(v_state.id, v_closed);
     if v_writes and cardinality(v_conflicts) > 0 then
@@ -67,7 +78,7 @@ begin
     end if;
 
     -- A new serial makes saved plans stale, so it rises only if an object changes.
-    if v_closed = '{}' then
+    if v_closed = '{}' and v_restored = '{}' then
         v_head.serial := v_base.serial;
     end if;
     begin
@@ -75,6 +86,7 @@ begin
             v_state.id, ('refresh', null, p_run_id::text, null), v_closed,
             p_scopes => '{}', p_head => v_head
         );
+        perform kl_internal.compare_restored(v_state.id, v_version.version_no, v_restored);
 
         -- write_version has recorded the drift. Correct its kinds with what only this run knows.
         update kl_internal.drift as drift
@@ -88,6 +100,9 @@ begin
         if v_state.origin is not null then
             perform kl_internal.rejoin_drift(
                 v_state.id, v_version.version_no, v_run.from_no, v_paths, p_skipped
+            );
+            perform kl_internal.settle_reverted_drift(
+                v_state.id, v_version.version_no, v_confirmed
             );
         end if;
         perform kl_internal.confirm_edited_drift(
@@ -219,10 +234,12 @@ $$;
 -- Match the staged objects with those that a refresh read. Only changed objects stay staged.
 -- closed: the objects that they replace, and those that are gone. superseded: how many results are
 -- dropped because another client has written the object after version p_from_no.
+-- p_restored: removed objects that return to the state, and so replace nothing.
 create or replace function kl_internal.refreshed_objects(
     p_state_id     uuid,
     p_from_no      bigint,
     p_gone         bigint[],
+    p_restored     bigint[],
     out closed     bigint[],
     out superseded bigint
 )
@@ -239,6 +256,10 @@ begin
             where stored.state_id = p_state_id
                 and stored.path = kl_internal.object_path(staged.address, staged.deposed)
                 and stored.closed_no is null and stored.opened_no <= p_from_no
+        ) and kl_internal.object_path(staged.address, staged.deposed) not in (
+            select restored.path
+            from kl_internal.objects as restored
+            where restored.state_id = p_state_id and restored.id = any (p_restored)
         )
         returning staged.digest
     )

@@ -19,7 +19,11 @@ begin
             coalesce(o.provider, b.provider, '') as provider,
             array_agg(distinct b.type) as types,
             array_agg(o.id order by o.path) as objects
-        from kl_internal.objects_at(v_state.id, v_no, v_paths) as o
+        from (
+            select stored.* from kl_internal.objects_at(v_state.id, v_no, v_paths) as stored
+            union all
+            select removed.* from kl_internal.removed_imports(v_state.id, v_no, v_paths) as removed
+        ) as o
         join kl_internal.blocks as b
             on b.state_id = o.state_id and b.digest = o.block and b.mode = 'managed'
         group by coalesce(o.provider, b.provider, '')
@@ -33,6 +37,7 @@ comment on function kl.required_providers(text, text, text) is
 'List the providers that a refresh of a state needs, with their stored configuration.
 
 provider: the full address. objects: the IDs for kl.refresh_page, in the order of their addresses.
+For a mirrored state, they include the imported objects that refreshes have removed.
 config: null if none is stored. p_slice: only the objects of this slice.
 Raises: KL001, KL101, KL102, KL201, KL202, KL205, KL206.';
 

@@ -1,0 +1,162 @@
+-- The rule: a mirrored object that equals the last import has no drift.
+--
+-- An apply that undoes drift often leaves the source's file as it was, because that file never had
+-- the drift. No import follows, so only a refresh can notice the repair:
+--
+-- 1. It also reads the imported objects that earlier refreshes have removed.
+-- 2. If one exists again, it returns to the state, and is compared with the import.
+-- 3. Drift ends when its object has the imported values, even if a user had accepted others.
+
+-- Step 1: the objects of the last import that a version lacks. There are none if the state is not
+-- mirrored, or if that import is newer than the version.
+create or replace function kl_internal.removed_imports(
+    p_state_id   uuid,
+    p_version_no bigint,
+    p_paths      kl_internal.paths
+)
+returns setof kl_internal.objects
+language plpgsql stable rows 10
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+as $$
+declare
+    v_import_no constant bigint := kl_internal.mirrored_version(p_state_id);
+begin
+    return query
+    select imported.*
+    from kl_internal.objects as imported
+    where imported.state_id = p_state_id and imported.opened_no <= v_import_no
+        and imported.closed_no > v_import_no and imported.closed_no <= p_version_no
+        and p_paths @> imported.path and not exists (
+            select
+            from kl_internal.objects_at(
+                p_state_id, p_version_no, kl_internal.exact_paths(array[imported.path])
+            )
+        );
+end;
+$$;
+
+-- Step 2: stage the removed objects p_found, unless the provider has returned other values for
+-- them. Returns their IDs, without those that another refresh has already restored.
+create or replace function kl_internal.stage_restored(p_state_id uuid, p_found bigint[])
+returns bigint[]
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    with restored as materialized (
+        select imported.*, flag.unmarked as lacks_marks
+        from unnest(p_found) as given (id)
+        cross join lateral kl_internal.object_of(p_state_id, given.id) as imported
+        cross join lateral kl_internal.unmarked(
+            p_state_id, imported.opened_no, imported.unmarked
+        ) as flag
+        where not exists (
+            select
+            from kl_internal.objects as stored
+            where stored.state_id = p_state_id and stored.path = imported.path
+                and stored.closed_no is null
+            offset 0  -- forces an index lookup, whatever the row estimates
+        )
+    ),
+    changed as (
+        update kl_internal.staged_objects as staged
+        set unmarked = restored.lacks_marks
+        from restored
+        where staged.xact = pg_current_xact_id()
+            and restored.path = kl_internal.object_path(staged.address, staged.deposed)
+        returning restored.id
+    ),
+    unchanged as (
+        insert into kl_internal.staged_objects (
+            digest, block, dependencies, address, index_key, deposed, provider, body, unmarked
+        )
+        select
+            restored.digest, restored.block, restored.dependencies, restored.address,
+            restored.index_key, restored.deposed, restored.provider, restored.body,
+            restored.lacks_marks
+        from restored
+        where restored.id not in (select changed.id from changed)
+    )
+    select array(select restored.id from restored);
+$$;
+
+-- Step 2, after the write, which has settled the deletions. If an object has come back with other
+-- values, that drift takes the place of its deletion.
+create or replace function kl_internal.compare_restored(
+    p_state_id   uuid,
+    p_version_no bigint,
+    p_restored   bigint[]
+)
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    with different as (
+        insert into kl_internal.drift (
+            state_id, path, address, deposed, kind, before_id, after_id, found_no
+        )
+        select
+            p_state_id, stored.path, stored.address, stored.deposed, compared.kind, imported.id,
+            stored.id, p_version_no
+        from unnest(p_restored) as given (id)
+        cross join lateral kl_internal.object_of(p_state_id, given.id) as imported
+        cross join lateral kl_internal.objects_at(
+            p_state_id, p_version_no, kl_internal.exact_paths(array[imported.path])
+        ) as stored
+        cross join lateral kl_internal.block_of(p_state_id, stored.block) as block
+        cross join lateral kl_internal.drift_kind(
+            p_state_id, imported.body, stored.body, block.type,
+            coalesce(stored.provider, block.provider)
+        ) as compared (kind)
+        where compared.kind <> 'normalized'
+        returning path
+    )
+    delete from kl_internal.drift as deletion
+    using different
+    where deletion.state_id = p_state_id and deletion.path = different.path
+        and deletion.settled_no = p_version_no;
+$$;
+
+-- Step 3, for the paths that a refresh has read and found.
+create or replace function kl_internal.settle_reverted_drift(
+    p_state_id   uuid,
+    p_version_no bigint,
+    p_confirmed  kl_internal.paths
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+as $$
+declare
+    v_import_no constant bigint := kl_internal.mirrored_version(p_state_id);
+begin
+    if v_import_no is null then
+        return;
+    end if;
+    update kl_internal.drift as drift
+    set settled_no = p_version_no, settled_by = 'refresh', settled_at = clock_timestamp()
+    where drift.open_state = p_state_id and drift.kind not in ('deleted', 'normalized')
+        and p_confirmed @> drift.path and kl_internal.have_same_values(
+            p_state_id,
+            (
+                select imported.id
+                from kl_internal.objects_at(
+                    p_state_id, v_import_no, kl_internal.exact_paths(array[drift.path])
+                ) as imported
+            ),
+            drift.after_id
+        );
+end;
+$$;
+
+-- The version of the last import, or null if the state is not mirrored.
+create or replace function kl_internal.mirrored_version(p_state_id uuid)
+returns bigint
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select latest.version_no
+    from kl_internal.last_imports as latest
+    where latest.state_id = p_state_id and kl_internal.is_mirrored(p_state_id);
+$$;
