@@ -10,6 +10,7 @@ where event.kind = 'migrate' and event.state_id = version.state_id
 
 create index state_versions_unreadable_idx on kl_internal.state_versions (state_id, version_no)
     where pruned or encrypted;
+create index state_versions_imported_idx on kl_internal.state_versions (digest) where imported;
 create index events_deletion_idx on kl_internal.events (state_id, id)
     where kind in ('delete', 'undelete');
 

@@ -5,8 +5,8 @@ select
     h.address,
     count(*) as contents,
     max(h.created_at) as last_change_at
-from kl.resource_history as h
-where h.deposed_key is null
+from kl.resource_changes as h
+where h.action <> 'removed' and h.deposed_key is null and h.state_deleted_at is null
 group by h.state_name, h.address
 having count(*) > 1
 order by contents desc, h.state_name, h.address

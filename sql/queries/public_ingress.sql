@@ -1,4 +1,4 @@
--- Which security groups let the whole Internet in, and on which ports?
+-- Which AWS security groups let the whole Internet in, and on which ports?
 -- Protocol -1 means all protocols and ports, whatever from_port and to_port are.
 -- masked: the deciding values are masked, so the rule may be harmless after all.
 with rules as (
@@ -18,7 +18,7 @@ with rules as (
             else '[]'
         end
     ) as i (rule)
-    where r.type = 'aws_security_group'
+    where r.type in ('aws_security_group', 'aws_default_security_group')
     union all
     select
         r.state_name,

@@ -1,5 +1,6 @@
 -- What will be replaced or destroyed by the next apply because an earlier one failed?
 -- problem: tainted, or deposed with the key of the object that is still to be destroyed.
+-- since: the last write of the object, so the problem may be older.
 select
     r.state_name,
     r.address,

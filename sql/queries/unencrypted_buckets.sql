@@ -1,5 +1,5 @@
 -- Which S3 buckets have no encryption of their own configured?
--- Neither in the bucket nor by aws_s3_bucket_server_side_encryption_configuration in its state.
+-- Neither in the bucket nor by aws_s3_bucket_server_side_encryption_configuration in any state.
 -- masked: the deciding values are masked, so the bucket may be encrypted after all.
 select
     b.state_name,
@@ -20,8 +20,8 @@ where b.type = 'aws_s3_bucket'
     and coalesce(b.attributes -> 'server_side_encryption_configuration', '[]')
         in ('[]', 'null', '"(sensitive value)"')
     -- A subquery that does not depend on the bucket runs only once.
-    and (b.state_id, coalesce(b.attributes ->> 'bucket', '')) not in (
-        select e.state_id, coalesce(e.attributes ->> 'bucket', '')
+    and coalesce(b.attributes ->> 'bucket', '') not in (
+        select e.attributes ->> 'bucket'
         from kl.inventory as e
         where e.type = 'aws_s3_bucket_server_side_encryption_configuration'
             and e.attributes ->> 'bucket' <> '(sensitive value)'

@@ -40,6 +40,8 @@ def test_a_replacement_in_several_saves_counts_once(history, saves):
     history.apply([queues("a", _OLD)])
     history.apply(*([queues("a", *objects)] if objects else [] for objects in saves))
     assert history.actions() == [("replaced", "2")]
+    difference = {"path": "id", "old": "1", "new": "2"}
+    assert history.actions("previous_resource_id, changes") == [("1", [difference])]
 
 
 def test_an_indexed_removal_becomes_half_of_a_replacement(history):

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.documents import instance
-from tests.support.histories import day, queue, queues
+from tests.support.histories import History, day, queue, queues
 from tests.support.readers import marks
 
 _DURING = "tstzrange(created_at, deleted_at) @> %(time)s"
@@ -78,6 +78,19 @@ def test_a_source_without_history_continues_the_deleted_state(history):
     assert history.select("first_seen_at", "inventory") == [(day(20),), (day(50),)]
     added = history.select("resource_id", "resource_changes", "action = 'added'")
     assert added == [("1",), ("2",), ("3",)]
+
+
+@pytest.mark.parametrize("written_at", [day(30), day(33)], ids=["moved", "copied"])
+def test_a_renamed_file_continues_its_history(history, written_at):
+    renamed = History(history.server.backend())
+    renamed.lineage = history.lineage
+    _import(history)
+    renamed.import_version(3, written_at, _BUCKET[-1][2])
+    history.delete()
+    for number, count in ((25, 2), (31, 1), (35, 1)):
+        assert len(history.at(day(number)) + renamed.at(day(number))) == count
+    assert renamed.select("first_seen_at", "inventory") == [(day(20),)]
+    assert renamed.select("action", "resource_changes") == []
 
 
 def test_imported_versions_have_their_own_dates_and_no_author(history):

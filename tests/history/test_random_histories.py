@@ -41,7 +41,10 @@ class Estate:
             history.delete()
         elif roll < 0.18:
             history.serial += 100
-            document = json.loads(ENCRYPTED) | {"serial": history.serial}
+            document = json.loads(ENCRYPTED) | {
+                "serial": history.serial,
+                "lineage": history.lineage,
+            }
             history.backend.post(document).raise_for_status()
         elif roll < 0.24:
             self.apply(history, objects)

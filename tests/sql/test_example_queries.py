@@ -270,3 +270,18 @@ def test_no_query_compares_all_resources_with_all_others(cluster: Cluster) -> No
             analyst.execute("set statement_timeout = '15s'")
             for path in QUERIES.values():
                 analyst.execute(path.read_bytes())
+
+
+def test_audits_cover_default_groups_and_other_states(database: Database) -> None:
+    rule = {"cidr_blocks": ["0.0.0.0/0"], "ipv6_cidr_blocks": []}
+    group = _aws("default_security_group", "a", instance({"ingress": [rule]}))
+    logs = instance({"bucket": "logs"})
+    put(database, "app", state(1, group, _aws("s3_bucket", "a", logs)))
+    put(
+        database,
+        "keys",
+        state(1, _aws("s3_bucket_server_side_encryption_configuration", "a", logs)),
+    )
+    with database.connect("kl_query") as conn:
+        for name, rows in (("public_ingress", 1), ("unencrypted_buckets", 0)):
+            assert conn.execute(QUERIES[name].read_bytes()).rowcount == rows

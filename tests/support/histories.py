@@ -29,6 +29,7 @@ class History:
         self.server = backend.server
         self.name = backend.name
         self.serial = 0
+        self.lineage = backend.name  # equal lineages would make copies of other tests' states
         self._revision = None
 
     def apply(self, *versions):
@@ -37,7 +38,9 @@ class History:
         self.backend.lock(lock).raise_for_status()
         for resources in versions:
             self.serial += 100  # Kilolock's own operations raise it, too
-            self.backend.post(state(self.serial, *resources), lock["ID"]).raise_for_status()
+            self.backend.post(
+                state(self.serial, *resources, lineage=self.lineage), lock["ID"]
+            ).raise_for_status()
         self.backend.unlock(lock).raise_for_status()
         return self.now()
 
@@ -49,7 +52,7 @@ class History:
             "after": self._revision,
             "is_latest": True,
         }
-        document = state(serial, *resources)
+        document = state(serial, *resources, lineage=self.lineage)
         response = self.backend.post(document, source="import", migrated_from=json.dumps(origin))
         response.raise_for_status()
         self._revision = str(serial)

@@ -18,8 +18,9 @@ as $$
     );
 $$;
 
--- Steps 1 and 2 for the first version of an import, if a deleted state has older history of the
--- same source. The version must have its original date.
+-- Steps 1 and 2 for the first version of an import, if another state has older history of the same
+-- source. That state is deleted, or will be if its file was renamed.
+-- The version must have its original date.
 create or replace function kl_internal.continue_deleted_import(p_version kl_internal.state_versions)
 returns void
 language plpgsql volatile
@@ -33,11 +34,11 @@ begin
     end if;
     select version.* into v_before
     from kl_internal.states as again
-    join kl_internal.states as deleted
-        on (deleted.origin, deleted.environment_id, deleted.name)
-            = (again.origin, again.environment_id, again.name)
-        and deleted.deleted_at < coalesce(again.deleted_at, 'infinity')
-    join kl_internal.state_versions as version on version.state_id = deleted.id
+    cross join lateral kl_internal.states_of_same_source(again.id, again.origin, 1) as same (id)
+    join kl_internal.states as older
+        on older.id = same.id and older.environment_id = again.environment_id
+        and older.created_at < again.created_at
+    join kl_internal.state_versions as version on version.state_id = older.id
     where again.id = p_version.state_id and version.imported
         and version.created_at < p_version.created_at
     order by version.created_at desc, version.version_no desc

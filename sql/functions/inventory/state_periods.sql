@@ -81,11 +81,41 @@ begin
             and not own.pruned and own.created_at < deleted.deleted_at
     )
     from kl_internal.permitted_states as deleted
+    cross join lateral kl_internal.states_of_same_source(deleted.id, deleted.origin, (
+        select max(version.version_no)
+        from kl_internal.state_versions as version
+        where version.state_id = deleted.id and version.imported
+    )) as same (id)
     join kl_internal.permitted_states as again
-        on again.origin = deleted.origin
+        on again.id = same.id
         and coalesce(again.deleted_at, 'infinity') > deleted.deleted_at
     cross join lateral kl_internal.version_of(again.id, 1) as oldest
-    where deleted.deleted_at is not null;
+    where deleted.deleted_at is not null and deleted.origin is not null;
+end;
+$$;
+
+-- The states that were imported from the same location, or that have the same imported version as
+-- p_version_no, because the file was renamed or copied.
+create or replace function kl_internal.states_of_same_source(
+    p_state_id   uuid,
+    p_origin     text,
+    p_version_no bigint
+)
+returns setof uuid
+language plpgsql stable rows 1
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return query
+    select other.id
+    from kl_internal.states as other
+    where other.origin = p_origin and other.id <> p_state_id
+    union
+    select other.state_id
+    from kl_internal.version_of(p_state_id, p_version_no) as own
+    join kl_internal.state_versions as other
+        on (other.digest, other.lineage, other.serial) = (own.digest, own.lineage, own.serial)
+    where other.imported and other.state_id <> p_state_id and own.object_count > 0;
 end;
 $$;
 

@@ -42,8 +42,9 @@ begin
         changed.old_id, coalesce(changed.new_id, opened.id), object.address, object.deposed,
         block.type,
         case
-            when changed.path is null or link.relation = 'identical' then null
+            when changed.path is null then null
             when changed.old_id is null then 'added'
+            when link.relation = 'identical' then null
             when changed.new_id is null then 'removed'
             else 'changed'
         end,

@@ -23,7 +23,7 @@ select
     kl_internal.attribute_changes_of(
         listed.state_id,
         case
-            when listed.action = 'moved' then (  -- the same version may also have edited it
+            when listed.action in ('moved', 'replaced') then (  -- the old side is in another row
                 select link.previous_id
                 from kl_internal.predecessors as link
                 where link.state_id = listed.state_id and link.id = listed.new_id
@@ -68,7 +68,13 @@ select
     ) as previous_address,
     (
         select state.deleted_at from kl_internal.states as state where state.id = listed.state_id
-    ) as state_deleted_at
+    ) as state_deleted_at,
+    (
+        select kl_internal.attributes_of(link.state_id, link.previous_id) ->> 'id'
+        from kl_internal.predecessors as link
+        where listed.action = 'replaced'
+            and link.state_id = listed.state_id and link.id = listed.new_id
+    ) as previous_resource_id
 from kl_internal.listed_changes as listed;
 
 comment on view kl.resource_changes is
@@ -98,7 +104,7 @@ comment on column kl.resource_changes.changed_parts is
 'The fields that differ, such as attributes or status. Null unless change is changed.';
 comment on column kl.resource_changes.changes is
 'The attributes that differ, with secrets masked: [{"path", "old", "new"}]. Null for an addition or
-a removal, unless the object has moved.';
+a removal, unless the action is moved or replaced.';
 comment on column kl.resource_changes.other_changes is
 'The same for the fields other than attributes.';
 comment on column kl.resource_changes.path is 'Sorts in document order; see kl.address_path.';
@@ -121,6 +127,8 @@ comment on column kl.resource_changes.previous_address is
 'The address from which the object has moved here.';
 comment on column kl.resource_changes.state_deleted_at is
 'When the state was deleted. Null if it exists.';
+comment on column kl.resource_changes.previous_resource_id is
+'The attribute id of the object that was replaced, masked.';
 
 -- Newest first, because a reader's "order by" does not pass a security barrier. With this order, a
 -- query for the latest changes stops after its limit.

@@ -105,8 +105,9 @@ comment on function kl.move_resources(text, json, text, boolean, boolean) is
 changed.
 
 p_moves: [{"address": "aws_vpc.main", "to": "aws_vpc.core"}], for instances, resources or modules.
-The moves are atomic, and never overwrite an object. Stored dependencies get the new address, unless
-the resource moves to another state. Without p_apply this is a dry run, and the permission
+The moves are atomic, and never overwrite an object. Stored dependencies get the new address, except
+in dependents that stay behind in another state.
+Without p_apply this is a dry run, and the permission
 state:read is enough. p_create: create p_to_state if it does not exist. See also kl.pending_moves.
 Locks: state rows. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL203, KL206, KL301, KL303.';
 
