@@ -160,6 +160,8 @@ def open_store(
     tables, prefixes = options["dynamodb_table"], options["workspace_key_prefix"]
     if not tables:
         notify("checking only lock files; for a lock table, add -dynamodb-table")
+    if is_mirror and list(prefixes) == ["env:"]:
+        notify("looking for workspaces only in env:/; for others, add -workspace-key-prefix")
     try:
         return Bucket(location, options["endpoint"], prefixes, tables, notify, is_mirror=is_mirror)
     except KilolockError as exc:

@@ -19,7 +19,7 @@ from pyengine.wording import count
 
 _QUERY: Final = "select account, type, count(*) from inventory group by 1, 2 order by 3 desc"
 # These findings are about files that have no state.
-_OF_FILES: Final = (Cause.NOT_IMPORTED, Cause.NOT_LISTED, Cause.BACKUP)
+_OF_FILES: Final = (Cause.NOT_IMPORTED, Cause.NOT_LISTED, Cause.NOT_RECOGNIZED, Cause.BACKUP)
 
 
 @click.command()

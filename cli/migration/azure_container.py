@@ -14,7 +14,8 @@ import re
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from itertools import groupby
+from datetime import datetime
+from itertools import groupby, pairwise
 from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
@@ -49,7 +50,7 @@ _UNREADABLE: Final = (
     "BlobUsesCustomerSpecifiedEncryption",
 )
 # The listings of history. An account with a hierarchical namespace may refuse either kind.
-_HISTORY_KINDS: Final = (["versions", "snapshots"], ["snapshots"])
+_HISTORY_KINDS: Final = (["versions", "snapshots", "metadata"], ["snapshots", "metadata"])
 
 
 @contextmanager
@@ -138,12 +139,17 @@ class AzureContainer:
 
     @_as_migration_error()
     def revisions(self, key: str) -> list[Revision]:
-        # The first lock creates an empty blob, which is no version of the state.
-        blobs = [blob for blob in self._list_history(key) if blob.size or _is_current(blob)]
+        blobs = self._list_history(key)
         # The IDs of snapshots and versions are times in one format.
         blobs.sort(key=lambda blob: (_is_current(blob), blob.snapshot or blob.version_id or ""))
         if not blobs or not _is_current(blobs[-1]):
             return []
+        for previous, blob in pairwise(blobs):
+            if _precedes_write(previous):
+                blob.last_modified = datetime.fromisoformat(str(previous.snapshot))
+        # The first lock creates an empty blob, which is no version of the state.
+        blobs = [blob for blob in blobs if blob.size or _is_current(blob)]
+
         revisions: list[Revision] = []
         for revision_id, group in groupby(blobs, _revision_id):
             equal = list(group)
@@ -191,6 +197,14 @@ class AzureContainer:
 def _is_current(blob: BlobProperties) -> bool:
     """Return whether an item of a listing is the blob itself. Without versioning, it has no ID."""
     return not blob.snapshot and bool(blob.is_current_version or not blob.version_id)
+
+
+def _precedes_write(blob: BlobProperties) -> bool:
+    """Return whether this is a snapshot that Terraform took under its lock, just before a write.
+
+    Its time is the date of the next content, whose own Last-Modified every later lock resets.
+    """
+    return bool(blob.snapshot) and "terraformlockid" in map(str.lower, blob.metadata or {})
 
 
 def _revision_id(blob: BlobProperties) -> str:

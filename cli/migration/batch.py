@@ -45,12 +45,17 @@ class Batch:
     # The number of files that an import has ignored, by `Entry.ignored_as` or as "excluded".
     ignored: Counter[str] = field(default_factory=Counter)
 
-    def is_state(self, entry: Entry) -> bool:
-        """Return whether a file is a state, by its name or else by its first bytes."""
+    def is_state(self, entry: Entry) -> bool | None:
+        """Return whether a file is a state, by its name or else by its first bytes.
+
+        None means that the name does not tell, and the file is archived or forbidden.
+        """
         try:
             return entry.is_known_state or has_state_content(self.store.read_start(entry.key))
+        except (UnusableError, PermissionError):
+            return None
         except (KilolockError, OSError):
-            return True  # the transfer then names it as unreadable
+            return True  # the transfer then tries again, or fails
 
     def prefer_present(self, entries: list[Entry]) -> list[Entry]:
         """Return the files that still exist, or else the first one.
@@ -62,11 +67,14 @@ class Batch:
         entries = sorted(entries, key=lambda entry: entry.key)
         return [entry for entry in entries if self.store.revisions(entry.key)] or entries[:1]
 
+    def is_excluded(self, name: str, key: str) -> bool:
+        """Return whether -exclude matches a state or its file."""
+        return any(fnmatchcase(name, glob) or fnmatchcase(key, glob) for glob in self.exclude)
+
     def is_selected(self, name: str, key: str = "") -> bool:
         """Return whether -only and -exclude admit a state and its file."""
-        for pattern in self.exclude:
-            if fnmatchcase(name, pattern) or fnmatchcase(key, pattern):
-                return False
+        if self.is_excluded(name, key):
+            return False
         return not self.only or any(fnmatchcase(name, pattern) for pattern in self.only)
 
     async def run(

@@ -106,7 +106,11 @@ class Bucket:
         options = {"endpoint_url": endpoint, "config": config}
         self._s3 = session.client("s3", **options)
         self._listing = Listing(self._s3, self._bucket, notify)
-        self._dynamodb: Any = session.client("dynamodb", **options) if tables else None
+        self._dynamodb: Any = None
+        if tables:
+            # The backend has one region for the bucket and the table. S3 redirects a request from
+            # any other, but DynamoDB would answer from another table of the same name.
+            self._dynamodb = session.client("dynamodb", region_name=self._region(), **options)
 
     def find(self, origins: Collection[str]) -> Iterator[Entry]:
         sizes: dict[str, int | None] = {}
@@ -277,13 +281,26 @@ class Bucket:
                 return f"DynamoDB table {table}"
         return None
 
+    def _region(self) -> str | None:
+        """Return the bucket's region, or None if an S3-compatible server names none."""
+        try:
+            response = self._s3.head_bucket(Bucket=self._bucket)
+        except ClientError as exc:
+            response = exc.response  # S3 names the region in a refusal, too
+        headers: dict[str, str] = response["ResponseMetadata"].get("HTTPHeaders", {})
+        return headers.get("x-amz-bucket-region") or None
+
     def _item_key(self, key: str) -> dict[str, dict[str, str]]:
         return {"LockID": {"S": f"{self._bucket}/{key}"}}
 
     def _item(self, table: str, key: str) -> dict[str, Any] | None:
-        found = self._dynamodb.get_item(
-            TableName=table, Key=self._item_key(key), ConsistentRead=True
-        )
+        try:
+            found = self._dynamodb.get_item(
+                TableName=table, Key=self._item_key(key), ConsistentRead=True
+            )
+        except ClientError as exc:
+            message = f"DynamoDB table {table} in {self._dynamodb.meta.region_name}: {exc}"
+            raise KilolockError("migration_failed", message) from exc
         item: dict[str, Any] | None = found.get("Item")
         return item
 

@@ -6,6 +6,7 @@ differences, and a mirror prints only the new findings.
 
 from collections.abc import Collection
 from enum import StrEnum
+from typing import Final
 
 import msgspec
 
@@ -21,10 +22,16 @@ class Cause(StrEnum):
     NOT_LISTED = "not listed"
     MISSING_HISTORY = "missing history"
     LOCKED = "locked in the source"
+    NOT_RECOGNIZED = "not recognized"
+    EXCLUDED = "excluded"
     BACKUP = "backup"
     COPY = "copy"
     LEFT = "left the source"
     UNLINKED = "unlinked reader"
+
+
+# The causes for which a file that may be a state was not imported.
+LEFT_OUT: Final = (Cause.NOT_IMPORTED, Cause.NOT_RECOGNIZED)
 
 
 class Finding(msgspec.Struct, frozen=True):

@@ -14,12 +14,13 @@ from asyncio import to_thread
 from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace
+from itertools import count
 from typing import Final
 
 from cli.client import ServerClient, decode
 from cli.migration.batch import Batch, Files, full_name
 from cli.migration.copies import probably_abandoned, read_copies
-from cli.migration.findings import Cause, Finding, read_findings, replace_findings
+from cli.migration.findings import LEFT_OUT, Cause, Finding, read_findings, replace_findings
 from cli.migration.mirror import Import, read_imports, record_comparisons
 from cli.migration.state_import import StateImport
 from cli.migration.store import Entry, Presence, UnusableError, has_backup_suffix
@@ -30,6 +31,7 @@ from pyengine.state_url import environment_prefix
 
 # These findings stay until a run has looked for their cause again.
 _LASTING: Final = (Cause.LOCKED, Cause.MISSING_HISTORY, Cause.COPY, Cause.UNLINKED)
+_UNREADABLE: Final = "archived or forbidden, and not named like a state"
 _UNLINKED: Final = (
     "it reads a state that is encrypted or not imported, so the secrets from there are not masked;"
     " see the view unlinked_reads"
@@ -52,7 +54,7 @@ class Importer:
     # The findings of this run, and those of them that the last run did not have.
     findings: list[Finding] = field(init=False, default_factory=list)
     news: list[Finding] = field(init=False, default_factory=list)
-    # Why findings could not be recorded.
+    # Failures that belong to no single state.
     errors: list[str] = field(init=False, default_factory=list)
 
     _imports: dict[str, Import] = field(init=False, default_factory=dict)
@@ -90,6 +92,11 @@ class Importer:
             await record_comparisons(client, results, self.source if self.is_mirror else None)
         if not results:
             raise self._nothing_found({})
+        if self.is_mirror and _has_read_nothing(results):
+            self.errors.append(
+                f"no state below {escaped(self.batch.store.url)} could be imported; for the"
+                " causes, see the view source_findings"
+            )
         return sorted(results, key=lambda result: result.state)
 
     @property
@@ -110,7 +117,12 @@ class Importer:
     async def _transfer(
         self, client: ServerClient, files: Files, missing: Files
     ) -> list[TransferResult]:
-        batch = self.batch
+        numbers = count(1)  # across both runs of the batch
+        total = len(files) + len(missing)
+        batch = replace(
+            self.batch,
+            progress=lambda result, *_: self.batch.progress(result, next(numbers), total),
+        )
 
         def begin(key: str, result: TransferResult) -> StateImport:
             result.findings = self._lasting_findings(result)
@@ -134,11 +146,13 @@ class Importer:
         removed = {result.state for result in results if result.outcome == "removed"}
 
         async def import_state(key: str, result: TransferResult) -> None:
-            known = self._stored.get((result.state, result.location, Cause.NOT_IMPORTED))
+            stored = (self._stored.get((result.state, result.location, why)) for why in LEFT_OUT)
+            known = next(filter(None, stored), None)
             if self.is_mirror and known and known.revision:
                 is_still_invalid = await to_thread(batch.store.is_listed_as, key, known.revision)
                 if is_still_invalid:
                     result.invalid_revision = known.revision
+                    result.is_empty = known.cause == Cause.NOT_RECOGNIZED
                     raise UnusableError(known.detail)
             await begin(key, result).run(is_new=result.state in removed)
 
@@ -173,17 +187,21 @@ class Importer:
             result.findings[Cause.LEFT] = f"it stays, because {kept}" if kept else advice
         elif result.problems and not result.revision:
             is_imported = self._earlier(result.state, result.location) is not None
-            cause = Cause.NOT_UPDATED if is_imported else Cause.NOT_IMPORTED
+            left_out = Cause.NOT_RECOGNIZED if result.is_empty else Cause.NOT_IMPORTED
+            cause = Cause.NOT_UPDATED if is_imported else left_out
             # The file was not compared, so nothing that was known about it has ended.
             result.findings = self._lasting_findings(result) | result.findings
             if not is_imported and not result.versions:
                 result.findings.clear()
-            if self.is_mirror or (result.state, result.location, cause) in self._stored:
+            was_recorded = any(
+                (result.state, result.location, why) in self._stored for why in (cause, *LEFT_OUT)
+            )
+            if self.is_mirror or was_recorded:
                 result.findings[cause] = result.problems[-1]
             if self.is_mirror and result.is_unusable and not is_imported:
                 result.problems.clear()
         for name, detail in result.findings.items():
-            revision = result.invalid_revision if name == Cause.NOT_IMPORTED else None
+            revision = result.invalid_revision if name in LEFT_OUT else None
             self.findings.append(
                 Finding(result.state, result.location, name, escaped(detail), self.source, revision)
             )
@@ -193,18 +211,17 @@ class Importer:
         examined = {(result.state, result.location) for result in results}
         examined |= {(finding.state, finding.origin) for finding in self.findings}
         imported = {result.location for result in results if result.revision}
-        # A file that only -only leaves out may belong to another schedule.
-        without_only = replace(self.batch, only=())
 
         def is_superseded(finding: Finding) -> bool:
             if (finding.state, finding.origin) in examined:
                 return True
-            if finding.cause == Cause.NOT_IMPORTED and finding.origin in imported:
+            if finding.cause in LEFT_OUT and finding.origin in imported:
                 return True  # it now has another name
             if finding.source != self.source or self._earlier(finding.state, finding.origin):
                 return False
             key = finding.origin.removeprefix(self.batch.store.location("").rstrip("/") + "/")
-            is_excluded = not without_only.is_selected(finding.state, key)
+            # A file that only -only leaves out may belong to another schedule.
+            is_excluded = self.batch.is_excluded(finding.state, key)
             is_gone = self.batch.is_selected(finding.state, key)
             return is_excluded or is_gone or finding.cause == Cause.NOT_LISTED
 
@@ -222,20 +239,18 @@ class Importer:
             name = full_name(self._prefix, entry.name)
             if earlier and name not in earlier:  # a file keeps the name of its first import
                 name = min(earlier)
-            is_selected = batch.is_selected(name, entry.key)
-            if self.is_mirror and is_selected and entry.ignored_as == "backup":
-                self._note(name, entry, Cause.BACKUP, "left out because of its suffix")
             if entry.presence is Presence.REFUSED:
                 self._note(name, entry, Cause.NOT_LISTED, entry.problem)
-            elif entry.ignored_as or not is_selected:
-                if entry.presence is not Presence.UNLISTED:
-                    batch.ignored[entry.ignored_as or "excluded"] += 1
+            elif entry.ignored_as or not batch.is_selected(name, entry.key):
+                self._ignore(name, entry)
             elif earlier and entry.presence is not Presence.PRESENT:
                 missing[name] = [entry]
-            elif batch.is_state(entry):
-                files.setdefault(name, []).append(entry)
-            else:
+            elif (is_state := batch.is_state(entry)) is False:
                 batch.ignored["other"] += 1
+            elif self.is_mirror and is_state is None:
+                self._note(name, entry, Cause.NOT_RECOGNIZED, _UNREADABLE)
+            else:
+                files.setdefault(name, []).append(entry)
 
         if missing and not self._is_credible(entries):
             raise self._nothing_found(missing)
@@ -248,7 +263,10 @@ class Importer:
         imported = [entry for entry in entries if self._earlier(name, self._origin(entry))]
         for entry in entries:
             if imported and entry not in imported:
-                detail = f"{imported[0].key} has its name; use -prefix or -exclude"
+                detail = (
+                    f"{imported[0].key} has its name; use -prefix or -exclude. If the state has"
+                    f" moved here, -exclude its old key and run kl delete {name}"
+                )
                 self._note(name, entry, Cause.NOT_IMPORTED, detail)
         return imported or entries
 
@@ -256,6 +274,29 @@ class Importer:
         """Add a finding about a file that is not transferred."""
         origin = self._origin(entry)
         self.findings.append(Finding(escaped(name), origin, cause, escaped(detail), self.source))
+
+    def _ignore(self, name: str, entry: Entry) -> None:
+        """Count a file that a rule or an option leaves out. A mirror names some of them."""
+        batch = self.batch
+        if entry.presence is not Presence.UNLISTED:
+            batch.ignored[entry.ignored_as or "excluded"] += 1
+        if not self.is_mirror:
+            return
+        if batch.is_excluded(name, entry.key):
+            self._note_excluded(name, entry)
+        elif entry.ignored_as == "backup" and batch.is_selected(name, entry.key):
+            self._note(name, entry, Cause.BACKUP, "left out because of its suffix")
+
+    def _note_excluded(self, name: str, entry: Entry) -> None:
+        """Record that this mirror has given up a state, so that nothing waits for its update."""
+        earlier = self._earlier(name, self._origin(entry))
+        if earlier is None or earlier.mirror != self.source:
+            return
+        self._note(name, entry, Cause.EXCLUDED, "it stays, but the mirror no longer updates it")
+        for cause in _LASTING:
+            finding = self._stored.get((name, earlier.origin, cause))
+            if finding and cause != Cause.LOCKED:
+                self.findings.append(finding)
 
     def _list(self, origins: Collection[str]) -> list[Entry]:
         """Return the files of the source, and the origins in it that no file has any more.
@@ -309,6 +350,16 @@ class Importer:
             f"no state files match below {self.batch.store.url}; name a directory or a key"
             " prefix, and check -only and -exclude"
         )
+        unread = [found.origin for found in self.findings if found.cause == Cause.NOT_RECOGNIZED]
+        if unread:
+            message += f". These files are archived or forbidden: {shorten(unread)}"
         if missing:
             message += f". The earlier imports stay: {shorten(sorted(missing))}"
         return KilolockError("state_not_found", message)
+
+
+def _has_read_nothing(results: list[TransferResult]) -> bool:
+    """Return whether a source is as good as unreachable, as for a role that may only list it."""
+    if any(result.revision or result.problems or result.is_missing for result in results):
+        return False
+    return any(result.is_unusable and not result.invalid_revision for result in results)

@@ -19,6 +19,7 @@ from cli.migration.findings import Cause
 from cli.migration.mirror import Import
 from cli.migration.store import Revision, UnusableError
 from cli.migration.transfer import (
+    EmptyStateError,
     InvalidStateError,
     MigrationStatus,
     StateFile,
@@ -32,6 +33,11 @@ from pyengine.wording import count
 
 _UNLISTED: Final = "the credentials may not list earlier versions"
 _CHANGED: Final = "the source changed during the import; run the command again"
+_IN_USE: Final = (
+    "the source has changed, but a root module has used this state in Kilolock. If it has moved,"
+    " -exclude it or stop the mirror. To catch up before the move, run kl migrate from. If the move"
+    " was only a trial, run kl delete and mirror it again"
+)
 
 
 @dataclass(frozen=True)
@@ -100,18 +106,21 @@ class StateImport(Transfer):
         """Bring the state to the latest revision. Return the IDs of those that were copied."""
         latest = revisions[-1]
         is_caught_up = status.revision == latest.id and status.is_latest
-        is_mirrored = self.earlier is not None and self.earlier.is_mirrored
-        if status.refusal and is_caught_up and not is_mirrored:
+        is_protected = self.is_mirror and status.was_planned
+        if status.refusal and is_caught_up and (is_protected or not status.is_restorable):
             # The state has changed in Kilolock, but the source has nothing new.
             self.result.outcome = "advanced"
             return []
         if status.refusal and not status.only_refreshed:
             raise UnusableError(status.refusal)
+        if is_protected and not is_caught_up:
+            raise UnusableError(_IN_USE)
 
         # Read first: without a valid current version, an old one would become current.
         try:
             current = await to_thread(self.read, latest)
-        except InvalidStateError:
+        except InvalidStateError as exc:
+            self.result.is_empty = isinstance(exc, EmptyStateError)
             self.result.invalid_revision = latest.id
             raise
         if is_caught_up and not status.refusal:

@@ -19,6 +19,7 @@ import msgspec
 
 from pyengine.errors import KilolockError
 from pyengine.state_url import state_path
+from pyengine.statefile import is_backend_record
 
 STATE_FILE: Final = "terraform.tfstate"
 _LOCAL_WORKSPACE: Final = re.compile(r"(.*/|)terraform\.tfstate\.d/([^/]+)/terraform\.tfstate")
@@ -29,6 +30,11 @@ _BACKUP: Final = re.compile(r"(.+?)(?:\.\d+)?\.backup")
 # A suffix that people give to a backup, perhaps with a date or a number on either side.
 _MANUAL_BACKUP: Final = re.compile(
     r"(?i)(.+?)(?:~|(?:[._-]\d[\dTZ:._-]*)?[._-](?:bak|bkp|backup|old|orig|save)[\dTZ:._-]*)"
+)
+# A date, or such a word with any remark after it. This counts only beside the original.
+_REMARKED_BACKUP: Final = re.compile(
+    r"(?i)(.+\.tfstate)[._-](?:bak|bkp|backup|old|orig|save|20\d\d(?:[._-]?\d\d){2}(?:T[\d:]+Z?)?)"
+    r"(?:[._-][^/]*)?(?<!\.tflock)"
 )
 # The directories in which a .tfstate file is usually no root module's state.
 CACHES: Final = frozenset({".terraform", ".terragrunt-cache", ".git"})
@@ -180,14 +186,14 @@ def has_state_content(start: bytes) -> bool:
     if not text.startswith(b"{"):
         return False
     try:
-        fields = msgspec.json.decode(text, type=dict[str, msgspec.Raw]).keys()
+        fields = msgspec.json.decode(text, type=dict[str, msgspec.Raw])
     except (msgspec.DecodeError, ValueError, RecursionError):
         # The start of a large state is not valid JSON.
         return bool(re.search(rb'"(lineage|serial|encrypted_data|check_results)"\s*:', text))
-    if "backend" in fields:  # the backend record of `init`
+    if is_backend_record(fields):
         return False
     return "encrypted_data" in fields or (
-        "version" in fields and bool(fields & {"lineage", "serial"})
+        "version" in fields and bool(fields.keys() & {"lineage", "serial"})
     )
 
 
@@ -199,6 +205,8 @@ def is_backup(key: str, keys: Container[str]) -> bool:
 
 def has_backup_suffix(key: str, keys: Container[str]) -> bool:
     """Return whether a key looks like a backup that a person has made, such as app.tfstate.bak."""
+    if (remarked := _REMARKED_BACKUP.fullmatch(key)) and remarked[1] in keys:
+        return True
     match = _MANUAL_BACKUP.fullmatch(key)
     if match is None:
         return False

@@ -45,6 +45,8 @@ class TransferResult(Struct):
     is_unusable: bool = False
     # The source's current revision, if that is no valid state.
     invalid_revision: str | None = None
+    # That revision has no resources and no outputs, so queries lack nothing.
+    is_empty: bool = False
 
 
 class MigrationStatus(Struct):
@@ -64,6 +66,10 @@ class MigrationStatus(Struct):
     origin: str | None = None
     # The state has no resources and no outputs. A server before 0.5 gives None.
     is_empty: bool | None = None
+    # A root module has locked or planned the state in Kilolock.
+    was_planned: bool = False
+    # Only refreshes of a mirror have written since the import.
+    is_restorable: bool = False
 
 
 class StateFile(NamedTuple):
@@ -75,6 +81,10 @@ class StateFile(NamedTuple):
 
 class InvalidStateError(UnusableError):
     """A file was read, but is not a state that Kilolock can store."""
+
+
+class EmptyStateError(InvalidStateError):
+    """The file has no bytes, as after a first lock in Azure, or is an empty state of format 3."""
 
 
 @dataclass(frozen=True)
@@ -103,7 +113,8 @@ class Transfer:
             document = textfile.decode(content, "the file").encode()
             return StateFile(document, _fingerprint(document) if parse else None)
         except KilolockError as exc:
-            raise InvalidStateError(exc.message) from exc
+            error = EmptyStateError if _is_empty(content) else InvalidStateError
+            raise error(exc.message) from exc
 
 
 async def read_status(client: ServerClient, state: str, origin: str = "") -> MigrationStatus:
@@ -122,6 +133,17 @@ async def read_statuses(client: ServerClient, states: Iterable[str]) -> dict[str
             if exc.code != "forbidden":
                 raise
     return found
+
+
+def _is_empty(content: bytes) -> bool:
+    """Return whether a file that is no valid state is known to lack resources and outputs."""
+    try:
+        fields = msgspec.json.decode(content, type=dict[str, msgspec.Raw])
+        modules = msgspec.json.decode(fields["modules"], type=list[dict[str, object]])
+    except (msgspec.DecodeError, KeyError, ValueError, RecursionError):
+        return not content.strip()
+    has_content = any(module.get("resources") or module.get("outputs") for module in modules)
+    return not has_content and "resources" not in fields
 
 
 def _fingerprint(document: bytes) -> bytes:

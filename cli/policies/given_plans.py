@@ -9,6 +9,7 @@ they would check the wrong objects. So each plan is also compared with its state
 mismatch is an error, and a possible one becomes a warning.
 """
 
+import os
 import re
 import sys
 from collections.abc import Iterator, Sequence
@@ -160,8 +161,12 @@ def _split_argument(argument: str) -> tuple[str, str]:
     parts = argument.split("=")
     for number in range(len(parts)):
         state, file = "=".join(parts[:number]), "=".join(parts[number:])
-        if Path(file).exists():
-            break
+        # Unlike Path.exists, this is false for "", and for a name that is too long.
+        if file == "-" or os.path.exists(os.path.expanduser(file)):  # noqa: PTH110, PTH111
+            return state, file
+    url, _, query = argument.partition("?")
+    if "://" in url and query:  # any part of it may be a SAS token
+        raise click.UsageError(f"no existing file follows {url}; write URL=plan.json")
     return state, file
 
 

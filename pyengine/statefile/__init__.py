@@ -1,5 +1,6 @@
 """Read a state document: its head, and its objects unless the client encrypted them."""
 
+import re
 from hashlib import sha256
 from typing import Final
 
@@ -28,6 +29,7 @@ __all__ = [
     "Row",
     "block_address",
     "compact",
+    "is_backend_record",
     "split",
 ]
 
@@ -81,6 +83,15 @@ def split(document: bytes) -> Document:
         raise invalid(f"not a state document: {exc}") from exc
 
 
+def is_backend_record(fields: dict[str, Raw]) -> bool:
+    """Return whether a document's fields are those that `terraform init` keeps in .terraform.
+
+    A state of format 3 may name its backend, too, but has resources in its modules.
+    """
+    has_old_resources = re.search(rb'"resources"\s*:\s*\{\s*"', bytes(fields.get("modules", b"")))
+    return "backend" in fields and "resources" not in fields and not has_old_resources
+
+
 def _read_head(top: dict[str, Raw]) -> Head:
     known = {
         name: top.pop(name) for name in ("serial", "lineage", "terraform_version") if name in top
@@ -130,9 +141,12 @@ def _describe_version(version: bytes, top: dict[str, Raw]) -> str:
     advice = "not a state; use `terraform state pull`"
     if version == b"absent" and "format_version" in top:
         return f"this is the output of `terraform show -json`, {advice}"
-    if version == b"3" and "backend" in top and "resources" not in top:
+    if version == b"3" and is_backend_record(top):
         return f"this is the backend record in .terraform, {advice}"
-    return f"unsupported state format version {version.decode()[:20]}; Kilolock needs version 4"
+    message = f"unsupported state format version {version.decode()[:20]}; Kilolock needs version 4"
+    if version in (b"1", b"2", b"3"):
+        message += "; upgrade the state by an apply with Terraform 0.12, and then with 0.13"
+    return message
 
 
 def _describe_bytes(document: bytes) -> str | None:

@@ -3,6 +3,7 @@
 import json
 import subprocess
 from base64 import b64encode
+from datetime import datetime
 from hashlib import md5
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread
@@ -70,7 +71,9 @@ def test_a_lock_stops_only_the_move(mirror, bucket):
     write({"main.tf": block(bucket.backend, **bucket.config("app")) + DECLARED})
     with bucket.locked(bucket.key("app")):
         assert "locked in the source" in mirror.run(*bucket.arguments).err
-        assert b"was locked" in mirror.migrate("switch", ".", exit_code=1).out
+        refused = mirror.migrate("switch", ".", exit_code=1).out
+        assert b"was locked" in refused
+        assert b"- import may be outdated (1 root module" in refused
         assert "locked (" in mirror.migrate("from", *bucket.arguments, exit_code=1).err
     assert mirror.migrate("from", *bucket.arguments).lines[0] == "1 state: 1 unchanged"
     mirror.migrate("switch", ".")
@@ -184,6 +187,16 @@ def test_a_sas_token_is_neither_stored_nor_printed(mirror, azurite, monkeypatch)
     text = repr((stored, [(run.out, run.err) for run in runs]))
     assert "sig=" not in text
     assert dict(parse_qsl(token))["sig"] not in text
+
+
+def test_a_snapshot_dates_the_write_that_follows_it(mirror, azurite):
+    container = emulators.AzureContainer(azurite)
+    container.put("app.tfstate", *HISTORY)
+    mirror.run(container.url)
+    blobs = container.client.list_blobs(include=["snapshots"])
+    taken = sorted((datetime.fromisoformat(blob.snapshot),) for blob in blobs if blob.snapshot)
+    query = "select created_at from kl.state_versions where state_name = %(name)s order by serial"
+    assert mirror.backend("app").rows(query) == taken
 
 
 class VersionedBlob(BaseHTTPRequestHandler):

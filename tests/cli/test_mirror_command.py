@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 
 KEY = "live/app.tfstate"
 HISTORY = [state(serial, resource(f"r{serial}")) for serial in range(1, 4)]
-FORMAT_3 = {"version": 3, "serial": 1, "modules": []}
+FORMAT_3 = {"version": 3, "serial": 1, "modules": [{"resources": {"a.b": {}}}]}
 
 
 @pytest.fixture
@@ -112,6 +112,28 @@ def test_only_backup_suffixes_are_left_out(mirror):
     assert mirror.names() == ["app@a-old", "backup"]
 
 
+def test_a_date_or_a_remark_marks_a_backup_only_beside_its_original(mirror):
+    live = [".202101020304", ".oldtown", ".prod"]
+    for suffix in ("", ".2021-07-02", ".backup-before-upgrade", ".bak.json", *live):
+        mirror.save(f"app.tfstate{suffix}", state())
+    mirror.save("web.tfstate.2021-07-02", state())
+    mirror.run("source")
+    kept = [f"app.tfstate{suffix}" for suffix in live]
+    assert mirror.names() == ["app", *kept, "web.tfstate.2021-07-02"]
+
+
+def test_a_moved_key_is_mirrored_after_the_advised_deletion(mirror):
+    old = mirror.save("app.tfstate", HISTORY[0])
+    mirror.run("source")
+    mirror.save("app/terraform.tfstate", HISTORY[1])
+    assert "kl delete" in mirror.run("source").err
+    old.unlink()
+    mirror.run("source")
+    mirror.server.call("delete_state", state=f"{mirror.prefix}/app")
+    mirror.run("source")
+    assert mirror.backend("app").get().json() == HISTORY[1]
+
+
 def test_a_new_namesake_does_not_stop_a_state(mirror):
     mirror.save("app.tfstate", HISTORY[0])
     mirror.run("source")
@@ -133,7 +155,7 @@ def test_a_state_that_cannot_be_updated_fails_every_run(mirror, cause):
     assert mirror.names() == ["app"]
 
 
-@pytest.mark.parametrize("move", ["import", "switch", "plan"])
+@pytest.mark.parametrize("move", ["import", "switch", "plan", "exclusion"])
 def test_a_stopped_mirror_shows_until_the_move(mirror, move):
     def signs():
         checks = mirror.server.rows("select message from kl.health_checks() where name = 'mirrors'")
@@ -157,6 +179,10 @@ def test_a_stopped_mirror_shows_until_the_move(mirror, move):
     elif move == "switch":
         write({"source/app/main.tf": 'resource "terraform_data" "a" {}'})
         mirror.migrate("switch", "source")
+    elif move == "exclusion":
+        mirror.save("other.tfstate", state())
+        mirror.run("source", "-exclude=*/app")
+        mirror.update("-only=*/other")
     else:
         app.lock(lock_info("1")).raise_for_status()
     assert signs() == (False, False, False)
@@ -212,6 +238,77 @@ def test_a_workspace_that_was_left_out_keeps_its_root(mirror, bucket):
     mirror.run(bucket.url)
     write({"main.tf": block(bucket=bucket.name, key=KEY)})
     assert b"left out" in mirror.migrate("switch", ".", exit_code=1).out
+
+
+def test_unlisted_workspaces_keep_a_root(mirror, bucket, monkeypatch):
+    live = f"{bucket.url}/live"
+    bucket.put(KEY, state())
+    deny(monkeypatch, lambda _, arguments: arguments.get("Prefix") == "env:/")
+    mirror.run(live)
+    write({"main.tf": block(bucket=bucket.name, key=KEY)})
+    assert b"could not list" in mirror.migrate("switch", ".", exit_code=1).out
+    mirror.migrate("from", live, "-workspace-key-prefix=live/")
+    mirror.migrate("switch", ".")
+
+
+def test_empty_and_unreadable_clutter_adds_no_notice(mirror, bucket):
+    bucket.put(KEY, HISTORY[0])
+    bucket.put("logs/2020.gz", b"log", StorageClass="GLACIER")
+    bucket.put("new.tfstate", b"")
+    first = mirror.run(bucket.url).err
+    assert "logs/2020.gz" in first
+    assert "-workspace-key-prefix" in first
+    assert mirror.run(bucket.url).err == ""
+    mirror.save("old.tfstate", FORMAT_3 | {"modules": [{"resources": {}}]})
+    mirror.run("source")
+    gaps = "select cause, affects_present from kl.incomplete_states where state_name ^@ %(name)s"
+    assert mirror.backend("").rows(gaps) == [("not recognized", False)] * 3
+
+    bucket.delete(KEY)
+    bucket.delete("new.tfstate")
+    mirror.run(bucket.url, "-delete-missing", exit_code=1)
+    assert "live/app" in mirror.names()
+
+
+@pytest.mark.parametrize("key", [KEY, "live/app"])
+def test_a_role_that_may_read_nothing_fails_every_run(mirror, bucket, monkeypatch, key):
+    bucket.put(key, HISTORY[0])
+    deny(monkeypatch, lambda name, _: name == "GetObject")
+    assert key in mirror.run(bucket.url, exit_code=1).err
+    mirror.run(bucket.url, exit_code=1)
+
+
+def test_the_lock_table_is_in_the_region_of_the_bucket(mirror, bucket, monkeypatch):
+    bucket.put(KEY, HISTORY[0])
+    lock = {"LockID": {"S": f"{bucket.name}/{KEY}"}}
+    bucket.create_lock_table().put_item(TableName=bucket.name, Item=lock)
+    monkeypatch.setenv("AWS_DEFAULT_REGION", "eu-west-1")
+    locked = mirror.migrate("from", bucket.url, f"-dynamodb-table={bucket.name}", exit_code=1)
+    assert "locked (DynamoDB" in locked.err
+    absent = mirror.migrate("from", bucket.url, "-dynamodb-table=absent", exit_code=1)
+    assert "table absent in us-east-1" in absent.err
+
+
+def test_progress_counts_missing_and_present_states_together(mirror):
+    mirror.save("app.tfstate", state())
+    gone = mirror.save("gone.tfstate", state())
+    mirror.update()
+    gone.unlink()
+    assert [line[:5] for line in mirror.update().err.splitlines()[:2]] == ["[1/2]", "[2/2]"]
+
+
+@pytest.mark.parametrize("key", ["old.tfstate", "old"])
+def test_format_3_with_a_backend_needs_an_upgrade(mirror, key):
+    mirror.save(key, FORMAT_3 | {"backend": {}})
+    assert "Terraform 0.12" in mirror.run("source").err
+
+
+@pytest.mark.parametrize("end", ["", "=", "&sp=r", "=absent.json", "x" * 300])
+def test_a_check_without_its_plan_prints_no_signature(mirror, end):
+    url = f"{mirror.server.url}/acme/states/app?sv=1&sig=SECRET{end}"
+    refused = mirror.command("check", url, exit_code=2).err
+    assert "URL=plan.json" in refused
+    assert "SECRET" not in refused
 
 
 def test_an_unchanged_bucket_costs_one_listing_of_objects(mirror, bucket, monkeypatch):

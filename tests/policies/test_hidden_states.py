@@ -53,7 +53,7 @@ def test_an_audit_names_a_state_that_the_mirror_left_out(server, kl, sign_in, ch
     sign_in("state:read", "state:view", "state:write")
     (tmp_path / "bucket").mkdir()
     (tmp_path / "bucket/app.tfstate").write_text(json.dumps(state(1, resource("a"))))
-    ancient = {"version": 3, "serial": 1, "lineage": "x", "modules": []}
+    ancient = {"version": 3, "serial": 1, "lineage": "x", "modules": [{"resources": {"a.b": {}}}]}
     (tmp_path / "bucket/ancient.tfstate").write_text(json.dumps(ancient))
     try:
         assert kl("mirror", "bucket").exit_code == 0

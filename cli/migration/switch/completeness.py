@@ -57,21 +57,34 @@ def require_no_hidden_buckets(backend: OldBackend, candidates: Sequence[Candidat
 
 
 def _require_no_findings(backend: OldBackend, candidate: Candidate) -> None:
-    """Refuse if the last import found a state locked, or left out one of its workspaces."""
+    """Refuse if the last import may lack a change of the state, or one of its workspaces."""
     match = candidate.match
     for finding in backend.imports.findings:
         is_own = finding.origin == match.origin
         if is_own and finding.cause == findings.Cause.LOCKED:
             reason = f"{finding.state} was locked at its last import ({finding.detail})"
-        elif is_own and finding.cause == findings.Cause.NOT_UPDATED:
-            reason = f"the last import could not update {finding.state}"
-        elif finding.cause == findings.Cause.NOT_IMPORTED and match.has_workspace_at(
-            finding.origin
-        ):
+            raise CannotSwitchError(reason, Cause.OUTDATED)
+        if is_own and finding.cause in (findings.Cause.NOT_UPDATED, findings.Cause.EXCLUDED):
+            reason = f"the last import did not update {finding.state} ({finding.detail})"
+            raise CannotSwitchError(reason, Cause.OUTDATED)
+
+        if finding.cause in findings.LEFT_OUT and match.has_workspace_at(finding.origin):
             reason = f"the last import left out {finding.origin}"
-        else:
-            continue
-        raise CannotSwitchError(reason, Cause.NOT_IMPORTED)
+            raise CannotSwitchError(reason, Cause.NOT_IMPORTED)
+        if finding.cause == findings.Cause.NOT_LISTED and _hides_workspaces(finding, candidate):
+            reason = (
+                f"it may have workspaces in {finding.origin}, which the mirror could not list;"
+                f" run kl migrate from {finding.source}"
+            )
+            raise CannotSwitchError(reason, Cause.NOT_IMPORTED)
+
+
+def _hides_workspaces(unlisted: findings.Finding, candidate: Candidate) -> bool:
+    """Return whether the mirror of a state could not list the prefix of its workspaces."""
+    match = candidate.match
+    mirrored = unlisted.source.partition(" -prefix ")[0]
+    workspace = match.source.having(workspace="any").location
+    return match.origin.startswith(f"{mirrored}/") and workspace.startswith(unlisted.origin)
 
 
 def _require_colons(backend: OldBackend, candidate: Candidate) -> None:

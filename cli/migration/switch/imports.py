@@ -34,7 +34,6 @@ from pyengine.errors import KilolockError
 
 # A private-use character. `_origin_regex` puts it around the name of each unknown argument.
 _MARK: Final = "\ue000"
-_OBSTACLES: Final = (findings.Cause.LOCKED, findings.Cause.NOT_UPDATED, findings.Cause.NOT_IMPORTED)
 
 LookUp = Callable[[str, tuple[tuple[str, str | None], ...]], list[BackendState]]
 
@@ -108,7 +107,7 @@ class Imports:
         self.read_all: Callable[[], Imports] | None = None
         # Calls kl.backend_states with a backend and the pairs of its arguments.
         self.look_up: LookUp = lambda _backend, _arguments: []
-        # The findings of the last imports that can keep a root module from switching.
+        # The findings of the last imports. Some keep a root module from switching.
         self.findings: list[findings.Finding] = []
         # The managed resources of the state from each origin, unless it is encrypted.
         self.resources: dict[str, set[Node]] = {}
@@ -143,7 +142,7 @@ class Imports:
         """Fill in `resources`, `serials`, `copies` and `findings`."""
         for finding in await findings.read_findings(client):
             # A state that is already written in Kilolock no longer depends on its source.
-            if finding.cause in _OBSTACLES and finding.origin not in self.written_in_kilolock:
+            if finding.origin not in self.written_in_kilolock:
                 self.findings.append(finding)
         serials = {
             row["name"]: row["serial"] for row in decode(await client.call("list_states", {}))

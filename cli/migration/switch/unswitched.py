@@ -15,6 +15,8 @@ class Cause(StrEnum):
     """The kinds of reasons. -json prints these values, so they must not change."""
 
     NOT_IMPORTED = "not imported"
+    # The last import found the state locked, or did not update it.
+    OUTDATED = "import may be outdated"
     NO_KEY = "key unknown"
     AMBIGUOUS = "state ambiguous"
     SHARED_WORKSPACE = "workspace ambiguous"
@@ -36,6 +38,7 @@ class Cause(StrEnum):
 
 NEXT_STEPS: Final = {
     Cause.NOT_IMPORTED: "run kl migrate from for each bucket, then switch again",
+    Cause.OUTDATED: "remove the cause that is named above, run kl migrate from, then switch again",
     Cause.NO_KEY: "pass the pipeline's key, as in -backend-config 'key={dir}/{env}.tfstate'",
     Cause.AMBIGUOUS: "switch each directory with its pipeline's -backend-config, or by hand",
     Cause.SHARED_WORKSPACE: "give each workspace a NAME.tfvars or a [[root]] in one directory",

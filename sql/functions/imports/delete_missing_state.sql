@@ -35,19 +35,14 @@ kept, as with kl.delete_state. A refresh counts as neither a write nor a use.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL303.';
 
 -- A root module that has switched may not write for months. Without its state, its next apply would
--- create everything again. So the switch counts, as do a lock, a slice and a switched reader.
+-- create everything again. So the switch counts, as do a plan, a slice and a switched reader.
 create or replace function kl_internal.is_used_as_backend(p_state kl_internal.states)
 returns boolean
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select exists (
-        select
-        from kl_internal.events as e
-        where e.state_id = p_state.id and e.kind in ('lock', 'switch')
-            and e.detail #>> '{lock,ID}' is distinct from kl_internal.import_lock_id()
-    ) or exists (
-        select from kl_internal.inventories as i where i.state_id = p_state.id
+    select kl_internal.was_planned(p_state.id) or exists (
+        select from kl_internal.events as e where e.state_id = p_state.id and e.kind = 'switch'
     ) or exists (
         select from kl_internal.slices as c where c.state_id = p_state.id
     ) or exists (

@@ -100,6 +100,11 @@ from (
             'locked in the source', false, false, true,
             'wait for Terraform, or release a stale lock with terraform force-unlock'
         ),
+        (
+            'not recognized', false, false, false,
+            'if the file is a state, correct it or its permissions; otherwise -exclude it'
+        ),
+        ('excluded', false, false, true, 'import the state again, or run kl delete'),
         ('backup', false, false, false, null),
         ('copy', false, false, false, null),
         ('left the source', false, false, false, null),

@@ -1,5 +1,10 @@
--- An imported state is mirrored while Terraform still uses its source. It moves in with the first
--- sign that Terraform uses Kilolock instead. A refresh is no such sign.
+-- An imported state is mirrored while Terraform still uses its source. Two things end that:
+--
+-- 1. The switch only edits local files, which may never be merged. It counts unless kl mirror has
+--    compared the state since.
+-- 2. A plan or a write in Kilolock shows that Terraform uses it. No import undoes that.
+--
+-- A refresh is neither.
 
 create or replace function kl.record_switch(p_state text)
 returns void
@@ -16,10 +21,9 @@ $$;
 comment on function kl.record_switch(text) is
 'Record that kl migrate switch has pointed a root module at an imported state.
 
-The state then no longer counts as mirrored, unless a newer version is imported.
+The state then no longer counts as mirrored, unless kl mirror runs again before its first plan.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Only signs since the last import count: a trial of the switch may never have been merged.
 create or replace function kl_internal.is_mirrored(p_state_id uuid)
 returns boolean
 language plpgsql stable security definer  -- views call it for their readers
@@ -28,15 +32,58 @@ set enable_nestloop = on  -- the caller may turn it off
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin
-    return exists (
+    if not exists (
         select
         from kl_internal.last_imports as latest
-        where latest.state_id = p_state_id and latest.only_refreshed and not exists (
-            select
-            from kl_internal.events as event
-            where event.state_id = p_state_id and event.id > latest.event_id
-                and event.kind in ('lock', 'switch')
-        )
+        where latest.state_id = p_state_id and latest.only_refreshed
+    ) then
+        return false;
+    end if;
+    return not kl_internal.was_planned(p_state_id) and not exists (
+        select
+        from kl_internal.events as event
+        where event.state_id = p_state_id and event.kind = 'switch'
+            and event.occurred_at > all (
+                select comparison.compared_at
+                from kl_internal.source_comparisons as comparison
+                where comparison.state_id = p_state_id and comparison.mirror is not null
+            )
+    );
+end;
+$$;
+
+-- Whether a root module has run against a state: Terraform takes a lock, and kl records an
+-- inventory.
+create or replace function kl_internal.was_planned(p_state_id uuid)
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_import_lock constant text := kl_internal.import_lock_id();
+begin
+    return exists (
+        select from kl_internal.inventories as inventory where inventory.state_id = p_state_id
+    ) or exists (
+        select
+        from kl_internal.events as event
+        where event.state_id = p_state_id and event.kind = 'lock'
+            and event.detail #>> '{lock,ID}' is distinct from v_import_lock
+    );
+end;
+$$;
+
+-- Whether the mirror of a state is expected to compare it again.
+create or replace function kl_internal.awaits_mirror(p_state_id uuid)
+returns boolean
+language plpgsql stable security definer  -- views call it for their readers
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return kl_internal.is_mirrored(p_state_id) and not exists (
+        select
+        from kl_internal.import_findings as finding
+        where finding.state_id = p_state_id and finding.cause = 'excluded'
     );
 end;
 $$;

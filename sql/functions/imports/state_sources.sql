@@ -10,10 +10,10 @@ origin is the URL or the path of the source. is_missing means that the source no
 state at compared_at. has_advanced means that the state has changed in Kilolock since its import.
 verified_revision is the revision of the source that the current version is known to equal, and
 imported_revision the one that the last import has verified, whatever was written since.
-is_mirrored: the state was not switched, locked or written in Kilolock since its import, except by
-refreshes. mirror: the location and -prefix of kl mirror, if that made the last comparison.
-has_stopped: that was over 25 hours ago, and the state is still mirrored. written_at: the date of
-the last imported revision in the source.';
+is_mirrored: the state was not planned or written in Kilolock, except by refreshes, and not switched
+since kl mirror last ran. mirror: the location and -prefix of kl mirror, if that made the last
+comparison. has_stopped: that was over 25 hours ago, and the state is still mirrored and not
+excluded. written_at: the date of the last imported revision in the source.';
 
 -- Only the states of this database, so that its health does not depend on the others.
 create or replace view kl_internal.state_sources as
@@ -31,7 +31,7 @@ select
     case
         when c.mirror is not null and c.revision is not null
             and c.compared_at < now() - interval '25 hours'
-            then kl_internal.is_mirrored(s.id)
+            then kl_internal.awaits_mirror(s.id)
         else false
     end as has_stopped,
     i.written_at
@@ -145,7 +145,6 @@ select
     -- A refresh that finds nothing adds a version, but changes none of these.
     (c.serial, c.lineage, c.digest, c.rest_no)
         is distinct from (m.serial, m.lineage, m.digest, m.rest_no) as has_advanced,
-    e.id as event_id,
     e.id is not null and not exists (
         select
         from kl_internal.state_versions as later

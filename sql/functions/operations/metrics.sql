@@ -82,7 +82,7 @@ begin
                     select extract(epoch from comparison.compared_at)::float8
                     from kl_internal.source_comparisons as comparison
                     where comparison.state_id = s.id and comparison.mirror is not null
-                        and comparison.revision is not null and kl_internal.is_mirrored(s.id)
+                        and comparison.revision is not null and kl_internal.awaits_mirror(s.id)
                 )
             )
     ) as m (name, help, value)

@@ -146,7 +146,9 @@ returns table (
     refusal        text,
     only_refreshed boolean,
     origin         text,
-    is_empty       boolean
+    is_empty       boolean,
+    was_planned    boolean,
+    is_restorable  boolean
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -162,8 +164,11 @@ begin
         case
             when i.origin is null
                 then 'Kilolock already has a state of this name; use -prefix or -exclude'
-            when i.origin <> p_origin
-                then format('this state was imported from %s; use -prefix or -exclude', i.origin)
+            when i.origin <> p_origin then format(
+                'this state was imported from %s; use -prefix or -exclude. If it has moved here '
+                    'and is not in use in Kilolock, run kl delete and import again',
+                i.origin
+            )
             when i.has_advanced then format(
                 'the state has advanced in Kilolock since v%s, and the source has changed, '
                     'too; to keep this state, use -exclude; to replace it with the source, '
@@ -173,7 +178,15 @@ begin
         end,
         coalesce(i.origin = p_origin, false) and i.only_refreshed,
         i.origin,
-        not c.encrypted and c.object_count + c.output_count = 0
+        not c.encrypted and c.object_count + c.output_count = 0,
+        -- Both read all events of the state, so not for each version of an unfinished import.
+        i.is_latest and kl_internal.was_planned(s.id),
+        i.is_latest and i.only_refreshed and (kl_internal.is_mirrored(s.id) or not exists (
+            select
+            from kl_internal.state_versions as later
+            where later.state_id = s.id and later.version_no > i.version_no
+                and not later.is_mirror_refresh
+        ))
     from kl_internal.states as s
     join kl_internal.state_versions as c on c.state_id = s.id and c.version_no = s.version_no
     join kl_internal.last_imports as i on i.state_id = s.id
@@ -188,7 +201,9 @@ comment on function kl.migration_status(text, text) is
 No row: the state does not exist. refusal: how the state differs from that revision.
 kl.migrate_version then refuses another one, unless only_refreshed is true: only refreshes have
 written since. origin: the location that the state was imported from, regardless of p_origin.
-is_empty: the state has no resources and no outputs.
+is_empty: the state has no resources and no outputs. was_planned: a root module has locked or
+planned it in Kilolock, so kl mirror no longer updates it. is_restorable: only refreshes of a mirror
+have written since, so an import may replace them with the same revision. Both need is_latest.
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.external_state_reads()
