@@ -137,13 +137,22 @@ def test_an_import_masks_the_readers_of_a_new_secret(database):
     assert shown(database) == {"prefix": MASK}
 
 
-@pytest.mark.parametrize("name", ["password", "pin"])
+@pytest.mark.parametrize("name", ["password", "pin", "secret_id"])
 def test_a_reader_does_not_show_the_secret_of_an_unknown_provider(database, name):
     login = {"url": f"pg://u:{SECRET}@db", "region": "eu-west-1"}
     upstream = lock({name: SECRET, "region": "eu-west-1"})
     put(database, "db", old_state(1, upstream, outputs={"login": output(login, sensitive=True)}))
     put(database, "s", old_state(1, remote_state("db"), block("random_pet", {"keepers": login})))
     assert shown(database) == {"keepers": login | {"url": MASK}}
+
+
+def test_a_reader_shows_the_identifiers_of_an_unknown_provider(database):
+    login = {"database": "payments", "stage": "production", "subnet": "subnet-1", "pin": SECRET}
+    public = {"database": "payments", "tags": {"stage": "production"}, "subnet_ids": ["subnet-1"]}
+    upstream = lock(public | {"pins": [SECRET]})
+    put(database, "db", old_state(1, upstream, outputs={"login": output(login, sensitive=True)}))
+    put(database, "s", state(1, remote_state("db"), block("random_pet", {"keepers": login})))
+    assert shown(database) == {"keepers": login | {"pin": MASK}}
 
 
 def test_an_unknown_empty_string_hides_nothing(database):

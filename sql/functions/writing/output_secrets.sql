@@ -259,11 +259,27 @@ as $$
         select content.document -> 'attributes'
             #> array(select jsonb_array_elements_text(path.steps))
         from jsonb_array_elements(content.hidden_paths) as path (steps)
-        where content.hidden_cause = 'no_schema' and path.steps ->> -1
-            !~ '(^|_)(id|arn|(host|user)?name|host|user|region|location|zone)$'
+        where content.hidden_cause = 'no_schema' and not kl_internal.names_identifier(path.steps)
     ) as hidden (value)
     cross join lateral kl_internal.long_strings('', to_jsonb(hidden.value #>> '{}')) as string
     where string.is_secret;
+$$;
+
+-- Whether a path leads to a tag, to an identifier, or into a list of identifiers. As a secret, a
+-- word such as "production" would mask the names and tags of all readers.
+create or replace function kl_internal.names_identifier(p_steps jsonb)
+returns boolean
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select p_steps ->> 0 in ('tags', 'tags_all', 'labels') or (
+        attribute.name ~ '(^|_)(id|arn|(host|user)?name|host|user|region|location|zone'
+            '|database|schema|role|owner|namespace|project|environment|engine|type)s?$'
+        and attribute.name <> 'secret_id'  -- the password of a role in Vault
+    )
+    from (
+        select p_steps ->> case when p_steps ->> -1 ~ '^\d+$' then -2 else -1 end
+    ) as attribute (name);
 $$;
 
 -- The objects, in all versions, at paths with new marks. Resources matter only for candidates.
