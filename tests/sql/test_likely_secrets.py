@@ -75,6 +75,41 @@ def test_names_match_in_any_case(database):
         assert shown(database, name) == public | {name: MASK}
 
 
+def test_names_cover_credentials_that_providers_do_not_flag(database):
+    names = ("authorization_token", "hec_token", "bgp_auth_key", "shared_key")
+    names += ("primary_authorization_key", "storage_access_key", "storage_account_access_key")
+    values = {name: f"hunter{number}" for number, name in enumerate(names)}
+    put(database, "s", state(1, resource("a", instance(values), type="acme_db")))
+    assert shown(database, "a") == dict.fromkeys(names, MASK)
+
+
+def test_a_name_alone_hides_no_setting_or_reference(database):
+    public = {
+        "REQUIRE_API_KEY": "true",
+        "tags": {"Terraform": "true"},
+        "token_validity_units": [{"access_token": "minutes", "id_token": "minutes"}],
+        "DB_PASSWORD": "arn:aws:secretsmanager:eu-west-1:111111111111:secret:db-AbCdEf",
+        "stored_password": "projects/shop/secrets/db/versions/1",
+        "Db__Password": "@Microsoft.KeyVault(VaultName=shop;SecretName=db)",
+        "API_KEY": "/prod/shop/API_KEY",
+    }
+    secret = {"SECRET_KEY": "/k3Jd/9fQzLw0pXe", "password": "true-horse", "api_key": "/is/marked"}
+    one = instance(public | secret, sensitive_attributes=marks("api_key"))
+    put(database, "s", state(1, resource("a", one, type="acme_db")))
+    assert shown(database, "a") == public | dict.fromkeys(secret, MASK)
+
+
+@pytest.mark.parametrize(("kind", "word"), [("ExternalSecret", "database"), ("HelmRelease", MASK)])
+def test_an_external_secret_only_names_its_keys(database, kind, word):
+    def manifest(text):
+        value = {"kind": kind, "name": text, "secretKey": text}
+        return {"manifest": {"value": value, "type": ["object", dict.fromkeys(value, "string")]}}
+
+    one = instance(manifest("database"))
+    put(database, "s", state(1, resource("a", one, type="kubernetes_manifest")))
+    assert shown(database, "a") == manifest(word)
+
+
 @pytest.mark.parametrize(("kind", "name"), [("String", "/production/env"), ("SecureString", MASK)])
 def test_only_a_secure_parameter_hides_its_name(database, kind, name):
     values = {"name": "/production/env", "value": "production", "insecure_value": "production"}

@@ -103,7 +103,8 @@ declare
         '|private[_-]?key(?:_pem|_openssh|_pem_pkcs8)?'
         '|(?:client|shared|signing|webhook)[_-]?secret|secret[_-]?(?:string|binary|token)'
         '|(?:api|preshared|(?:secret|primary|secondary)(?:[_-]?access)?)[_-]?key'
-        '|(?:access|api|auth|refresh|session)[_-]?token)": ';
+        '|(?:authorization|bgp_auth|shared|storage(?:_account)?_access)_key'
+        '|(?:access|api|auth|authorization|hec|refresh|session)[_-]?token)": ';
     v_known constant text := kl_internal.known_secrets() ->> p_type;
     v_text  text;
     v_lower text;
@@ -114,6 +115,9 @@ begin
         ));
     end if;
     v_text := replace(p_value::text, ': "(sensitive value)', ':');
+    if p_value #>> '{manifest,value,kind}' in ('ExternalSecret', 'ClusterExternalSecret') then
+        v_text := replace(v_text, '"secretKey": ', ':');  -- there, it is the name of a key
+    end if;
     -- The regular expression alone would take as long as all other masking.
     v_lower := lower(v_text collate "C");
     if strpos(v_lower, 'password": "') + strpos(v_lower, 'passphrase') + strpos(v_lower, 'secret')
@@ -124,10 +128,27 @@ begin
         return kl_internal.mask_values(p_value, jsonb_build_object('values', array(
             select m.found[1]::jsonb
             from regexp_matches(v_text, v_key || '("(?:[^"\\]|\\.)+")', 'g') as m (found)
+            where not kl_internal.is_setting_or_reference(m.found[1]::jsonb #>> '{}')
         )));
     end if;
     return p_value;
 end;
+$$;
+
+-- Whether a string is no secret, whatever its name: REQUIRE_API_KEY = "true", or a DB_PASSWORD that
+-- says where the password is. A mask would also hide every equal value of its object. Inlined.
+create or replace function kl_internal.is_setting_or_reference(p_text text)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select lower(p_text) in ('true', 'false', 'yes', 'no', '0', '1', 'enabled', 'disabled')
+        or p_text in ('seconds', 'minutes', 'hours', 'days')  -- the unit of a token's lifetime
+        or p_text in ('string', 'number', 'bool', 'dynamic')  -- the type of a dynamic value's field
+        or p_text ~ '^arn:aws[a-z-]*:(secretsmanager|ssm|kms):\S+$'
+        or p_text ~ '^projects/[^/]+/(locations/[^/]+/)?secrets/[\w/-]+$'
+        or p_text ~ '^@Microsoft\.KeyVault\([^()]+\)$'
+        -- The path of a parameter or file. Only words count: base64 can start with a slash too.
+        or p_text ~ '^(/[a-z_.-]+\d?)+/([a-z_.-]+|[A-Z_]+)$';
 $$;
 
 -- Common types that repeat inputs in another format, where no search finds the copy. Inlined.
