@@ -2,6 +2,9 @@
 -- author. The importer stays in the event.
 alter table kl_internal.state_versions add column imported boolean not null default false;
 
+-- When a mirror's refresh really ran, if an import has since moved its created_at back.
+alter table kl_internal.state_versions add column refreshed_at timestamptz;
+
 update kl_internal.state_versions as version
 set imported = true, actor = 'unknown'
 from kl_internal.events as event

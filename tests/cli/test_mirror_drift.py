@@ -107,6 +107,20 @@ def test_carried_drift_can_end_or_grow(app, size, announced, rows):
     assert len(app.call("open_drift")) == rows
 
 
+def test_an_import_keeps_its_date_although_a_refresh_came_between(app):
+    path = app.mirror.save("app.tfstate", state(2, *sized(a=1, b=2)))
+    app.refresh(a=2, b=1)
+    times = (
+        "select detected_at, last_refresh_at from kl.drift join kl.freshness using (state_name)"
+        " where state_name = %(name)s"
+    )
+    (refreshed,) = app.backend.rows(times)
+    app.mirror.run("source")
+    ((applied,),) = app.backend.rows("select updated_at from kl.states where state_name = %(name)s")
+    assert applied.timestamp() == pytest.approx(path.stat().st_mtime, abs=0.001)
+    assert app.backend.rows(times) == [refreshed]
+
+
 def test_accepted_drift_stays_accepted(app):
     app.refresh(a=2, b=1)
     app.call("accept_drift", addresses=["terraform_data.a"], reason="agreed")

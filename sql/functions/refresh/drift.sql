@@ -97,7 +97,8 @@ select
         kl_internal.attributes_of(state.id, coalesce(drift.reported_id, drift.after_id))
     end as current_attributes,
     kl_internal.attributes_of(state.id, drift.before_id) as previous_attributes,
-    found_in.created_at as detected_at, found_in.serial as detected_at_serial,
+    coalesce(found_in.refreshed_at, found_in.created_at) as detected_at,
+    found_in.serial as detected_at_serial,
     found_in.id as detected_at_version_id,
     (
         select run.id

@@ -19,7 +19,7 @@ left join lateral (
     limit 1
 ) as a on true
 left join lateral (
-    select v.created_at, v.version_no, v.actor
+    select coalesce(v.refreshed_at, v.created_at) as created_at, v.version_no, v.actor
     from kl_internal.state_versions as v
     where v.state_id = s.id and v.source = 'refresh' and not exists (
         select

@@ -47,12 +47,10 @@ begin
         from kl_internal.last_imports as i
         where i.state_id = v_state.id;
     end if;
-    -- Pruning and lookups by time need dates that never decrease.
-    update kl_internal.state_versions as v
-    set created_at = greatest(v_before.created_at, least(p_written_at, v.created_at)),
-        run_id = null, imported = true, actor = 'unknown'
-    where v.state_id = v_state.id and v.version_no > v_state.version_no;
-    perform kl_internal.continue_deleted_import(kl_internal.current_version(v_state.id));
+    if v_written.version_no > v_state.version_no then
+        perform kl_internal.date_import(v_state.id, p_written_at);
+        perform kl_internal.continue_deleted_import(kl_internal.current_version(v_state.id));
+    end if;
     perform kl_internal.record_event(v_state.id, 'migrate', json_build_object(
         'origin', p_origin, 'revision', p_revision, 'written_at', p_written_at,
         'is_latest', p_is_latest, 'version_no', v_written.version_no

@@ -21,7 +21,10 @@ begin
     perform set_config('kl.local', 'on', true);
     v_status := json_build_object(
         'name', p_state, 'state_id', v_state_id,
-        'created_at', (select s.created_at from kl_internal.states as s where s.id = v_state_id),
+        'created_at', least(
+            (select s.created_at from kl_internal.states as s where s.id = v_state_id),
+            (select oldest.created_at from kl_internal.version_of(v_state_id, 1) as oldest)
+        ),
         'versions', (select s.version_no from kl_internal.states as s where s.id = v_state_id),
         'current_version', (
             select to_json(v)

@@ -1,0 +1,38 @@
+-- Give the current version, which an import has just written, the date of its source.
+--
+-- Pruning and lookups by time need dates that never decrease. But a mirror's refresh may have run
+-- after the source was written, and before this import. Such a version was outdated at once,
+-- so it moves back to the imported date, and keeps its real time in refreshed_at.
+create or replace function kl_internal.date_import(p_state_id uuid, p_written_at timestamptz)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_import  constant kl_internal.state_versions := kl_internal.current_version(p_state_id);
+    v_from_no constant bigint := kl_internal.compared_version(v_import);
+    v_date    timestamptz := least(p_written_at, v_import.created_at);
+    v_skipped constant int8range := int8range(v_from_no, v_import.version_no, '()');
+begin
+    -- A file that is no newer than the last import has been restored, so its date tells nothing.
+    if exists (
+        select
+        from kl_internal.version_of(p_state_id, v_from_no) as earlier
+        where earlier.created_at >= v_date
+    ) then
+        select previous.created_at into v_date
+        from kl_internal.version_of(p_state_id, v_import.version_no - 1) as previous;
+    end if;
+    update kl_internal.state_versions as version
+    set created_at = v_date, run_id = null, imported = true, actor = 'unknown'
+    where version.state_id = p_state_id and version.version_no = v_import.version_no;
+
+    update kl_internal.state_versions as version
+    set refreshed_at = version.created_at, created_at = v_date
+    where version.state_id = p_state_id and version.version_no > v_from_no
+        and version.created_at > v_date;
+    if found then
+        perform kl_internal.invalidate_versions(p_state_id, int8multirange(v_skipped));
+    end if;
+end;
+$$;
