@@ -296,3 +296,21 @@ def test_a_corrected_id_ends_a_deletion_once_the_provider_finds_it(backend):
     assert select(backend, "drift_kind", "drift") == [("deleted",)]
     refresh(backend)
     assert select(backend, "settled_by", "drift_history") == [("refresh",)]
+
+
+def test_undoing_an_edit_of_the_id_replaces_nothing(each_service):
+    backend = each_service.backend()
+    replaced = backend.post(state(1, thing({"id": "first", "size": 1}))).json()["version_id"]
+    unedited = backend.post(state(2, thing({"id": "second", "size": 1}))).json()["version_id"]
+    first_seen = select(backend, "first_seen_at", "inventory")
+    edit(backend, thing({"id": "typo", "size": 1}))
+    refresh(backend, thing({"id": "typo", "size": 2}))
+    call(backend, "rollback_state", to=unedited, apply=True)
+    assert select(backend, "first_seen_at", "inventory") == first_seen
+
+    edit(backend, thing({"id": "typo", "size": 1}))
+    call(backend, "rollback_state", to=replaced, apply=True)
+    changes = sorted(select(backend, "version_no, source, action", "resource_changes"))
+    undone = [action for _, source, action in changes if source == "rollback"]
+    assert undone == ["updated", "replaced"]
+    assert call(backend, "verify_state") == []

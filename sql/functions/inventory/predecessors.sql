@@ -61,9 +61,13 @@ begin
         with compared as materialized (
             select
                 closed.id as old_id, opened.id as new_id, closed.first_seen_at, closed.changed_at,
-                case when closed.id is not null and opened.id is not null
-                    then kl_internal.relation_in_place(closed, opened, p_version)
-                end as relation
+                case when closed.id is not null and opened.id is not null then coalesce(
+                    kl_internal.relation_in_place(closed, opened, p_version),
+                    case when p_version.source = 'rollback'
+                        and kl_internal.had_content(p_version.state_id, closed.id, opened.id)
+                        then 'updated'
+                    end
+                ) end as relation
             from kl_internal.identities_of(p_old_state_id, p_closed) as closed
             full join kl_internal.identities_of(p_version.state_id, p_opened) as opened
                 on opened.path = closed.path
@@ -91,6 +95,41 @@ begin
         get diagnostics v_moves = row_count;
     end if;
     return v_pairs + v_moves;
+end;
+$$;
+
+-- Whether the object p_closed once had the content that a rollback has restored. It then stays the
+-- same object, although an edit or a refresh has changed its ID since.
+create or replace function kl_internal.had_content(
+    p_state_id uuid,
+    p_closed   bigint,
+    p_restored bigint
+)
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller turns it off
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+as $$
+declare
+    v_earlier constant bigint[] := array(
+        select past.id
+        from kl_internal.object_of(p_state_id, p_restored) as restored
+        cross join lateral (
+            select past.id, past.digest
+            from kl_internal.objects as past
+            where past.state_id = p_state_id and past.closed_no is not null
+                and past.path = restored.path
+            offset 0  -- forces an index lookup, whatever the row estimates
+        ) as past
+        where past.digest = restored.digest
+    );
+begin
+    return exists (
+        select
+        from kl_internal.identities_of(p_state_id, v_earlier) as earlier
+        join kl_internal.identities_of(p_state_id, array[p_closed]) as closed using (first_seen_at)
+    );
 end;
 $$;
 
