@@ -87,3 +87,25 @@ def test_an_excluded_state_is_named_once_and_cannot_switch(mirror):
     assert b"did not update" in mirror.migrate("switch", "source", exit_code=1).out
     mirror.run("source")
     assert mirror.findings() == {}
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_a_deleted_workspace_keeps_its_root_from_switching(mirror, is_restored):
+    key = "app/terraform.tfstate.d/preview/terraform.tfstate"
+    preview = mirror.save(key, SECOND)
+    mirror.update()
+    preview.unlink()
+    mirror.update()
+    write({"source/app/main.tf": 'resource "terraform_data" "a" {}'})
+    assert b"app@preview has left the source" in mirror.migrate("switch", "source", exit_code=1).out
+
+    if is_restored:
+        mirror.save(key, SECOND)
+    else:
+        mirror.backend("app@preview").delete().raise_for_status()
+    mirror.update()
+    assert (b"app@preview" in mirror.migrate("switch", "source").out) == is_restored
+
+    mirror.save("other.tfstate", state())
+    mirror.update()  # the switch has renamed a local state, which is no reason to refuse
+    mirror.migrate("switch", "source", "-dry-run")

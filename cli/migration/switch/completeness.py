@@ -67,6 +67,13 @@ def _require_no_findings(backend: OldBackend, candidate: Candidate) -> None:
         if is_own and finding.cause in (findings.Cause.NOT_UPDATED, findings.Cause.EXCLUDED):
             reason = f"the last import did not update {finding.state} ({finding.detail})"
             raise CannotSwitchError(reason, Cause.OUTDATED)
+        if is_own and finding.cause == findings.Cause.LEFT:
+            # The import has missed any destroy, so an apply would create the objects again.
+            reason = (
+                f"{finding.state} has left the source; if its objects were destroyed, run"
+                f" kl delete {finding.state}, and otherwise restore {finding.origin}"
+            )
+            raise CannotSwitchError(reason, Cause.OUTDATED)
 
         if finding.cause in findings.LEFT_OUT and match.has_workspace_at(finding.origin):
             reason = f"the last import left out {finding.origin}"

@@ -15,7 +15,7 @@ class Cause(StrEnum):
     """The kinds of reasons. -json prints these values, so they must not change."""
 
     NOT_IMPORTED = "not imported"
-    # The last import found the state locked, or did not update it.
+    # The last import found the state locked or gone, or did not update it.
     OUTDATED = "import may be outdated"
     NO_KEY = "key unknown"
     AMBIGUOUS = "state ambiguous"
