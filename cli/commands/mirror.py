@@ -12,7 +12,7 @@ from cli.commands.migrate_report import print_totals, read_incomplete_notice
 from cli.migration.findings import Cause, Finding
 from cli.migration.importing import Importer
 from cli.migration.transfer import TransferResult
-from cli.options import TEXT, format_of, settings_of, shared_options
+from cli.options import TEXT, Command, format_of, settings_of, shared_options
 from cli.output import escaped, print_notice
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.wording import count
@@ -22,7 +22,7 @@ _QUERY: Final = "select account, type, count(*) from inventory group by 1, 2 ord
 _OF_FILES: Final = (Cause.NOT_IMPORTED, Cause.NOT_LISTED, Cause.NOT_RECOGNIZED, Cause.BACKUP)
 
 
-@click.command()
+@click.command(cls=Command)
 @click.argument("location", type=TEXT)
 @import_options
 @shared_options

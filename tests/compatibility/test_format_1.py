@@ -114,14 +114,17 @@ def test_what_cannot_be_kept_as_it_is_gets_reported(old, conn, capsys):
     assert {run["status"] for run in runs} == {"committed", "expired", "succeeded", "failed"}
 
 
-def test_moved_objects_of_terraform_before_1_8_are_masked(old, conn):
+def test_moved_objects_of_terraform_before_1_8_stay_untrusted(old, conn):
     conn.execute(
         "update kl_internal.state_versions set terraform_version = '1.5.7' where version_no = 1"
     )
     migrate(old)
-    assert rows(
-        conn, "select address, attributes from kl.resources where state_name = 'native'"
-    ) == [{"address": "terraform_data.c", "attributes": {"id": "(sensitive value)"}}]
+    # No view shows the flag here, because the catalog knows every attribute of this object.
+    query = (
+        "select address, unmarked from kl_internal.objects"
+        " where state_id = kl.state_id('native') and closed_no is null"
+    )
+    assert rows(conn, query) == [{"address": "terraform_data.c", "unmarked": True}]
 
 
 def test_installers_wait_for_an_old_writer_and_for_each_other(old, conn):

@@ -76,11 +76,21 @@ def comparable(row, columns):
 def test_every_row_keeps_its_values(upgraded, commit):
     with upgraded.connect("postgres") as conn:
         for query, old in record(commit)["rows"].items():
+            new = rows(conn, query)
+            if old and "state_deleted_at" not in old[0]:  # that release left out deleted states
+                new = [row for row in new if not row.get("state_deleted_at")]
             old_rows, new_rows = (
-                sorted(comparable(row, old[0].keys()) for row in found)
-                for found in (old, rows(conn, query))
+                sorted(comparable(row, old[0].keys()) for row in found) for found in (old, new)
             )
             assert new_rows == old_rows, query
+
+
+def test_stored_history_gets_its_moves_and_dates(upgraded):
+    query = "select previous_address from kl.resource_changes where action = 'moved'"
+    edited = "select from kl.inventory where state_name = 'prod' and first_seen_at < changed_at"
+    with upgraded.connect("kl_query") as conn:
+        assert [row["previous_address"] for row in rows(conn, query)] == ["terraform_data.a"]
+        assert len(rows(conn, edited)) == 5
 
 
 def test_secrets_stay_masked(upgraded):

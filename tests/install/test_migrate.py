@@ -28,7 +28,10 @@ def _release(*texts: str) -> SqlTree:
     """Return a release that has these functions and views only."""
     ours = tree.load()
     functions = {file: text for file, text in ours.functions.items() if file.count("/") == 1}
-    texts += (_function("kl_internal.invalidate_states(p uuid[])", "int", "0"),)  # migrate calls it
+    texts += (  # migrate calls these
+        _function("kl_internal.invalidate_states(p uuid[])", "int", "0"),
+        _function("kl_internal.add_shapes(p text, p_is_imported boolean)", "int", "0"),
+    )
     functions |= {f"functions/{number}.sql": text for number, text in enumerate(texts)}
     return SqlTree(ours.migrations, functions)
 
