@@ -50,7 +50,6 @@ create or replace function kl.unsearched_states(p_state text)
 returns table (state_name text, reason text)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- also applies kl.local
 set jit = off
 as $$
 declare
@@ -78,12 +77,15 @@ begin
     ) then
         return query select null, 'not visible to this caller';
     end if;
-    return query
-    select distinct gap.short_name, case when masking.cause is null then gap.cause else 'masked' end
-    from kl.incomplete_states as gap
-    left join kl_internal.masking_causes as masking on masking.cause = gap.cause
-    where gap.affects_present
-    order by 1;
+    -- Planned for each call, because a cached plan would ignore kl.local.
+    return query execute $query$
+        select distinct
+            gap.short_name, case when masking.cause is null then gap.cause else 'masked' end
+        from kl.incomplete_states as gap
+        left join kl_internal.masking_causes as masking on masking.cause = gap.cause
+        where gap.affects_present
+        order by 1
+    $query$;
     perform set_config('kl.local', coalesce(v_local, ''), true);
 end;
 $$;
