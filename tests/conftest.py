@@ -135,8 +135,10 @@ def service(shared_service: Server) -> Iterator[Server]:
     """A real server on a migrated database; each test has state names of its own."""
     yield shared_service
     # Plans search all states, and chance decides which files a process runs next.
+    # A state that is only deleted would stay in the history views.
     shared_service.superuser.execute(
-        "update kl_internal.states set deleted_at = now() where deleted_at is null"
+        "select pg_advisory_xact_lock(kl_internal.filler_key(id)) from kl_internal.states;"
+        " select kl_internal.delete_states(id) from kl_internal.environments"
     )
 
 

@@ -209,7 +209,10 @@ def test_scrub_and_prune_leave_no_id_in_the_index(history, removal):
     history.apply([queue("a", "hunter22")])
     history.apply([])
     assert history.actions() == [("removed", "hunter22")]
-    copies = "select from kl_internal.change_index as row where row::text ~ 'hunter22'"
+    copies = (
+        "select from kl_internal.change_index as row"
+        f" where state_name = '{history.name}' and row::text ~ 'hunter22'"
+    )
     assert history.server.rows(copies)
     with history.server.superuser.transaction():
         history.server.rows(f"select kl.{removal}", name=history.name)

@@ -156,6 +156,7 @@ def test_every_read_only_function_is_a_report_or_needed_by_writers(service):
         object_users pending_moves same_objects unsearched_states
         changes_since_review current_version_id
         copied_imports list_imports list_policies match_workspaces require_importable
+        backend_states import_findings imported_revisions imports_at
     """
     functions = service.rows("select name from kl.functions where read_only")
     assert {name for (name,) in functions} - set(needed.split()) == REPORTS

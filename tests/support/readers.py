@@ -16,11 +16,11 @@ _VERSIONS = """
     with v as materialized (
         select v.state_name as name, 'v' || v.version_no as no, v as version
         from kl.state_versions as v
-        where not v.pruned and not v.encrypted
+        where not v.pruned and not v.encrypted and v.state_deleted_at is null
     )
 """
 _ADDRESSES = """
-    select h.state_name, h.address from kl.resource_history as h
+    select h.state_name, h.address from kl.resource_history as h where h.state_deleted_at is null
     union select o.state_name, 'output.' || o.name from kl.outputs as o
 """
 _FUNCTIONS = (

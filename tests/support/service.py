@@ -153,7 +153,10 @@ class Backend:
 
     def versions(self) -> int:
         """Return the number of versions."""
-        query = "select count(*) from kl.state_versions as v where v.state_name = %(name)s"
+        query = (
+            "select count(*) from kl.state_versions as v"
+            " where v.state_name = %(name)s and v.state_deleted_at is null"
+        )
         return int(self.rows(query)[0][0])
 
     def events(self) -> list[tuple[str, Json]]:
