@@ -30,7 +30,7 @@ declare
     v_most_named constant integer := 10;
     v_names      text[] := '{}';
 begin
-    perform set_config('kl.periods_checked', 'on', true);  -- for kl.query_notice
+    perform set_config('kl.periods_checked', 'on', true);  -- for incomplete_notice.sql
     for state_id, state_name, cause in
         select
             newest.state_id, newest.state_name,

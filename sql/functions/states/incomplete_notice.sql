@@ -9,7 +9,12 @@ as $$
 begin
     perform kl_internal.require_permission('state:view');
     return kl_internal.describe_gaps(
-        case when p_history then 'history' else 'present' end, p_environment
+        case
+            when p_history is not true then 'present'
+            when current_setting('kl.periods_checked', true) = 'on' then 'moment'
+            else 'history'
+        end,
+        p_environment
     );
 end;
 $$;
