@@ -106,7 +106,7 @@ def test_two_files_are_applied_side_by_side(
     assert locks(backend) == 0
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_who_needs_the_same_is_told_who_has_it_or_waits(
     kl: Terraform, folder: Folders, backend: Backend
 ) -> None:
@@ -185,7 +185,7 @@ def test_what_could_not_be_saved_is_recovered(kl: Terraform, backend: Backend) -
     assert "No changes" in kl("plan", "-f", "slow.tf")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("victims", ["kl", "terraform", "both"])
 def test_kills_at_any_moment(kl: Terraform, backend: Backend, victims: str) -> None:
     """As with plain Terraform: what was saved is there, and the next apply completes the rest."""

@@ -142,7 +142,7 @@ def test_readers_of_an_unchanged_id_are_not_planned(terraform):
     assert "planned 0 of 3 blocks" in run(terraform, "plan -changed").err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_versions_and_settings_invalidate_what_they_affect(terraform):
     with_receipts(terraform, 'resource "time_static" "a" {}')
@@ -213,7 +213,7 @@ def test_an_old_checkout_is_warned_and_destroys_nothing_unasked(terraform, folde
     assert inputs(backend) == {"idle": None, "a": 3}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_refresh_shows_in_the_plan(terraform):
     text = 'resource "local_file" "f" {\ncount = 2\nfilename = "f${count.index}"\ncontent = "x"\n}'

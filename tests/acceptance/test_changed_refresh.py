@@ -265,7 +265,7 @@ class _Team:
         assert self.cloud.objects(our_prefix) == self.cloud.objects(their_prefix)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(int(os.environ.get("KL_TEST_CLOUD_SEEDS", "10"))))
 def test_the_live_objects_equal_those_of_terraform(aws, folder, service, cloud, prefix, seed):
     twin = folder(service.backend())

@@ -120,7 +120,7 @@ def test_opentofu(reader: Reader, server: Server) -> None:
     reader.read("docs/opentofu.md")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_scoped_plans(reader: Reader) -> None:
     _enter_big_folder(reader)
     reader.read("docs/scoped-plans.md", {"choose-a-scope": lambda: _enter_folder(reader, "prod")})
@@ -145,7 +145,7 @@ def test_slices(reader: Reader) -> None:
     reader.read("docs/slices.md", before)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_refresh(reader: Reader, server: Server, tmp_path: Path) -> None:
     sample.add_buckets(server, "prod")
     source = "registry.terraform.io/hashicorp/aws"
@@ -182,7 +182,7 @@ def test_retention(reader: Reader, server: Server) -> None:
     reader.read("docs/retention.md")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_monitoring(tmp_path: Path) -> None:
     """Use an embedded database: `kld doctor` would report the test clusters' unsafe settings."""
     with reading(tmp_path, KL_DATA_DIR=f"{tmp_path}/data") as reader:
@@ -194,7 +194,7 @@ def test_monitoring(tmp_path: Path) -> None:
         reader.read("docs/monitoring.md")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_backup(reader: Reader, server: Server, newest_cluster: Cluster) -> None:
     sample.add_prod(server)
     reader.administrate()
@@ -204,7 +204,7 @@ def test_backup(reader: Reader, server: Server, newest_cluster: Cluster) -> None
         reader.read("docs/backup.md")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_scaling(reader: Reader, server: Server, newest_cluster: Cluster) -> None:
     server.call("create_workspace", name="acme")
     prefix = server.call("create_environment", workspace="acme", name="production")
@@ -226,7 +226,7 @@ def test_scaling(reader: Reader, server: Server, newest_cluster: Cluster) -> Non
         reader.read("docs/scaling.md", before)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_security(reader: Reader, server: Server) -> None:
     sample.add_prod(server)
     _expect_a_public_server(reader)

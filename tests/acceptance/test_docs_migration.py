@@ -74,6 +74,7 @@ def test_mirror_guide(reader, bucket):
     assert "3 states: 1 removed, 2 unchanged" in report
 
 
+@pytest.mark.costly
 @needs_terragrunt
 def test_terragrunt(reader, bucket):
     reader.run("mkdir -p app modules/app; export TG_TF_PATH=terraform")

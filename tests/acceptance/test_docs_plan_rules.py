@@ -42,11 +42,13 @@ def reader(tmp_path: Path, newest_cluster: Cluster) -> Iterator[Reader]:
         yield started
 
 
+@pytest.mark.costly
 def test_plan_rules(reader: Reader) -> None:
     reader.write("backend.tf", BACKEND.replace("NAME", "prod"))
     reader.read("docs/plan-rules.md")
 
 
+@pytest.mark.costly
 def test_root_rules(reader: Reader) -> None:
     reader.run("export KL_STATE_URL=http://127.0.0.1:8080")
     for root in ("network", "app"):

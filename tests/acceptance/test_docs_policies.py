@@ -9,7 +9,7 @@ from tests.support.policies import change, plan
 from tests.support.reader import reading
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_policies(tmp_path):
     with reading(tmp_path, KL_DATA_DIR=f"{tmp_path}/data") as reader:
         reader.run("cd")

@@ -82,7 +82,7 @@ def test_the_github_workflow_is_valid():
     subprocess.run([shutil.which("actionlint"), ROOT / "examples/ci/github.yml"], check=True)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_workflow(server, repository, state):
     run = repository.run
     first = repository.commit(configuration("prod", 1))
@@ -148,7 +148,7 @@ def test_a_workflow_applies_only_what_was_reviewed(server, repository, state):
     assert [each["name"] for each in backend.get().json()["resources"]] == ["service"]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("repository", [GitHub], indirect=True)
 def test_a_manual_run_overrides_a_policy(server, repository):
     commit = repository.commit(configuration("prod", 1))
@@ -197,7 +197,7 @@ def test_a_workflow_recovers_a_state_that_was_not_saved(server, repository, stat
     assert "kl -chdir=app unlock" in job.log
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_from_s3_through_ci_and_back(server, issuer, api, tmp_path, monkeypatch):
     token = server.client.headers["Authorization"].split()[1]
 

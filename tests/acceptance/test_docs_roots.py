@@ -12,6 +12,7 @@ pytestmark = [
 ]
 
 
+@pytest.mark.costly
 def test_root_modules(service, backend, tmp_path):
     repository = with_a_replaced_network(tmp_path, service.url, backend.name)
     with reading(tmp_path, service.database, KL_STATE_URL=service.url) as reader:

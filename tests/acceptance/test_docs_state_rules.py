@@ -49,6 +49,7 @@ def bucket(reader, monkeypatch):
         yield Bucket(url, name=BUCKET)
 
 
+@pytest.mark.costly
 def test_migration_rules(reader, bucket):
     dns = _state_with("dns")
     documents = {
@@ -117,6 +118,7 @@ def _read_from_s3(name, key):
     )
 
 
+@pytest.mark.costly
 def test_state_rules(reader, server, tmp_path):
     SimulatedAws(tmp_path).install()
     _add_related_states(server)
@@ -177,6 +179,7 @@ PROD = {
 }
 
 
+@pytest.mark.costly
 def test_refresh_rules(reader, server, tmp_path):
     aws = SimulatedAws(tmp_path)
     aws.install()

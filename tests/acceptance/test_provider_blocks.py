@@ -134,6 +134,7 @@ def _stored(backend: Backend) -> Json:
     return {row["provider"]: row["config"] for row in found}
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_blocks_of_all_kinds(terraform: Terraform, backend: Backend, tmp_path: Path) -> None:
     install_stub(tmp_path / "mirror", {"tls": True, "provider_schema": SCHEMA})
@@ -213,6 +214,7 @@ def test_opentofu_for_each(backend: Backend, tmp_path: Path) -> None:
     assert b"eu-1" in bytes.fromhex(call["config"])
 
 
+@pytest.mark.costly
 def test_refresh_needs_no_more_setup(terraform: Terraform, backend: Backend) -> None:
     """Two regions of AWS, and a secret that only the environment has."""
     mirror = find_mirror()

@@ -53,7 +53,7 @@ def test_random_workflows(folder: Folders, backend: Backend, seed: int) -> None:
     _compare(seed, 5, folder, backend)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_many_random_workflows(service: Server, tmp_path: Path) -> None:
     found = list(programs().values())
     first = int(os.environ.get("KL_TEST_SEED", "1000"))

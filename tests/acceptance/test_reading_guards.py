@@ -161,6 +161,7 @@ def test_readers_of_a_file_that_the_plan_writes_are_dependents(terraform):
         assert "terraform_data.computed, terraform_data.literal (reads a file that was" in notices
 
 
+@pytest.mark.costly
 def test_verify_accepts_a_data_source_that_differs_in_each_run(terraform):
     """The data source returns its process ID, so the scoped and the full plan never agree."""
     text = """

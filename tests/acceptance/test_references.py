@@ -234,6 +234,7 @@ def applied(tmp_path):
     return json.loads((terraform.folder / "terraform.tfstate").read_bytes())
 
 
+@pytest.mark.costly
 def test_references_are_the_dependencies_of_one_state(applied, newest_cluster):
     states, dependencies = defaultdict(list), {}
     for block in applied["resources"]:

@@ -78,7 +78,7 @@ def test_a_saved_plan_outlives_a_refresh(backend: Backend, terraform: Terraform)
     assert backend.versions() == 3
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_refresh_and_terraform_agree(
     backend: Backend, terraform: Terraform, mirror: Path, cloud: str
 ) -> None:

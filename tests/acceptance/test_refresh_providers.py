@@ -60,6 +60,7 @@ def test_providers_that_need_the_schema_call(backend, terraform, tmp_path):
         assert (result.resources_checked, result.failures) == (2, [])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("folder", list(programs())[:1], indirect=True)
 def test_echoes_are_no_drift_and_hide_no_change(backend, terraform):
     with running_cloud() as cloud:

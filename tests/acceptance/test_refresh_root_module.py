@@ -138,6 +138,7 @@ def test_provider_blocks_need_no_setup(program, backend, tmp_path):
     assert list(terraform.folder.glob(".terraform/kl/run-*")) == []
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_block_that_cannot_be_evaluated_is_not_configured(terraform, backend):
     text = """

@@ -113,6 +113,7 @@ def pet(terraform):
     return terraform
 
 
+@pytest.mark.costly
 def test_every_lane_is_relayed(pet):
     relaying(pet)("plan", "-changed")  # the first one is a full plan
     for variables in ({}, {"KL_PROTOCOL": "http"}):
@@ -122,6 +123,7 @@ def test_every_lane_is_relayed(pet):
             assert ("(scoped plan)" in done.err) == (not variables)
 
 
+@pytest.mark.costly
 def test_applies_and_the_full_plan_of_verify_are_not_relayed(pet):
     pet.write(
         'resource "terraform_data" "a" {\nprovisioner "local-exec" {\n'
@@ -151,6 +153,7 @@ def test_provider_blocks_are_evaluated_through_the_relay(terraform):
     assert was_relayed(done, "random"), done.err
 
 
+@pytest.mark.costly
 def test_a_missing_type_ends_in_one_plain_run(pet):
     pet.write('resource "random_pet" "a" { length = 3 }\n')
     blind = "from cli.planning.state_client import StateClient\nStateClient.read = lambda *_: b''"
@@ -193,6 +196,7 @@ def test_the_plugin_decides_about_a_move_to_another_type(pet):
     assert done.err.endswith(own.err)
 
 
+@pytest.mark.costly
 @pytest.mark.skipif("tofu" not in programs(), reason="tofu is not installed")
 def test_an_encrypted_state_gets_the_whole_schema(backend, tmp_path):
     tofu = Terraform(tmp_path / "root", programs()["tofu"])

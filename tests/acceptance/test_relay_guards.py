@@ -75,6 +75,7 @@ def test_a_constraint_that_the_lock_file_misses_is_refused(pet, name, text):
     _assert_refused(pet, "Inconsistent dependency lock file")
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_constraints_mean_what_they_mean_to_terraform(pet):
     version = re.search(r'version *= "(.*)"', (pet.folder / ".terraform.lock.hcl").read_text())[1]
@@ -87,6 +88,7 @@ def test_constraints_mean_what_they_mean_to_terraform(pet):
         assert satisfies(version, text) == (pet.attempt("plan").exit_code == 0), text
 
 
+@pytest.mark.costly
 def test_what_turns_it_off(pet):
     overrides = 'provider_installation {\ndev_overrides { "acme/x" = "." }\n}\n'
     pet.write(overrides, "dev.tfrc")
@@ -105,6 +107,7 @@ def test_what_turns_it_off(pet):
     assert "invalid KL_RELAY" in relaying(pet, KL_RELAY="no").attempt("plan").err
 
 
+@pytest.mark.costly
 def test_the_cache(pet):
     def plan(fault="", **variables):
         done = relaying(pet, fault, **variables).attempt("plan")

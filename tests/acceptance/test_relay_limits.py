@@ -41,6 +41,7 @@ def test_a_large_call_that_needs_another_process(terraform, size):
     assert was_relayed(done, "restapi") == (size < 256 * 1024)
 
 
+@pytest.mark.costly
 def test_a_plugin_that_writes_much_to_standard_error(terraform):
     """The AWS provider passes its standard error on to a credential program."""
     install_providers(terraform, "aws")

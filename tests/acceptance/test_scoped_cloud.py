@@ -36,6 +36,7 @@ resource "aws_ssm_parameter" "other" {
 """
 
 
+@pytest.mark.costly
 def test_a_neighbour_that_somebody_changed_by_hand_stays(terraform: Terraform) -> None:
     mirror = find_mirror()
     if mirror is None:

@@ -77,11 +77,13 @@ def test_a_scoped_plan_says_what_a_full_plan_says(terraform: Terraform, seed: in
     _compare_plans(terraform, seed, 1)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(100, 101))
 def test_applying_file_by_file_leaves_nothing(terraform: Terraform, seed: int) -> None:
     _apply_by_file(terraform, seed)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("program", [name for name in programs() if name != "libterraform"])
 def test_many_random_configurations(service: Server, tmp_path: Path, program: str) -> None:
     first = int(os.environ.get("KL_TEST_SEED", "1000"))

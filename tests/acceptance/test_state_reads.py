@@ -177,6 +177,7 @@ def test_a_failed_apply_adds_reads_and_removes_none(terraform, backend, hubs):
     assert f"{REMOTE}.old" in reads(backend)
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_plan_names_the_readers_that_its_token_sees(newest_cluster, folder):
     with newest_cluster.clone() as database, running_server(database, KL_AUTH="database") as server:
@@ -237,6 +238,7 @@ def _by_hand(program):
     return replace(program, program=("env", "-u", "TF_IN_AUTOMATION", *program.program))
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_relayed_plan_records_and_prints_what_terraform_does(terraform, backend, hubs):
     def write(output, length):
@@ -276,6 +278,7 @@ def test_a_plan_says_where_it_generated_configuration(terraform, hubs):
     assert "the generated configuration is in made.tf" in done.err
 
 
+@pytest.mark.costly
 def test_a_failure_to_record_keeps_the_exit_status(terraform, hubs):
     """A long chain of local values exceeds the recursion limit."""
     chain = "".join(f"l{number + 1} = local.l{number}\n" for number in range(250))

@@ -114,6 +114,7 @@ def test_single_sign_on_leads_back_to_the_page(site, page):
     assert not [url for url in missing if url.startswith("https:")]
 
 
+@pytest.mark.costly
 def test_a_person_outside_the_group_is_refused(site, page):
     choose(page, site.url, "platform")
     log_in(page, "bob")
@@ -138,6 +139,7 @@ def test_the_callback_belongs_to_one_attempt(site):
     assert site.client.get("/ui/sign-in/start?rule=staff&port=1@other").status_code == 400
 
 
+@pytest.mark.costly
 def test_kl_login_and_apply(guarded, site, page, tmp_path):
     env = {"XDG_CONFIG_HOME": str(tmp_path), "SSL_CERT_FILE": site.ca, "BROWSER": "true"}
     with start("login", site.url, "-rule=platform", env=env, stderr=subprocess.PIPE) as process:

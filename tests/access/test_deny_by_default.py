@@ -214,7 +214,7 @@ def test_routes_with_a_slice_token(guarded, asked):
     assert unexpected(responses, ()) == {}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.usefixtures("backend")
 @pytest.mark.parametrize(
     ("permissions", "slice_name", "hidden"),

@@ -260,7 +260,7 @@ def test_a_server_without_tokens_says_so(service):
     assert "--auth database" in response.json()["message"]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_environment_in_another_database(guarded, issuer, kld, newest_cluster):
     server = guarded.server
     kld("workspace", "create", "acme")

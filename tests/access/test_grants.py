@@ -246,7 +246,7 @@ def test_a_mistake_never_widens_a_grant(guarded, kld):
     assert len(guarded.server.call("list_tokens")) == before
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_grants_and_reads_outlast_a_restore_and_a_move(newest_cluster, tmp_path):
     def kld(database, *words):
         env = {"KL_DATABASE_URL": database.conninfo("postgres")}

@@ -60,7 +60,7 @@ def request_token(api, account, audience="kilolock"):
     return issued.json()["status"]["token"]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_service_account_signs_in(guarded, kld, tmp_path):
     store_port, peer_port, port = free_ports(3)
     store, ca = f"http://127.0.0.1:{store_port}", self_signed(tmp_path)["KL_TLS_CERT"]

@@ -200,6 +200,7 @@ def _run(clients: int, seconds: int, megabytes: int) -> tuple[Notes, Counter[str
             return check(folder.glob("*.notes"), conn), happened
 
 
+@pytest.mark.costly
 def test_nothing_is_lost() -> None:
     notes, _ = _run(clients=7, seconds=0, megabytes=1000)
     assert len(notes.written) > 7

@@ -256,7 +256,7 @@ def test_the_report_says_what_to_do_next(kl, service, name):
     assert "only the default workspace" not in done.err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_catching_up_after_the_environment_moved(migrate, newest_cluster, monkeypatch):
     with newest_cluster.clone() as main, newest_cluster.empty_database() as other:
         monkeypatch.setenv("KL_DATABASE_URL", main.conninfo("postgres"))

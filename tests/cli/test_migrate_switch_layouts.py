@@ -103,6 +103,7 @@ def test_a_bucket_for_each_account(move, cloud):
     move.require_empty_plans(2, "shop/app")
 
 
+@pytest.mark.costly
 def test_a_bucket_for_each_environment(move, cloud):
     buckets = {"dev": Bucket(cloud), "prod": Bucket(cloud)}
     one = buckets["dev"]
@@ -139,6 +140,7 @@ def library(path, text):
     return f'module "m" {{ source = "git::file://{path.resolve()}" }}\n'
 
 
+@pytest.mark.costly
 def test_workspaces_below_prefixes(move, cloud):
     bucket = Bucket(cloud)
     call = library(Path(".m"), 'resource "terraform_data" "a" { triggers_replace = path.module }')

@@ -15,7 +15,15 @@ from pyengine.settings import load
 from tests.support import releases
 from tests.support.documents import lock_info, state
 from tests.support.equality import canonical
-from tests.support.releases import FORMAT_1, FORMAT_2, RELEASES, Checkout, lost_fields, record
+from tests.support.releases import (
+    FORMAT_1,
+    FORMAT_2,
+    LATEST,
+    RELEASES,
+    Checkout,
+    lost_fields,
+    record,
+)
 from tests.support.service import running_server, serving
 from tests.support.terraform import Folders, programs
 
@@ -29,7 +37,13 @@ def checkouts(tmp_path_factory):
     return {commit: Checkout(commit, tmp_path_factory.mktemp(commit)) for commit in RELEASES}
 
 
-@pytest.mark.parametrize("commit", RELEASES)
+@pytest.mark.parametrize(
+    "commit",
+    [
+        pytest.param(each, marks=() if each in (FORMAT_1, LATEST) else pytest.mark.costly)
+        for each in RELEASES
+    ],
+)
 def test_an_old_kl_works_with_this_server(
     newest_cluster, old_database, checkouts, commit, tmp_path
 ):

@@ -62,6 +62,7 @@ def take_down(server, database):
     server.superuser.execute(f"alter database {database.name} allow_connections false")
 
 
+@pytest.mark.costly
 def test_a_replica_is_used_unless_it_lags(server):
     with following(server.database) as replica:
         url = make_conninfo(replica.conninfo("kl_query"), dbname=server.database.name)
@@ -75,6 +76,7 @@ def test_a_replica_is_used_unless_it_lags(server):
             violating(server, url, patience=1)
 
 
+@pytest.mark.costly
 def test_policies_follow_their_environment(server, newest_cluster):
     place = ("environment", "place", "default/default")
     with newest_cluster.empty_database() as away:

@@ -58,6 +58,7 @@ def test_a_hotfix_of_plain_terraform_is_not_reverted(reviewed):
     assert reviewed.kl(APPLY).results == {"app": "applied"}
 
 
+@pytest.mark.costly
 def test_a_hotfix_of_kl_is_not_reverted(reviewed):
     apply_between(reviewed, rules('"hotfix"'), "apply -changed -auto-approve")
     assert "changed terraform_data.firewall" in reviewed.kl(APPLY, 1).table["app"][1]
@@ -73,6 +74,7 @@ def test_an_older_review_does_not_undo_one_that_differs_only_in_a_value(reposito
     assert "this apply could undo that" in done.table["app"][1]
 
 
+@pytest.mark.costly
 def test_a_rollback_counts_even_after_a_later_refresh(reviewed):
     assert reviewed.kl(APPLY).results == {"app": "applied"}
     apply_between(reviewed, rules('"vpn"'), "rollback -to previous")

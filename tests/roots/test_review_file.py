@@ -193,7 +193,7 @@ def test_a_second_run_finishes_a_failed_one(repository, file):
     assert repository.kl(f"apply -recursive {file}").table == {"a": ("applied", "2 to replace")}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_root_that_destroys_a_used_object_names_its_reader(repository, file):
     in_use = 'provisioner "local-exec" {\nwhen = destroy\ncommand = "test %s ../released"\n}'
     repository.root("net", f'R "a" {{\ncount = 1\n{in_use % "-e"}\n}}\noutput "v" {{ value = 1 }}')
@@ -208,7 +208,7 @@ def test_a_root_that_destroys_a_used_object_names_its_reader(repository, file):
     assert repository.kl(f"apply -recursive {file}").results == {"net": "applied"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_plans_as_json(repository):
     repository.root("net", 'R "a" { input = 1 }\nR "b" {}\noutput "v" { value = T.a.input }')
@@ -234,7 +234,7 @@ def test_plans_as_json(repository):
     assert "new or empty" in repository.plan(f"-plan-json {directory}", 1).err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_unattended_apply_stops_in_the_wrong_account(repository, service):
     install_providers(repository.terraform, "local")
     install_disk(repository.terraform)

@@ -165,7 +165,7 @@ def shell(repository, script, **variables):
     return done
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 @pytest.mark.parametrize("keys", ['data_dir = ".terraform"', ""])
 def test_env_sets_the_address_and_the_variables_together(repository, keys):
@@ -209,7 +209,7 @@ def test_a_plan_of_one_table_is_refused_for_another(repository):
     assert f"saved was planned for the state {repository.prefix}/dev" in done.err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_root_selects_one_table(repository):
     declare(repository, "dev", "prod", text='R "b" { input = var.env }')

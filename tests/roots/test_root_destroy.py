@@ -47,6 +47,7 @@ def test_a_review_file_destroys_the_readers_first(applied):
     assert "web, net were already applied" in applied.kl("apply -recursive review.json").err
 
 
+@pytest.mark.costly
 def test_a_root_is_kept_until_its_unselected_reader_is_destroyed(applied):
     reason = "it is read by web, which this run does not select"
     planned = applied.kl("plan -recursive -destroy -only net -out review.json")
@@ -89,6 +90,7 @@ def test_contradicting_options_are_refused(repository):
     assert "no state exists" in repository.kl(DESTROY).err
 
 
+@pytest.mark.costly
 def test_a_root_that_looks_up_objects_needs_and_is_protected_by_after(repository):
     install_providers(repository.terraform, "local")
     repository.root("base", 'resource "local_file" "f" {\nfilename = "../f"\ncontent = "x"\n}')

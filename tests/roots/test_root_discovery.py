@@ -227,7 +227,7 @@ def test_list(repository, service):
     assert {row["action"] for row in repository.listed("-only big -only part").values()} == {"plan"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_tokens(repository, newest_cluster):
     with newest_cluster.clone() as database, running_server(database, KL_AUTH="database") as server:
         guarded = Guarded(server)

@@ -101,6 +101,7 @@ def test_a_configuration_file_that_the_cut_leaves_out_is_no_drift(repository):
     assert "local_file.a[0] will be destroyed" in printed
 
 
+@pytest.mark.costly
 def test_a_refresh_in_another_account_is_stored_only_if_it_is_accepted(repository, service):
     def stored():
         return len(service.backend(f"{repository.prefix}/app").get().json()["resources"])

@@ -77,7 +77,7 @@ def _lost(repository, text):
     return done.table["app"][1].split("objects of ")[1].split(";")[0].split(", ")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @on_opentofu
 def test_the_wrong_account(repository, service):
     a, b, regional = _file("a", "a"), _file("b", "b"), _file("r", "${each.key}", REGIONS)
@@ -101,7 +101,7 @@ def test_the_wrong_account(repository, service):
     assert service.backend(f"{repository.prefix}/app").get().json() == before
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @on_opentofu
 def test_empty_provider_blocks_and_escaped_keys_are_no_loss(repository):
     def call(default):
@@ -122,7 +122,7 @@ def test_empty_provider_blocks_and_escaped_keys_are_no_loss(repository):
     assert _lost(repository, text) == [f"{LOCAL}.new"]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @on_opentofu
 def test_the_destruction_of_a_generated_configuration_file(repository):
     def planned(text):
@@ -169,7 +169,7 @@ def test_a_pulled_state_among_the_lines_of_a_wrapper(tmp_path, indent):
     assert [plan.state.refreshed(node) for node in plan.state.never_destroyed()] == [{ALL}]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @on_opentofu
 def test_encrypted_states_are_compared_with_imports_and_destroyed(repository):
     settings = SETTINGS.replace("STATE", "state { method = method.aes_gcm.m }")

@@ -28,6 +28,7 @@ def chain(repository):
     return repository
 
 
+@pytest.mark.costly
 def test_a_variable_file_from_before_a_skipped_root(chain):
     chain.edit("a/main.tf", "v = 1", "v = 2")
     done = chain.apply()
@@ -35,6 +36,7 @@ def test_a_variable_file_from_before_a_skipped_root(chain):
     assert done.table["c"] == ("applied", "1 to update")
 
 
+@pytest.mark.costly
 def test_a_new_module_call_is_installed(chain):
     chain.write("c/m/main.tf", 'R "a" {}')
     call = r"module \"m\" { source = \"./m\" }"

@@ -12,7 +12,7 @@ def summary(repository):
     return repository.terraform.folder / "plan.md"
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_root_without_a_preview_shows_its_own_changes(repository, summary):
     repository.root("net", 'R "a" { count = 1 }\noutput "ids" { value = T.a[*].id }')
@@ -56,7 +56,7 @@ def test_a_mistake_in_a_root_without_a_preview_still_fails(repository):
     assert "needs a state that net has not stored yet" in done.table["new"][1]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_data_sources_that_look_up_upstream_objects(repository):
     install_providers(repository.terraform, "local")
     file = 'resource "local_file" "{0}" {{\nfilename = "../{0}"\ncontent = "one"\n}}\n'
@@ -79,7 +79,7 @@ def test_data_sources_that_look_up_upstream_objects(repository):
     assert "a data source failed" in done.out
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_lookups_in_a_chain_and_in_a_cycle(repository):
     install_providers(repository.terraform, "null")
     own = 'R "a" { input = 1 }\noutput "id" { value = T.a.id }\n'
@@ -99,7 +99,7 @@ def test_lookups_in_a_chain_and_in_a_cycle(repository):
     assert repository.apply().planned == {"a", "b", "x", "y"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_lookups_behind_declarations_and_unknown_addresses(repository):
     install_providers(repository.terraform, "null")
     lookup = 'data "null_data_source" "a" { inputs = { id = "known" } }\n'
@@ -142,7 +142,7 @@ def test_a_reader_with_an_unknown_address_and_no_preview_is_incomplete(repositor
     assert "cannot be previewed after net" in done.table["of-net"][1]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_preview_prints_no_secret_and_no_marker(repository, summary):
     secrets = 'output "%s" {\nvalue = %s\nsensitive = true\n}\n'
     repository.root(

@@ -146,7 +146,7 @@ def test_which_types_skip_unedited_covers(repository):
     assert covered == {"acm", "oauth"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_covered_type_is_planned_nightly_and_when_its_file_changes(repository):
     mirror = repository.terraform.folder / "mirror"
     command = [sys.executable, "-m", "tests.provider_stub.okta"]

@@ -32,6 +32,7 @@ def test_a_reader_in_a_downloaded_module_runs_after_its_upstream_root(repository
     assert repository.listed()["app"]["after"] == []
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("deferring", ["", "depends_on = [T.new]"])
 def test_a_root_is_not_applied_before_one_that_only_its_plan_names(repository, service, deferring):
     reader = (
@@ -47,6 +48,7 @@ def test_a_root_is_not_applied_before_one_that_only_its_plan_names(repository, s
     assert output_of(repository, service, "a") == "two"
 
 
+@pytest.mark.costly
 def test_roots_that_read_each_other(repository):
     own = 'output "v" { value = "%s" }\noutput "unread" { value = 1 }\n'
     for name in ("east", "west"):
@@ -105,6 +107,7 @@ def test_declared_order_holds_across_an_excluded_root(repository):
     assert repository.listed("-exclude b")["c"]["after"] == ["a"]
 
 
+@pytest.mark.costly
 def test_a_reader_is_judged_again_after_its_upstream_root_planned_empty(repository, service):
     """A colleague applies the same change after kl has read the states, and before it plans."""
     install_providers(repository.terraform, "null")
@@ -156,6 +159,7 @@ def test_an_unknown_address_in_a_downloaded_module_goes_last(repository, service
     assert output_of(repository, service, "a") == "one"
 
 
+@pytest.mark.costly
 def test_a_cycle_that_runs_a_root_again_leaves_no_reader_behind(repository, service):
     repository.root("a", 'output "v" { value = "one" }')
     repository.root("b", 'output "v" { value = "one" }')

@@ -64,7 +64,7 @@ def test_an_override_is_recorded_in_the_review_and_the_run(repository, service, 
     assert repository.apply().results == {"b": "applied"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.usefixtures("unique")
 def test_an_object_can_move_to_a_root_that_is_applied_first(repository, tmp_path):
     repository.write(".kl.toml", '[[root]]\ndirectory = "b"\nafter = ["a"]')

@@ -111,6 +111,7 @@ def test_preview_equals_the_apply(repository, service):
     }
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_readers_that_fail_or_are_incomplete(repository):
     repository.root(

@@ -93,6 +93,7 @@ def affected(models, edits):
     return planned, changed
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_repository(repository, seed):
     rng = random.Random(seed)
@@ -255,6 +256,7 @@ def is_complete(review):
     return all(root["result"] != "incomplete" for root in review["roots"])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", SEEDS)
 def test_no_change_outside_the_review_is_applied(repository, service, seed):
     team = Team(repository, service, random.Random(seed))

@@ -11,6 +11,7 @@ pytestmark = pytest.mark.slow
 REFRESH = "Refreshing state"
 
 
+@pytest.mark.costly
 def test_an_apply_skips_a_root_only_after_its_objects_were_read(repository):
     install_providers(repository.terraform, "random")
     repository.root("app", 'resource "random_pet" "a" {}')
@@ -41,6 +42,7 @@ def test_the_apply_refreshes_if_its_review_did(repository, refreshes):
     assert (REFRESH in repository.kl(f"apply -recursive {review}").out) == refreshes
 
 
+@pytest.mark.costly
 def test_drift_that_only_a_preview_has_seen_is_applied(repository):
     install_providers(repository.terraform, "local")
     repository.root("net", 'output "v" { value = 1 }')

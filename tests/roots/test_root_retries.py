@@ -125,6 +125,7 @@ def test_an_apply_outlives_a_refused_connection(repository, front, scope):
     assert "cannot" not in done.out
 
 
+@pytest.mark.costly
 def test_records_that_cannot_be_stored_fail_no_root(repository, front):
     failed = set()
 

@@ -20,7 +20,7 @@ def stored(service, repository, name):
     return {k: v["value"] for k, v in found.json()["outputs"].items()} if found.is_success else None
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_dependents_of_a_failure_are_skipped_and_a_second_run_finishes(repository, service):
     repository.root("a", f'R "a" {{\n{FAILS}\n}}\noutput "id" {{ value = T.a.id }}')
     repository.root("b", 'READ(a)\noutput "id" { value = O.a.id }')
@@ -92,7 +92,7 @@ def test_each_state_of_a_directory_is_its_own_root(repository, service):
     assert done.runs == {"app": ["init"]}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_provider_is_downloaded_once(repository):
     with network_mirror(repository.terraform, "null") as (lock_file, downloads):
         for name in "abcd":
@@ -113,7 +113,7 @@ def test_a_provider_is_downloaded_once(repository):
         assert repository.listed("-changed")["a"]["reason"] == "unchanged"
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_root_of_unknown_order_goes_last(repository, service):
     reader = (
         'data "terraform_remote_state" "up" {\nbackend = "http"\n'

@@ -79,6 +79,7 @@ def test_every_input_ends_the_skip(repository, service):
     assert reason() == "its state changed"
 
 
+@pytest.mark.costly
 def test_roots_that_are_never_skipped(repository):
     install_providers(repository.terraform, "local", "random")
     repository.root("clock", 'locals { now = timestamp() }\nR "a" {}')
@@ -112,6 +113,7 @@ def test_a_project_file_keeps_the_always_plan_above_it(repository):
     assert "always_plan" in repository.listed("-changed")["a"]["reason"]
 
 
+@pytest.mark.costly
 def test_only_pinned_and_self_contained_modules_allow_a_skip(repository):
     source = repository.terraform.folder / "source"
     for name, text in {
@@ -143,6 +145,7 @@ def test_only_pinned_and_self_contained_modules_allow_a_skip(repository):
     assert "not pinned" in rows["head"]["reason"]
 
 
+@pytest.mark.costly
 def test_assumed_data_sources_and_verify(repository):
     install_providers(repository.terraform, "null")
     repository.root("app", 'data "null_data_source" "a" {}\nR "a" {}')
@@ -156,6 +159,7 @@ def test_assumed_data_sources_and_verify(repository):
     assert repository.plan("-verify").runs == {"app": ["plan", "plan"]}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("command", ["plan -verify", "apply -auto-approve"])
 def test_a_root_that_failed_despite_its_receipt_is_not_skipped(repository, command):
     install_providers(repository.terraform, "null")
@@ -212,6 +216,7 @@ def test_slices_of_one_state_are_skipped_separately(repository, service):
     assert repository.apply().planned == repository.plan().planned == {"a"}
 
 
+@pytest.mark.costly
 def test_skip_unedited_and_what_verify_finds(repository):
     install_providers(repository.terraform, "null", "local")
     repository.root("floating", git_module(repository, 'R "a" { input = 1 }'))
@@ -253,6 +258,7 @@ def test_skip_unedited_and_what_verify_finds(repository):
     assert repository.listed("-changed")["floating"]["action"] == "plan"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_previewed", [False, True])
 def test_verify_ends_the_skips_of_other_checkouts(repository, is_previewed):
     repository.root("net", 'output "v" { value = "one" }')
@@ -284,6 +290,7 @@ def test_functions_that_may_read_files_are_never_skipped(repository, call, reaso
     assert reason in repository.listed("-changed")["a"]["reason"]
 
 
+@pytest.mark.costly
 @pytest.mark.real_executables  # receipts must not depend on the hash seed
 def test_every_input_ends_a_skip_by_skip_unedited(repository, service):
     install_providers(repository.terraform, "null", "archive")
@@ -316,6 +323,7 @@ def test_every_input_ends_a_skip_by_skip_unedited(repository, service):
     assert reason() == "its state changed"
 
 
+@pytest.mark.costly
 def test_a_reader_with_data_sources_is_planned_if_its_upstream_root_changes(repository):
     install_providers(repository.terraform, "null")
     lookup = 'data "null_data_source" "a" { inputs = { name = O.%s.name } }\nR "a" {}'

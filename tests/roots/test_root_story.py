@@ -56,6 +56,7 @@ def move_in(repository, monkeypatch, token):
     assert "10 states: 10 imported" in done.out
 
 
+@pytest.mark.costly
 def test_from_s3_to_a_pull_request(repository, newest_cluster, monkeypatch):
     with newest_cluster.clone() as database, running_server(database, KL_AUTH="database") as server:
         guarded = Guarded(server)

@@ -45,6 +45,7 @@ def _wrap(repository, script):
     path.write_text(before + script.replace("RUN", run.strip()) + "\n")
 
 
+@pytest.mark.costly
 def test_a_wrapper_that_hides_the_exit_code(repository):
     repository.root("net", 'R "a" { input = "one" }\noutput "v" { value = T.a.input }')
     repository.root("app", 'READ(net)\nR "a" { input = O.net.v }')
@@ -182,6 +183,7 @@ def test_the_configured_cache_is_shared_and_never_overwritten(repository):
         assert plugin.stat().st_size == 100_000
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 @pytest.mark.parametrize("repository", ["tofu"] if "tofu" in programs() else [], indirect=True)
 def test_the_review_of_an_encrypted_plan_names_only_changed_attributes(repository):

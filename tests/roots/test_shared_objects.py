@@ -142,6 +142,7 @@ def test_the_other_slices_of_a_state_are_searched(repository, backend):
     assert "of terraform_data.own)" not in inside(repository, "a", "plan").err
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("importer", ["first", "second", "unrelated"])
 def test_an_object_that_another_root_imports_is_not_destroyed(repository, importer):
     a, b = {"first": ("READ(b)\n", ""), "second": ("", "READ(a)\n"), "unrelated": ("", "")}[
@@ -174,6 +175,7 @@ def test_roots_that_import_other_objects_than_they_destroy_are_applied(repositor
     assert ids(repository, "a").keys() == ids(repository, "b").keys() == {"keep", "new"}
 
 
+@pytest.mark.costly
 def test_an_import_is_previewed_and_stops_the_destruction_if_that_fails(repository):
     identifier = start(repository, b="READ(a)\n")
     repository.root("a", KEEP + f'output "id" {{ value = "{identifier}" }}')
@@ -188,6 +190,7 @@ def test_an_import_is_previewed_and_stops_the_destruction_if_that_fails(reposito
     assert repository.apply(f"{MERGE} -ignore-other-states", 1).results["a"] == "applied"
 
 
+@pytest.mark.costly
 def test_no_apply_without_a_prompt_destroys_what_another_state_manages(repository):
     identifier = start(repository)
     repository.root("b", KEEP + importing(identifier))
@@ -214,6 +217,7 @@ def test_no_apply_without_a_prompt_destroys_what_another_state_manages(repositor
     assert "db" not in ids(repository, "a")
 
 
+@pytest.mark.costly
 def test_a_moved_object_waits_for_its_block(repository):
     identifier = start(repository)
     move(repository, "a", "b")
@@ -327,6 +331,7 @@ def test_a_plain_apply_settles_a_move(repository, commands):
     assert "db" not in ids(repository, "b")
 
 
+@pytest.mark.costly
 def test_an_import_is_previewed_through_other_roots_and_keeps_its_secret_key(repository):
     passing = 'READ(a)\noutput "ids" { value = O.a.ids }'
     each = 'resource "terraform_data" "db" { for_each = O.m.ids }\n'
@@ -340,6 +345,7 @@ def test_an_import_is_previewed_through_other_roots_and_keeps_its_secret_key(rep
     assert done.results == {"a": "stopped", "m": "not run", "b": "not run"}
 
 
+@pytest.mark.costly
 def test_an_import_that_is_done_is_no_conflict_but_an_unreadable_one_stops_the_apply(repository):
     start(repository, b="READ(a)\n" + importing(uuid.uuid4()))
     assert "warning" not in inside(repository, "b", "apply -auto-approve").err
@@ -352,6 +358,7 @@ def test_an_import_that_is_done_is_no_conflict_but_an_unreadable_one_stops_the_a
     assert done.runs["a"].count("plan") == 1
 
 
+@pytest.mark.costly
 def test_a_saved_plan_of_one_instance_settles_no_move(repository):
     repository.root("a", KEEP + user('toset(["p", "q"])', "db", "for_each"))
     repository.root("b", KEEP)

@@ -89,6 +89,7 @@ def test_stored_drift_has_the_kinds_and_masks_of_a_refresh(app):
     assert app.drift() == expected
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "lines",
     [
@@ -109,6 +110,7 @@ def test_each_kind_of_apply_lists_it(app, lines):
     assert app.drift() == {"a": ("changed", "policy")}
 
 
+@pytest.mark.costly
 def test_only_stored_values_are_listed(app):
     app.create(item("a"))
     app.change("a", policy="open")
@@ -118,6 +120,7 @@ def test_only_stored_values_are_listed(app):
     assert app.drift() == {}
 
 
+@pytest.mark.costly
 def test_a_refused_revert_is_listed_until_it_succeeds(app):
     app.create(item("a"))
     app.change("a", size=2)
@@ -129,6 +132,7 @@ def test_a_refused_revert_is_listed_until_it_succeeds(app):
     assert app.drift() == {}
 
 
+@pytest.mark.costly
 def test_further_drift_is_compared_with_the_last_applied_values(app):
     app.create(item("a"))
     app.change("a", policy="open")
@@ -138,6 +142,7 @@ def test_further_drift_is_compared_with_the_last_applied_values(app):
     assert app.drift() == {"a": ("changed", "policy", "secret")}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("repository", ["tofu"] if "tofu" in programs() else [], indirect=True)
 def test_an_encrypted_plan_lists_it(app):
     app.repository.terraform.variables["TF_ENCRYPTION"] = """
@@ -182,6 +187,7 @@ terraform {
 """
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("repository", ["tofu"] if "tofu" in programs() else [], indirect=True)
 def test_drift_in_an_encrypted_plan_reaches_its_dependents(app):
     app.create(

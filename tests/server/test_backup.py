@@ -88,6 +88,7 @@ def test_a_backup_is_complete_while_others_write(
         assert "already has Kilolock's schema" in text
 
 
+@pytest.mark.costly
 def test_a_server_moves_into_a_folder(kld: Kld, migrated: Database, tmp_path: Path) -> None:
     file = tmp_path / "all.dump"
     with running_server(migrated) as server:
@@ -137,6 +138,7 @@ def test_what_cannot_be_saved_or_restored(kld: Kld, migrated: Database, tmp_path
         assert "has corrupt states: kept;" in text
 
 
+@pytest.mark.costly
 def test_a_server_ends_an_interrupted_restore(kld: Kld, migrated: Database, tmp_path: Path) -> None:
     file = tmp_path / "all.dump"
     put(migrated, "kept", state(1))
@@ -160,6 +162,7 @@ def test_a_server_ends_an_interrupted_restore(kld: Kld, migrated: Database, tmp_
             assert server.client.get("/v1/states/kept").status_code == 200
 
 
+@pytest.mark.costly
 def test_going_back_to_any_moment_as_documented() -> None:
     text = PAGE.read_text(encoding="utf-8").partition("## Point-in-time recovery")[2]
     start, copy, go_back = re.findall(r"```sh\n(.*?)```", text, re.DOTALL)

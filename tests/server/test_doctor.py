@@ -176,6 +176,7 @@ def test_a_check_that_fails_is_critical(doctor: Doctor, migrated: Database) -> N
     assert doctor(KL_DATABASE_URL=url)["database"][0]["status"] == "critical"
 
 
+@pytest.mark.costly
 def test_a_server_that_cannot_archive_or_clean_up(doctor: Doctor) -> None:
     settings = {
         "autovacuum": "off",

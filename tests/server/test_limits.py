@@ -76,6 +76,7 @@ def test_every_reader_copes(server, backend, value):
     assert diff.returncode == 0
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("megabytes", [5, 50, 280])
 def test_a_large_attribute_is_abbreviated(server, backend, megabytes):
     size = megabytes * 1_000_000

@@ -279,6 +279,7 @@ def test_blast_radius_refuses_an_encrypted_state(service, backend):
     assert response.json()["error"] == "unsupported_capability"
 
 
+@pytest.mark.costly
 def test_readers_in_another_database(newest_cluster):
     with (
         newest_cluster.clone() as main,

@@ -83,7 +83,7 @@ def test_whatever_is_sent_is_answered_as_described(service: Server) -> None:
         send()
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_whatever_is_sent_elsewhere_is_answered(service: Server) -> None:
     real = {name: str(value) for name, value in _real_values(service).items()}
     values = texts | st.sampled_from(sorted(real.values()))

@@ -82,7 +82,7 @@ def _exercise(client, name):
         assert client.get(page).status_code == 200, page
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_defaults_of_the_database_and_of_libpq_do_not_matter(client):
     _exercise(client, "direct")
 

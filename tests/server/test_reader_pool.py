@@ -83,7 +83,7 @@ def test_terraform_works_while_a_page_computes(newest_cluster, tmp_path):
         assert page.result().status_code == 200
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_terraform_reads_from_the_replica_while_pages_hang_there(newest_cluster):
     with newest_cluster.clone() as database, following(database) as replica:
         with (

@@ -40,6 +40,7 @@ def test_each_request_may_go_to_another_server(primary: Database) -> None:
         assert first.lock(lock_info("b")).status_code == 200
 
 
+@pytest.mark.costly
 def test_terraform_reads_what_it_wrote(primary: Database, tmp_path: Path) -> None:
     """A replica may be late, or down. What it has is read there."""
     primary.cluster.execute(f"alter database {primary.name} set synchronous_commit = on")

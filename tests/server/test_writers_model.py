@@ -304,6 +304,7 @@ class Clients(RuleBasedStateMachine):
                 self._compare(world, number)
 
 
+@pytest.mark.costly
 def test_writers_do_what_the_model_says(service: Server) -> None:
     machine = type("Served", (Clients,), {"server": service})
     run_state_machine_as_test(  # type: ignore[no-untyped-call]

@@ -254,7 +254,7 @@ def test_a_topic_and_its_policy_are_no_duplicates(database):
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_no_query_compares_all_resources_with_all_others(cluster: Cluster) -> None:
     """Each takes less than a second for 10,000 objects. Such a plan would take minutes."""
     large = document(10_000)

@@ -130,7 +130,7 @@ def test_pages_list_the_objects_of_a_deleted_state(visitor: Visitor) -> None:
     expect(visitor.page.locator(".objects tbody tr").first).to_contain_text("gone deleted")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_any_tag_value_selects_exactly_its_object(visitor: Visitor) -> None:
     page = visitor.page
     visitor.open(f"/ui/inventory?account={LAB}")

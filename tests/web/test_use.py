@@ -73,6 +73,7 @@ def test_questions_in_sql(visitor: Visitor) -> None:
     expect(page.get_by_role("alert")).to_contain_text('line 1, column 8: column "adress" does not')
 
 
+@pytest.mark.costly
 def test_everything_works_without_script(filled: Server, browser: Browser) -> None:
     page = browser.new_page(java_script_enabled=False)
     page.goto(f"{filled.url}/ui/changes?name=payments/prod")
@@ -94,6 +95,7 @@ def test_everything_works_without_script(filled: Server, browser: Browser) -> No
     page.close()
 
 
+@pytest.mark.costly
 def test_signing_in_and_out(filled: Server, browser: Browser) -> None:
     settings = {"KL_AUTH": "static", "KL_STATIC_TOKEN": "a token"}
     with running_server(filled.database, **settings) as server:
