@@ -29,7 +29,8 @@ def server(newest_cluster):
 def backend(server):
     backend = server.backend()
     yield backend
-    backend.delete()
+    if backend.delete().is_success:  # the history views would still have it
+        server.call("prune_state", state=backend.name, keep="0s", apply=True)
 
 
 def document(serial, value, *, output=False, **fields):
