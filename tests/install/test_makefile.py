@@ -14,7 +14,7 @@ ROOT = Path(__file__).parents[2]
 
 
 def make(directory, *arguments, **variables):
-    command = [shutil.which("make"), "-f", ROOT / "Makefile", *arguments]
+    command = [shutil.which("make"), "--no-print-directory", "-f", ROOT / "Makefile", *arguments]
     env = os.environ | variables
     return subprocess.run(
         command, cwd=directory, env=env, text=True, capture_output=True, check=False

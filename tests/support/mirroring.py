@@ -48,7 +48,11 @@ class Mirror:
         return self.server.rows(query, name=f"{self.prefix}/{name}")
 
     def findings(self):
-        query = "select state_name, cause from kl.source_findings where state_name ^@ %(name)s"
+        """Return each state's finding, except copies: other tests store equal documents."""
+        query = """
+            select state_name, cause from kl.source_findings
+            where state_name ^@ %(name)s and cause <> 'copy'
+        """
         return {name.partition("/")[2]: cause for name, cause in self.backend("").rows(query)}
 
     def backend(self, name):
