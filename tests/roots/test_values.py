@@ -130,6 +130,35 @@ def test_an_old_value_does_not_show_the_secret_that_it_came_from(repository):
 
 
 @pytest.mark.slow
+def test_an_old_value_does_not_show_a_part_of_a_secret(repository):
+    repository.root(
+        "vault",
+        """output "host" { value = "orders.internal" }
+        output "url" {
+          value     = "postgres://app:qz7x!k2@orders.internal"
+          sensitive = true
+        }
+        output "kubeconfig" {
+          value     = base64encode("user: deploy\\ntoken: w9v4m1t8")
+          sensitive = true
+        }""",
+    )
+    password = 'regex("app:(.*)@", O.vault.url)[0]'
+    token = "yamldecode(base64decode(O.vault.kubeconfig)).token"
+    app = """READ(vault)
+        R "cut" { input = [O.vault.host, PASSWORD] }
+        R "script" { input = "PW='${PASSWORD}' psql -h ${O.vault.host}" }
+        R "decoded" { input = [O.vault.host, TOKEN] }
+        R "public" { input = "${O.vault.host} ${var.tag}" }"""
+    repository.root("app", TAG + app.replace("PASSWORD", password).replace("TOKEN", token))
+    repository.apply()
+    repository.root("app", TAG + app.replace("PASSWORD", '"none"').replace("TOKEN", '"none"'))
+    repository.plan(PLAN, TF_VAR_tag="v2")
+    assert 'input = "orders.internal v1" -> "orders.internal v2"' in summary(repository)
+    assert leaked(repository, "qz7x") + leaked(repository, "w9v4m1t8") == []
+
+
+@pytest.mark.slow
 def test_a_secret_is_followed_through_a_root_that_passes_it_on(repository):
     repository.root("vault", VAULT)
     repository.root("mid", 'READ(vault)\noutput "auth" { value = base64encode(O.vault.pin) }')

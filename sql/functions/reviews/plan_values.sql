@@ -193,7 +193,10 @@ begin
         into p_shown
         from jsonb_each(p_shown) as attribute
         where attribute.value is distinct from p_after -> attribute.key
-            and kl_internal.has_trace(attribute.value, p_upstream);
+            and (
+                kl_internal.has_trace(attribute.value, p_upstream)
+                or kl_internal.loses_excerpt(attribute.value, p_after -> attribute.key, p_upstream)
+            );
     end if;
     if p_shown is not distinct from p_before then
         return p_shown;
@@ -214,6 +217,42 @@ begin
             or kl_internal.has_trace(attribute.value, v_own)
         );
 end;
+$$;
+
+-- Step 3. Whether a change removes a word that was cut or decoded out of a secret, such as the
+-- password of a URL. A word that stays is no secret, because the new value does not depend on one.
+create or replace function kl_internal.loses_excerpt(p_old jsonb, p_new jsonb, p_secrets text[])
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select exists (
+        select
+        from (
+            select kl_internal.long_words(p_old)
+            except
+            select kl_internal.long_words(p_new)
+        ) as removed (word)
+        cross join lateral (
+            select removed.word
+            union all
+            select kl_internal.encoded_forms(convert_to(removed.word, 'UTF8'))
+        ) as form (text)
+        join unnest(p_secrets) as secret (text) on strpos(secret.text, form.text) > 0
+    );
+$$;
+
+-- The strings of a value, and their parts between the delimiters of scripts and URLs.
+create or replace function kl_internal.long_words(p_value jsonb)
+returns setof text
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select word.text
+    from kl_internal.sensitive_strings('', p_value, p_shortest => 1) as string
+    cross join unnest(string.value || regexp_split_to_array(string.value, '[\s"''=:@,;]+'))
+        as word (text)
+    where length(word.text) >= 6;
 $$;
 
 -- Step 4. Two masks look alike, so the new one says if the value behind it changes.
