@@ -1,5 +1,6 @@
 """POST /v1/plan-values: which values a reviewer sees, and which of them bind an apply."""
 
+import base64
 import json
 
 import pytest
@@ -37,6 +38,8 @@ def rule(port, group):
         ([1, 2, UNKNOWN], [2, 1, 3], ["a", "a"]),
         ([2, 2, UNKNOWN], [2, 1, 3], ["a"]),
         (1, True, ["a"]),
+        (80, "80", []),
+        (80, "81", ["a"]),
         (2**63, 2**63 + 1, ["a"]),
         (None, [], []),
         ([], [{}], ["a"]),
@@ -156,7 +159,43 @@ def test_a_secret_that_has_shifted_in_its_list_stays_masked(backend):
     assert found["values"]["after"] == {"env": [MASK, "v2"]}
 
 
-def test_a_block_may_stay_if_its_unknown_value_turns_out_unchanged(backend):
-    stored = {"a": [rule("6", "x")]}
-    reviewed = {"before": stored, "after": {"a": [rule("tcp", UNKNOWN)]}}
-    assert masked(backend, stored, stored, ["no-op"], reviewed=reviewed)["unreviewed"] == []
+@pytest.mark.parametrize(
+    ("own_port", "other_port", "stops"), [(22, 80, False), (23, 80, True), (22, 81, True)]
+)
+def test_an_unchanged_unknown_value_excuses_only_spellings(backend, own_port, other_port, stops):
+    normal, written = {"protocol": "6", "code": 0}, {"protocol": "tcp", "code": None}
+    stored = {"a": [rule(22, "x") | normal, rule(80, "y") | normal]}
+    planned = [rule(other_port, "y") | written, rule(own_port, UNKNOWN) | written]
+    reviewed = {"before": stored, "after": {"a": planned}}
+    found = masked(backend, stored, stored, ["no-op"], reviewed=reviewed)
+    assert bool(found["unreviewed"]) == stops
+
+
+@pytest.mark.parametrize("old", [MASK, {"tag": MASK, "key": MASK}, {"tag": "v1", "key": MASK}])
+@pytest.mark.parametrize(("tag", "paths"), [("v1", ["a.tag"]), ("v2", [])])
+def test_an_update_is_bound_although_its_old_value_is_masked(backend, old, tag, paths):
+    stored = {"a": {"tag": tag, "key": "qz7x"}}
+    reviewed = {"before": {"a": old}, "after": {"a": {"tag": "v2", "key": MASK}}}
+    found = masked(backend, stored, stored, ["no-op"], reviewed=reviewed)
+    assert [difference["path"] for difference in found["unreviewed"]] == paths
+
+
+@pytest.mark.parametrize(
+    ("old", "is_masked"),
+    [
+        ("jdbc://db1/x?password=Zq7xK2m9Tw4v&ssl=true", True),
+        ("mysql -pZq7xK2m9Tw4v", True),
+        (base64.b64encode(b"H=db1\nP=Zq7xK2m9Tw4v").decode(), True),
+        ("postgres", False),
+        ("production", False),
+        # A mask would confirm this guess, and then that of each further character.
+        ("postgres://app:Z", False),
+    ],
+)
+def test_an_old_value_is_searched_for_whole_parts_of_a_secret(backend, old, is_masked):
+    change = {"address": "thing.a", "type": "thing", "actions": ["update"], "had_upstream": True}
+    change |= {"before": {"a": old}, "after": {"a": "none"}}
+    plan = {"state": backend.name, "terraform_version": "1.15.0", "objects": [change]}
+    plan["read_secrets"] = ["postgres://app:Zq7xK2m9Tw4v@orders.internal/production"]
+    (found,) = backend.server.client.post("/v1/plan-values", json=plan).json()
+    assert found["values"]["before"] == {"a": MASK if is_masked else old}

@@ -18,18 +18,31 @@ as $$
 declare
     v_plan     jsonb;
     v_masked   jsonb;
+    v_state_id uuid;
     v_upstream text[];
+    v_parts    text[];
 begin
     perform kl_internal.require_permission('state:read', p_any_slice => true);
     v_plan := kl_internal.whole_jsonb(p_plan::json);
     -- This checks the caller's permission for the state.
     v_masked := kl.mask_plans(jsonb_build_array(v_plan || '{"is_review": true}')::text);
+    v_state_id := v_masked #>> '{0,state_id}';
     v_upstream := array(
         select string.value
-        from kl_internal.strings_used_by(array[(v_masked #>> '{0,state_id}')::uuid]) as string
+        from kl_internal.strings_used_by(array[v_state_id]) as string
         union
         select string.value
         from kl_internal.sensitive_strings('', v_plan -> 'read_secrets', p_shortest => 1) as string
+    );
+    v_parts := array(
+        select kl_internal.parts_of_secret(unnest(v_upstream))
+        union
+        -- A root in between may no longer have the output that passed a part on.
+        select kl_internal.parts_of_secret(string.value)
+        from kl_internal.strings_used_by(kl_internal.with_upstreams(v_state_id)) as string
+        where string.is_secret
+        except
+        select unnest(v_upstream)
     );
 
     return (
@@ -59,7 +72,8 @@ begin
                 object.*,
                 kl_internal.mask_traces(
                     object.before, object.masked_before, object.after,
-                    case when object.had_upstream then v_upstream end
+                    case when object.had_upstream then v_upstream end,
+                    case when object.had_upstream then v_parts end
                 ) as old,
                 kl_internal.label_masks(object.masked_after, object.before, object.after) as new
             from objects as object
@@ -179,7 +193,8 @@ create or replace function kl_internal.mask_traces(
     p_before   jsonb,
     p_shown    jsonb,
     p_after    jsonb,
-    p_upstream text[]
+    p_upstream text[],
+    p_parts    text[]
 )
 returns jsonb
 language plpgsql stable
@@ -188,14 +203,14 @@ as $$
 declare
     v_own text[];
 begin
-    if p_upstream <> '{}' then
+    if p_upstream <> '{}' or p_parts <> '{}' then
         select p_shown || coalesce(jsonb_object_agg(attribute.key, '(sensitive value)'::text), '{}')
         into p_shown
         from jsonb_each(p_shown) as attribute
         where attribute.value is distinct from p_after -> attribute.key
             and (
                 kl_internal.has_trace(attribute.value, p_upstream)
-                or kl_internal.loses_excerpt(attribute.value, p_after -> attribute.key, p_upstream)
+                or kl_internal.loses_part(attribute.value, p_after -> attribute.key, p_parts)
             );
     end if;
     if p_shown is not distinct from p_before then
@@ -219,40 +234,48 @@ begin
 end;
 $$;
 
--- Step 3. Whether a change removes a word that was cut or decoded out of a secret, such as the
--- password of a URL. A word that stays is no secret, because the new value does not depend on one.
-create or replace function kl_internal.loses_excerpt(p_old jsonb, p_new jsonb, p_secrets text[])
+-- Step 3. Whether a change removes a part of a secret. One that stays, such as a host name, is
+-- public, because the new value does not depend on a secret.
+--
+-- Never search a secret for the caller's text instead: the answers would spell the secret out.
+create or replace function kl_internal.loses_part(p_old jsonb, p_new jsonb, p_parts text[])
 returns boolean
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select exists (
+    select kl_internal.has_trace(p_old, p_parts) and exists (
         select
-        from (
-            select kl_internal.long_words(p_old)
-            except
-            select kl_internal.long_words(p_new)
-        ) as removed (word)
-        cross join lateral (
-            select removed.word
-            union all
-            select kl_internal.encoded_forms(convert_to(removed.word, 'UTF8'))
-        ) as form (text)
-        join unnest(p_secrets) as secret (text) on strpos(secret.text, form.text) > 0
+        from unnest(p_parts) as part (text)
+        where kl_internal.has_trace(p_old, array[part.text])
+            and not kl_internal.has_trace(coalesce(p_new, 'null'), array[part.text])
     );
 $$;
 
--- The strings of a value, and their parts between the delimiters of scripts and URLs.
-create or replace function kl_internal.long_words(p_value jsonb)
+-- What a configuration may cut or decode out of a secret, such as the password of a URL.
+create or replace function kl_internal.parts_of_secret(p_secret text)
 returns setof text
-language sql stable
+language plpgsql immutable
 set search_path = pg_catalog, pg_temp
 as $$
-    select word.text
-    from kl_internal.sensitive_strings('', p_value, p_shortest => 1) as string
-    cross join unnest(string.value || regexp_split_to_array(string.value, '[\s"''=:@,;]+'))
-        as word (text)
-    where length(word.text) >= 6;
+declare
+    v_base64    constant text := '^([A-Za-z0-9+/]{4})+([A-Za-z0-9+/]{2}[A-Za-z0-9+/=]=)?$';
+    -- Neither the lines of a PEM key nor the scheme of a URL are worth a search.
+    v_delimiter constant text := '-----BEGIN[^-]*-----[^-]*|\w+://|[\s"''=:@,;&?<>]';
+    v_decoded   text;
+begin
+    if p_secret ~ v_base64 then
+        v_decoded := encode(decode(p_secret, 'base64'), 'escape');
+    end if;
+    if v_decoded ~ '\\[0-7]{3}' then  -- binary data
+        v_decoded := null;
+    end if;
+    return query
+        select part.text
+        from unnest(array[p_secret, v_decoded]) as whole (text)
+        cross join unnest(whole.text || regexp_split_to_array(whole.text, v_delimiter))
+            as part (text)
+        where length(kl_internal.letters_and_digits(part.text)) >= 8;
+end;
 $$;
 
 -- Step 4. Two masks look alike, so the new one says if the value behind it changes.

@@ -13,18 +13,11 @@ declare
     v_strings text[];
     v_secrets text[];
 begin
-    with recursive chain (state_id) as (
-        select v_state.id
-        union
-        select reader.upstream_id
-        from chain
-        join kl_internal.readers as reader on reader.reader_id = chain.state_id
-    )
     select
         coalesce(array_agg(string.value), '{}'),
         coalesce(array_agg(string.value) filter (where string.is_secret), '{}')
     into v_strings, v_secrets
-    from kl_internal.strings_used_by(array(table chain)) as string;
+    from kl_internal.strings_used_by(kl_internal.with_upstreams(v_state.id)) as string;
 
     return array(
         select output.key
@@ -50,6 +43,22 @@ comment on function kl.secret_outputs(text, text) is
 
 kl plan -values masks the attributes that depend on them. The permission outputs:read is enough.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL205, KL206.';
+
+-- A state, and those that it has read directly or indirectly.
+create or replace function kl_internal.with_upstreams(p_state_id uuid)
+returns uuid[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with recursive chain (state_id) as (
+        select p_state_id
+        union
+        select reader.upstream_id
+        from chain
+        join kl_internal.readers as reader on reader.reader_id = chain.state_id
+    )
+    select array(table chain);
+$$;
 
 -- The strings of the sensitive outputs that these states may ever have taken from their upstreams.
 create or replace function kl_internal.strings_used_by(p_reader_ids uuid[])

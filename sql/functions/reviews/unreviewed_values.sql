@@ -4,7 +4,8 @@
 -- - Values that were unknown or masked in the review, and the unbound attributes of .kl.toml.
 -- - Values that the apply leaves as they are. The cloud may have changed them, as with
 --   ignore_changes, or an earlier attempt has applied them, and the provider has normalized them.
---   But a value is not free to stay at the old one that the review showed it leaving.
+--   But a value is not free to stay at the old one that the review showed it leaving. If that
+--   one was masked, any stored value may be it.
 --
 -- The comparison uses the real planned values, and reports the masked ones.
 
@@ -73,8 +74,10 @@ declare
     v_empty      constant jsonb[] := array['null', '""', '[]', '{}'];  -- providers mix these
     v_kind       constant text := jsonb_typeof(p_reviewed);
     v_is_kept    constant boolean := p_after = p_before;
+    v_may_be_old constant boolean := p_before = p_reviewed_old
+        or p_reviewed_old @? 'strict $.** ? (@ == "(sensitive value)")';
     -- Many providers store an unset argument as false or 0.
-    v_must_leave constant boolean := p_before = p_reviewed_old
+    v_must_leave constant boolean := v_may_be_old
         and (p_reviewed is distinct from 'null' or p_before not in ('false', '0'));
     -- The differences between their parts. It stays null if the two values have different shapes.
     v_inner      jsonb[];
@@ -84,8 +87,13 @@ begin
         or p_path = any (p_unbound)
         or (p_after = any (v_empty) and p_reviewed = any (v_empty))
         or (v_is_kept and v_must_leave is not true)
+        -- A preview's unknown output has no type, so it converts no other element of its map.
+        or (v_kind in ('number', 'boolean') and p_after = to_jsonb(p_reviewed::text))
     then
         return;
+    end if;
+    if p_reviewed_old = '"(sensitive value)"' then
+        p_reviewed_old := p_before;
     end if;
 
     if v_kind = 'object' and jsonb_typeof(p_after) = 'object' then
@@ -106,11 +114,13 @@ begin
             kl_internal.decoded(p_before), kl_internal.decoded(p_after),
             kl_internal.decoded(p_shown)
         ));
-    elsif v_kind = 'array' and v_is_kept
-        and p_reviewed @? 'strict $[*].**{1 to last} ? (@ == "(known after apply)")'
-    then
-        -- Beside an unknown value, a provider plans a block as it is written, such as "tcp" for the
-        -- stored "6". That value has turned out to be unchanged.
+    elsif v_kind = 'array' and v_is_kept is true
+        and jsonb_typeof(p_after) = 'array'
+        and p_reviewed @? 'strict $.** ? (@ == "(known after apply)")'
+        and kl_internal.matches_as_set(
+            p_path, p_unbound, kl_internal.free_spellings(p_reviewed), p_after
+        )
+    then  -- its unknown values have turned out to be unchanged
         return;
     elsif v_kind = 'array' and jsonb_typeof(p_after) = 'array' then
         if jsonb_array_length(p_reviewed) = jsonb_array_length(p_after) then
@@ -134,6 +144,25 @@ begin
         return next jsonb_build_object('path', p_path, 'reviewed', p_reviewed, 'planned', p_shown);
     end if;
 end;
+$$;
+
+-- If a set has an unknown value, a provider plans all its blocks as they are written: with "tcp"
+-- for the stored protocol "6", and without their defaults. Those fields count as unknown, too.
+create or replace function kl_internal.free_spellings(p_blocks jsonb)
+returns jsonb
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce(
+        jsonb_agg(coalesce(block.value || free.fields, block.value) order by block.no), '[]'
+    )
+    from jsonb_array_elements(p_blocks) with ordinality as block (value, no)
+    cross join lateral (
+        select jsonb_object_agg(field.key, '(known after apply)'::text)
+        from kl_internal.members(block.value) as field
+        where jsonb_typeof(block.value) = 'object'
+            and (field.key = 'protocol' or field.value = 'null')
+    ) as free (fields);
 $$;
 
 -- A plan does not tell a list from a set, whose order follows its values. So if an array has a free
