@@ -110,3 +110,16 @@ def test_a_rule_is_paired_only_with_its_namesake():
         '- name = "ssh"',
         '+ name = "dns"',
     ]
+
+
+def test_rules_that_have_changed_places_are_not_shown_as_edits_of_each_other():
+    old = [{"port": 22, "cidr": "a"}, {"port": 80, "cidr": "b"}]
+    new = [{"port": 22, "cidr": "c"}, {"port": 80, "cidr": "d"}]
+
+    def shown(rules):
+        values = ChangeValues("t.a", before={"rule": old}, after={"rule": rules})
+        return "\n".join(diff_lines(values))
+
+    assert 'cidr = "a" -> "c"' in shown(new)
+    assert "->" not in shown(new[::-1])
+    assert 'cidr = "d"' in shown(new[::-1])

@@ -22,8 +22,9 @@ Attributes = dict[str, Json]
 UNKNOWN: Final = "(known after apply)"
 # In a list, this stands for any number of blocks.
 UNKNOWN_BLOCKS: Final = "(blocks known after apply)"
+_MASK: Final = "(sensitive value)"
 _CHANGED_MASK: Final = "(new sensitive value)"
-_PLACEHOLDERS: Final = (UNKNOWN, UNKNOWN_BLOCKS, "(sensitive value)", _CHANGED_MASK)
+_PLACEHOLDERS: Final = (UNKNOWN, UNKNOWN_BLOCKS, _MASK, _CHANGED_MASK)
 _LONG: Final = 120  # characters of a value on one line
 _CONTEXT_CHARACTERS: Final = 30
 _CONTEXT_LINES: Final = 2
@@ -45,8 +46,9 @@ class ChangeValues(Struct, frozen=True, omit_defaults=True):
 
     @property
     def changes_secret(self) -> bool:
-        """Return whether a masked value changes."""
-        return _encode(_CHANGED_MASK) in _encode(self.after)
+        """Return whether a masked value changes, or is added."""
+        before, after, mask = _encode(self.before), _encode(self.after), _encode(_MASK)
+        return _encode(_CHANGED_MASK) in after or after.count(mask) > before.count(mask)
 
 
 class _Line(NamedTuple):
@@ -159,13 +161,31 @@ def _compare_elements(old: list[Json], new: list[Json], depth: int) -> Iterator[
         removed, added = old[old_start:old_end], new[new_start:new_end]
         if operation == "equal":
             yield from _hidden(len(removed), "element", depth)
-        elif list(map(_name_of, removed)) == list(map(_name_of, added)):
+        elif _are_pairs(removed, added):
             for old_element, new_element in zip(removed, added, strict=True):
                 yield from _compare("", old_element, new_element, depth)
         else:
             for sign, elements in (("-", removed), ("+", added)):
                 for element in elements:
                     yield from _whole(sign, "", element, depth)
+
+
+def _are_pairs(old: list[Json], new: list[Json]) -> bool:
+    """Return whether each element has kept its position. A set sorts its changed blocks anew."""
+    if list(map(_name_of, old)) != list(map(_name_of, new)):
+        return False
+    for element, counterpart in zip(old, new, strict=True):
+        if isinstance(element, dict) and _name_of(element) is None:
+            kept = _count_common(element, counterpart)
+            if any(_count_common(element, other) > kept for other in new):
+                return False
+    return True
+
+
+def _count_common(block: Attributes, other: Json) -> int:
+    if not isinstance(other, dict):
+        return 0
+    return sum(value == other.get(key) for key, value in block.items())
 
 
 def _name_of(element: Json) -> Json:
