@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
-from cli.configuration.addresses import Node
+from cli.configuration.addresses import Node, enclosing, parent
 from cli.configuration.graph import Configuration
 from cli.configuration.items import Reference
 from cli.configuration.remote_states import find_uses
@@ -25,7 +25,10 @@ _META_ARGUMENTS: Final = frozenset(
     {"count", "for_each", "depends_on", "provider", "lifecycle", "provisioner", "connection"}
 )
 _EACH: Final = re.compile(rb"\beach\b")
-
+# The names of attributes and outputs that seldom follow from a secret argument.
+IDENTIFIER: Final = re.compile(
+    r"(?:^|_)(?:id|arn|name|address|endpoint|host|hostname|fqdn|port|region|self_link|version)s?$"
+)
 _OBJECT: Final = re.compile(r"(?s)\{.*\}")
 
 # The parts of a value that are safe: by name, True for a whole part, or again some of its parts.
@@ -45,19 +48,29 @@ class SecretFlow:
         self.exposed: dict[Node, frozenset[str]] = {}
         # The secret outputs that each item takes from a remote state.
         self._taken: defaultdict[Node, set[str]] = defaultdict(set)
+        # The calls of modules that have a secret, but are not downloaded.
+        self._unseen_calls: set[Node] = set()
         self._parsed: dict[Node, list[NativeElement]] = {}
 
     def add_outputs(self, block: Node, names: Collection[str] | None) -> None:
         """Follow these outputs of a remote state block, or all of them for None."""
+        if names is not None and not names:
+            return
+        for call in map(parent, enclosing(block.module)):
+            for user in self._add_unseen(call):
+                self._spread(user, self._examine(user))
         uses = find_uses(self._dependents, block) if names else None
         if uses is None:
-            if names is None or names:
-                self._spread(block, frozenset())
+            self.add_item(block)
             return
         for user, name in uses:
             if names and name in names:
                 self._taken[user].add(name)
                 self._spread(user, self._examine(user))
+
+    def add_item(self, item: Node, safe: frozenset[str] = frozenset()) -> None:
+        """Follow the whole value of an item, except for some safe attributes."""
+        self._spread(item, safe)
 
     def add_arguments(self, block: Node, names: Collection[str]) -> None:
         """Follow these sensitive attributes of a block, as far as they are its arguments."""
@@ -92,9 +105,18 @@ class SecretFlow:
                 users = {Node(node.module, key) for key in keys}
             else:
                 users = {user for user, _ in self._dependents.of(node)}
+            if node.kind == "argument":
+                todo += [(user, self._examine(user)) for user in self._add_unseen(node.call)]
             for user in users:
                 is_parameter = node.kind == "argument" and user.kind == "var"
                 todo.append((user, frozenset() if is_parameter else self._examine(user)))
+
+    def _add_unseen(self, call: Node) -> set[Node]:
+        """Expose the outputs of a module if kl lacks its files. Return the items to examine."""
+        if call not in self._configuration or self._configuration.module(call.called_module).files:
+            return set()
+        self._unseen_calls.add(call)
+        return {user for user, _ in self._dependents.of(call)}
 
     def _examine(self, node: Node) -> frozenset[str] | None:
         """Return the safe arguments of an item, or None if it is not exposed."""
@@ -157,6 +179,10 @@ class SecretFlow:
     def _reads_secret(self, user: Node, references: Iterable[Reference]) -> bool:
         for reference in references:
             for node, attribute in self._configuration.resolve(user.module, reference):
+                if node in self._unseen_calls:
+                    is_repeated = self._configuration.repetition(node)
+                    if not IDENTIFIER.search(reference.second if is_repeated else reference.first):
+                        return True
                 is_exposed = node.kind != "module" and node in self.exposed
                 read = reference.first if node.kind == "local" else attribute
                 if is_exposed and read not in self.exposed[node]:

@@ -54,6 +54,7 @@ class ResourceChange(Struct):
     module_address: str | None = None
     index: int | str | None = None
     deposed: str | None = None
+    action_reason: str | None = None
 
 
 class PriorResource(Struct):

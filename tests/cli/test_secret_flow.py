@@ -58,6 +58,9 @@ def safe_attributes(directory, text):
         ("locals { c = { x = O.pin, y = 1 } }", "a = local.c.x\nb = local.c.y\nc = local.c", "b"),
         (CALL, "a = module.m.a\nb = module.m.b\nc = module.m", "b"),
         (CALLS, 'a = module.m["k"].a\nb = module.m["k"].b', "b"),
+        (CALL.replace("./m", "acme/m/t"), "a = module.m.auth\nb = module.m.role_arn", "b"),
+        (CALLS.replace("./m", "acme/m/t"), 'a = module.m.id\nb = module.m["k"].ids', "b"),
+        (CALL.replace("./m", "acme/m/t").replace("pin", "host"), "a = module.m.auth", None),
         ('provider "t" { token = O.pin }\nresource "t" "o" {}', "b = t.o.id", "b"),
     ],
 )

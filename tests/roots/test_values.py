@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from tests.support.monorepo import git_module
 from tests.support.scoped_plans import install_providers
 from tests.support.terraform import programs
 
@@ -135,7 +136,7 @@ def test_an_old_value_does_not_show_a_part_of_a_secret(repository):
         "vault",
         """output "host" { value = "orders.internal" }
         output "url" {
-          value     = "postgres://app:qz7x!k2@orders.internal"
+          value     = "postgres://app:qz7x!k2m9@orders.internal"
           sensitive = true
         }
         output "kubeconfig" {
@@ -316,3 +317,108 @@ def test_an_applied_review_can_be_repeated_among_cached_blocks(repository):
     assert "1 of 10 blocks" in repository.kl(APPLY).out
     repository.plan("-refresh")
     assert "already applied" in repository.kl(APPLY).err
+
+
+@pytest.mark.slow
+def test_a_reviewed_removal_is_not_left_out_in_silence(repository):
+    others = "\n".join(f'R "other{number}" {{}}' for number in range(9))
+    repository.root("app", TAG + 'R "a" { count = var.tag == "v1" ? 1 : 0 }\n' + others)
+    repository.settle()
+    repository.plan(PLAN, TF_VAR_tag="v2")
+    assert "lacks the reviewed removal of terraform_data.a[0]" in repository.kl(APPLY, 1).out
+    assert repository.kl(APPLY, TF_VAR_tag="v2").results == {"app": "applied"}
+    assert "already applied" in repository.kl(APPLY, TF_VAR_tag="v2").err
+
+
+@pytest.mark.slow
+def test_the_result_of_a_health_check_is_neither_shown_nor_bound(repository):
+    install_providers(repository.terraform, "local")
+    repository.root(
+        "app",
+        """R "a" { input = 1 }
+        check "health" {
+          data "local_file" "status" { filename = "../../status" }
+          assert {
+            condition     = startswith(data.local_file.status.content, "up")
+            error_message = "down"
+          }
+        }""",
+    )
+    repository.write("../status", "up for 1 day")
+    repository.plan(PLAN)
+    assert "input = 1" in summary(repository)
+    assert leaked(repository, "up for 1 day") == []
+    repository.write("../status", "up for 2 days")
+    assert repository.kl(APPLY).results == {"app": "applied"}
+
+
+@pytest.mark.slow
+def test_a_skipped_root_passes_on_secrets_through_modules_and_templates(repository):
+    install_providers(repository.terraform, "local", "null")
+    library = """READ(vault)
+        output "read" { value = strrev(O.vault.pin) }
+        output "subnet_ids" { value = "subnet-1" }"""
+    call = git_module(repository, library)
+    repository.root("vault", VAULT)
+    repository.apply()
+    repository.root(
+        "mid",
+        f"""READ(vault)
+        {call}
+        variable "key" {{ sensitive = true }}
+        data "null_data_source" "a" {{ inputs = {{ script = "join ${{var.key}}" }} }}
+        resource "local_file" "a" {{
+          filename = "../../pin"
+          content  = O.vault.pin
+        }}
+        output "read" {{ value = module.m.read }}
+        output "subnets" {{ value = module.m.subnet_ids }}
+        output "script" {{ value = data.null_data_source.a.outputs.script }}
+        output "sum" {{ value = local_file.a.id }}""",
+    )
+    repository.apply(TF_VAR_key="own-key")
+    names = ("read", "subnets", "script", "sum")
+    users = "\n".join(f'R "{name}" {{ input = O.mid.{name} }}' for name in names)
+    optional = 'R "optional" { input = var.tag == "v1" ? null : O.mid.script }'
+    repository.root("app", f"{TAG}READ(mid)\n{users}\n{optional}")
+    repository.plan(f"{PLAN} -only app")
+    assert 'input = "subnet-1"' in summary(repository)
+    assert "does not bind the masked new values of terraform_data.read" in summary(repository)
+    assert leaked(repository, "qz7x") + leaked(repository, "own-key") == []
+
+    _, detail = repository.kl(APPLY, 1, TF_VAR_tag="v2").table["app"]
+    assert "has input = (sensitive value) instead of null" in detail
+
+
+@pytest.mark.slow
+def test_removing_an_output_does_not_show_the_secret_that_it_passed_on(repository):
+    repository.root("vault", VAULT.replace('"qz7x"', 'base64encode("w9v4m1t8")'))
+    host = 'output "host" { value = "db1" }\n'
+    token = 'READ(vault)\noutput "token" { value = base64decode(O.vault.pin) }'
+    repository.root("mid", host + token)
+    users = 'R "a" { input = O.mid.token }\nR "b" { input = O.mid.token }'
+    repository.root("app", f"READ(mid)\n{users}")
+    repository.apply()
+    repository.root("mid", host)
+    repository.root("app", 'READ(mid)\nR "a" { input = O.mid.host }')
+    for _ in range(2):
+        repository.plan(PLAN)
+        assert 'input = (sensitive value) -> "db1"' in summary(repository)
+        assert leaked(repository, "w9v4m1t8") == []
+        repository.apply("-only mid")
+
+
+@pytest.mark.slow
+def test_a_rendered_secret_stays_masked_when_it_moves_to_another_argument(repository):
+    install_providers(repository.terraform, "null")
+    repository.root(
+        "app",
+        """data "null_data_source" "a" { inputs = { pin = sensitive("qz7x") } }
+        R "b" { input = data.null_data_source.a.outputs.pin }""",
+    )
+    repository.apply()
+    moved = '{\ninput = "none"\ntriggers_replace = data.null_data_source.a.outputs.pin\n}'
+    repository.edit("app/main.tf", "{ input = data.null_data_source.a.outputs.pin }", moved)
+    repository.plan(PLAN)
+    assert 'input = (sensitive value) -> "none"' in summary(repository)
+    assert leaked(repository, "qz7x") == []

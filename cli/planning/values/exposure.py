@@ -6,8 +6,10 @@ cannot ask about, and the sensitive arguments of blocks that only pass values on
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cache, partial
+from functools import cache, partial, reduce
+from operator import getitem
 from typing import Final, NamedTuple
 
 from cli.configuration.addresses import Node, is_root_output, node_of
@@ -16,7 +18,7 @@ from cli.configuration.secret_flow import SafeParts, SecretFlow
 from cli.planning.planned_reads import planned_urls
 from cli.planning.root_module import RootModule
 from cli.planning.values.identifiers import Identifiers
-from cli.policies.plan_json import Json, PlanJson, ResourceChange
+from cli.policies.plan_json import Json, PlanJson, ResourceChange, decode_values
 from cli.policies.plans import true_paths
 from cli.terraform.plan import Plan
 from pyengine.errors import KilolockError
@@ -48,7 +50,7 @@ class Shown(NamedTuple):
 
     before: SafeParts | None
     after: SafeParts | None
-    # The server must search the old values for the secrets of upstream states.
+    # The server must search the old values for the secrets of other states and blocks.
     had_upstream: bool = False
 
 
@@ -82,6 +84,9 @@ class Exposure:
         for block, names in self._sensitive.items():
             if block in root.configuration:
                 self._flow.add_arguments(block, names)
+        self._copying = self._sensitive.keys() & self._flow.exposed.keys()
+        # The values of their sensitive arguments.
+        self.secret_arguments = list(_sensitive_values(plan_json, self._copying))
 
     @property
     def outputs(self) -> set[str]:
@@ -110,11 +115,12 @@ class Exposure:
             return Shown({}, safe)
         if any(self._gave_secret(source, block) for source in former):
             return Shown({}, safe)
-        return Shown(safe, safe, had_upstream=any(map(_is_remote_state, former)))
+        had_upstream = any(map(_is_remote_state, former)) or not self._copying.isdisjoint(former)
+        return Shown(safe, safe, had_upstream)
 
     def _gave_secret(self, source: Node, block: Node) -> bool:
         """Return whether a former dependency may have passed on a secret, and no longer does."""
-        if not source.is_object or not _passes_on(source):
+        if not source.is_object or not copies_arguments(source):
             return False
         if source in self._flow.exposed:
             return source not in self._closure(block)
@@ -189,7 +195,8 @@ def _is_remote_state(node: Node) -> bool:
     return node.key.startswith("data.terraform_remote_state.")
 
 
-def _passes_on(block: Node) -> bool:
+def copies_arguments(block: Node) -> bool:
+    """Return whether a block may compute an unmarked result from a sensitive argument."""
     return block.type in _LOCAL_TYPES or (block.kind == "data" and not _is_remote_state(block))
 
 
@@ -215,4 +222,14 @@ def _sensitive_inputs(plan: PlanJson) -> dict[Node, set[str]]:
     for address, sensitive in marks:
         for path in filter(None, true_paths(sensitive)):
             found[node_of(address)].add(str(path[0]))
-    return {block: names for block, names in found.items() if _passes_on(block)}
+    return {block: names for block, names in found.items() if copies_arguments(block)}
+
+
+def _sensitive_values(plan: PlanJson, blocks: set[Node]) -> Iterator[Json]:
+    """Yield the marked parts of these blocks' objects."""
+    for resource in plan.prior_resources() if blocks else ():
+        if node_of(resource.address) in blocks:
+            values = decode_values(resource.values)
+            for path in true_paths(resource.sensitive_values):
+                with suppress(LookupError, TypeError):  # a schema also marks absent values
+                    yield reduce(getitem, path, values)

@@ -14,11 +14,9 @@ from typing import Final
 from msgspec import Raw
 
 from cli.configuration.addresses import Node, node_of
+from cli.configuration.secret_flow import IDENTIFIER
 from cli.policies.plan_json import Json, PlanJson, decode_values
 
-_IDENTIFIER: Final = re.compile(
-    r"(?:^|_)(?:id|arn|name|address|endpoint|host|hostname|fqdn|port|region|self_link|version)$"
-)
 _CHECKSUM: Final = re.compile(r"[0-9a-f]{32}")
 
 
@@ -40,7 +38,7 @@ class Identifiers:
             for argument in secret_arguments:
                 secrets += filter(None, map(_letters, _names_in(attributes.get(argument))))
 
-            for name in filter(_IDENTIFIER.search, attributes):
+            for name in filter(IDENTIFIER.search, attributes):
                 found.add(name)
                 text = str(attributes[name])
                 if _CHECKSUM.search(text) or any(secret in _letters(text) for secret in secrets):

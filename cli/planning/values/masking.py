@@ -103,7 +103,7 @@ def read_values(
         root.state.name,
         root.state.slice_name,
         previewed.secrets,
-        _with_sha1(exposure.secrets),
+        _with_sha1(exposure.secrets + exposure.secret_arguments),
     )
     response = client.use_server(root.settings, lambda server: server.plan_values(body))
     masked = msgspec.convert(decode_values(response), list[_Masked])
@@ -141,8 +141,7 @@ def _reviewable(plan: PlanJson, bounds: Mapping[str, Bound]) -> Iterator[Resourc
     """
     unseen = set(bounds)
     for resource in plan.resource_changes:
-        is_read = resource.change.actions == ("read",) and resource.type != "terraform_remote_state"
-        if is_change(resource) or is_read or resource.address in bounds:
+        if is_change(resource) or _is_deferred(resource) or resource.address in bounds:
             unseen.discard(resource.address)
             yield resource
 
@@ -151,6 +150,15 @@ def _reviewable(plan: PlanJson, bounds: Mapping[str, Bound]) -> Iterator[Resourc
         if read.address in unseen and read.mode == "data" and read.type.endswith(_COMPOSING):
             change = Change(("read",), after=read.values, after_sensitive=read.sensitive_values)
             yield ResourceChange(read.address, "data", read.type, "", change)
+
+
+def _is_deferred(resource: ResourceChange) -> bool:
+    """The data source of a check has a read in every plan, with a result that no object can use."""
+    return (
+        resource.change.actions == ("read",)
+        and resource.type != "terraform_remote_state"
+        and resource.action_reason != "read_because_check_nested"
+    )
 
 
 def _describe(

@@ -4,7 +4,7 @@ Only `kl plan -values` writes values into that file. The server compares them, b
 sql/functions/reviews/unreviewed_values.sql.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from msgspec import UNSET
@@ -12,10 +12,13 @@ from msgspec import UNSET
 from cli.configuration.addresses import node_of
 from cli.output import encode_json, escaped, shorten
 from cli.planning.root_module import RootModule
+from cli.planning.summary import ChangeRecord, records_of
 from cli.planning.values.diff import UNKNOWN, Json, contrast
 from cli.planning.values.masking import Bound, Unreviewed, read_values
 from cli.roots.outcome import Status
 from cli.roots.reviewing.review_file import ReviewedRoot
+from cli.roots.reviewing.secret_outputs import SecretOutputs
+from cli.roots.running.work import RootTask
 from cli.terraform.plan import Plan
 
 _MOST_NAMED: Final = 3
@@ -23,13 +26,22 @@ _MOST_CHARACTERS: Final = 200
 
 
 def name_other_values(
-    module: RootModule, plan: Plan, show: Callable[[], bytes], reviewed: ReviewedRoot | None
+    task: RootTask,
+    module: RootModule,
+    plan: Plan,
+    show: Callable[[], bytes],
+    reviewed: ReviewedRoot | None,
 ) -> str | None:
     """Name the planned values that differ from the reviewed ones. `show` gives the plan's JSON."""
-    bounds = _bounds_of(reviewed) if reviewed else {}
+    if reviewed is None or reviewed.values is UNSET:
+        return None
+    if kept := _find_kept(plan, reviewed):
+        return f"its plan lacks the reviewed removal of {shorten(kept)}; review again"
+    bounds = _bounds_of(reviewed)
     if not bounds:
         return None
-    planned = read_values(module, plan, show, bounds=bounds)
+    upstream = SecretOutputs(module, task)
+    planned = read_values(module, plan, show, more_secrets=upstream.of, bounds=bounds)
     if planned.omission:
         return f"its reviewed values cannot be checked, because {planned.omission}; review again"
 
@@ -45,7 +57,7 @@ def name_other_values(
         return None
     names = [_describe(address, difference) for address, difference in differences]
     reason = f"these values were not reviewed: {shorten(names, _MOST_NAMED)}; review again"
-    if reviewed and reviewed.result == Status.INCOMPLETE.value:
+    if reviewed.result == Status.INCOMPLETE.value:
         return escaped(f"its review was incomplete, and {reason}")
     entry = encode_json(_entry_for(*differences[0])).decode()
     return escaped(
@@ -54,12 +66,21 @@ def name_other_values(
     )
 
 
+def _find_kept(plan: Plan, reviewed: ReviewedRoot) -> list[str]:
+    """Return the objects that the review removes from the state, and that the plan leaves there."""
+    left_out = _removals(reviewed.changes) - _removals(records_of(plan))
+    return sorted(filter(plan.state.has_instance, left_out))
+
+
+def _removals(changes: Iterable[ChangeRecord]) -> set[str]:
+    current = (change for change in changes if change.changes_object and not change.deposed)
+    return {change.address for change in current if change.actions in (("delete",), ("forget",))}
+
+
 def _bounds_of(reviewed: ReviewedRoot) -> dict[str, Bound]:
-    if reviewed.values is UNSET:
-        return {}
     changes = {change.address: change for change in reviewed.changes if not change.deposed}
     bounds = {}
-    for values in reviewed.values:
+    for values in reviewed.values or ():
         if values.after:
             change, before = changes[values.address], values.before or {}
             causes = {name: before.get(name) for name in (*change.attributes, *change.forced_by)}

@@ -29,7 +29,7 @@ def check_review(task: RootTask, module: RootModule, last: Round) -> str | None:
         return None
     show = Workplace(module, last.run, task.request.flags).show
     if not last.needs_apply:  # it may be empty because it lacks a reviewed value
-        return name_other_values(module, last.plan, show, review.by_name.get(root.name))
+        return name_other_values(task, module, last.plan, show, review.by_name.get(root.name))
     # An upstream apply, or anyone else, may have written a file since the run began.
     if difference := find_difference(root, task.repository.read_again(root), review):
         return difference
@@ -41,7 +41,7 @@ def check_review(task: RootTask, module: RootModule, last: Round) -> str | None:
     # attributes.
     if later := name_later_changes(module.state, changes, review, reviewed):
         return f"{later}; {unreviewed or 'review again'}"
-    return unreviewed or name_other_values(module, last.plan, show, reviewed)
+    return unreviewed or name_other_values(task, module, last.plan, show, reviewed)
 
 
 def find_difference(root: DiscoveredRoot, checkout: Checkout | None, review: Review) -> str | None:

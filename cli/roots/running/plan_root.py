@@ -326,7 +326,7 @@ class RootPlan:
         """Give an outcome the values for -values, and its masked addresses. Return the notices."""
         notices, secrets = [], list(previewed.secrets)
         if self.task.request.with_values:
-            upstream = SecretOutputs(self.module, self.task.repository, self.task.outcomes)
+            upstream = SecretOutputs(self.module, self.task)
             values = read_values(
                 self.module, last.plan, show, previewed=previewed, more_secrets=upstream.of
             )
