@@ -49,7 +49,7 @@ class SecretFlow:
         # The secret outputs that each item takes from a remote state.
         self._taken: defaultdict[Node, set[str]] = defaultdict(set)
         # The calls of modules that have a secret, but are not downloaded.
-        self._unseen_calls: set[Node] = set()
+        self._exposed_remote_calls: set[Node] = set()
         self._parsed: dict[Node, list[NativeElement]] = {}
 
     def add_outputs(self, block: Node, names: Collection[str] | None) -> None:
@@ -57,7 +57,7 @@ class SecretFlow:
         if names is not None and not names:
             return
         for call in map(parent, enclosing(block.module)):
-            for user in self._add_unseen(call):
+            for user in self._expose_if_remote(call):
                 self._spread(user, self._examine(user))
         uses = find_uses(self._dependents, block) if names else None
         if uses is None:
@@ -106,16 +106,17 @@ class SecretFlow:
             else:
                 users = {user for user, _ in self._dependents.of(node)}
             if node.kind == "argument":
-                todo += [(user, self._examine(user)) for user in self._add_unseen(node.call)]
+                readers = self._expose_if_remote(node.call)
+                todo += [(reader, self._examine(reader)) for reader in readers]
             for user in users:
                 is_parameter = node.kind == "argument" and user.kind == "var"
                 todo.append((user, frozenset() if is_parameter else self._examine(user)))
 
-    def _add_unseen(self, call: Node) -> set[Node]:
+    def _expose_if_remote(self, call: Node) -> set[Node]:
         """Expose the outputs of a module if kl lacks its files. Return the items to examine."""
         if call not in self._configuration or self._configuration.module(call.called_module).files:
             return set()
-        self._unseen_calls.add(call)
+        self._exposed_remote_calls.add(call)
         return {user for user, _ in self._dependents.of(call)}
 
     def _examine(self, node: Node) -> frozenset[str] | None:
@@ -179,7 +180,7 @@ class SecretFlow:
     def _reads_secret(self, user: Node, references: Iterable[Reference]) -> bool:
         for reference in references:
             for node, attribute in self._configuration.resolve(user.module, reference):
-                if node in self._unseen_calls:
+                if node in self._exposed_remote_calls:
                     is_repeated = self._configuration.repetition(node)
                     if not IDENTIFIER.search(reference.second if is_repeated else reference.first):
                         return True
