@@ -16,9 +16,7 @@ from cli.policies.report import Report
 
 def scope_checks(root: RootModule, request: Request, planned: Planned) -> dict[Guard, Check]:
     """Return the checks that depend on how kl has chosen the blocks of a new plan."""
-    checks: dict[Guard, Check] = {}
-    if finding := planned.finding:
-        checks[finding.guard] = lambda: finding.reason
+    checks = planned.strategy_checks()
     # The apply of a review file looks further back, to the reviewed version.
     if request.changed and not request.full and root.review is None:
         checks[Guard.OVERLAP] = lambda: name_overlap(root, planned.last.plan)

@@ -51,6 +51,7 @@ from cli.planning.rounds import CHANGES, PlanFailedError, Round, Workplace
 from cli.planning.summary import addresses_in, as_markdown, code, records_of, section_of, totals
 from cli.planning.terragrunt import require_unit_arguments
 from cli.planning.values.masking import PlanValues, read_values
+from cli.planning.verdict import Entrance, Guard, judge
 from cli.terraform import flags
 from cli.terraform.masking import mask_keys
 from pyengine.errors import EXIT_FAILED, KilolockError
@@ -266,8 +267,7 @@ def _plan_and_save(
     """Plan one root module, and write the files of -summary and -out.
 
     Return the exit status as with -detailed-exitcode. The planner may run Terraform in several
-    rounds, of which `planned.last` is the result. An objection is a reason why that plan must not
-    be saved or applied as it is.
+    rounds, of which `planned.last` is the result.
     """
     planner = Planner(root, is_plain=request.is_plain)
     planned = None
@@ -284,15 +284,16 @@ def _plan_and_save(
         _remove_earlier_plan(out)
         return EXIT_FAILED
 
-    if refusal := planned.policies.refusal:
-        print_notice(refusal)
+    checks = {Guard.POLICY: lambda: planned.policies.refusal, **planned.strategy_checks()}
+    verdict = judge(Entrance.PLAN_TO_SAVE if out else Entrance.PLAN, checks)
+    if refusal := verdict.refusal:
         _remove_earlier_plan(out)
+        if refusal == planned.finding:
+            raise KilolockError("invalid_request", refusal.reason)
+        print_notice(refusal.reason)
         return EXIT_FAILED
-    if planned.objection and out:
-        _remove_earlier_plan(out)
-        raise KilolockError("invalid_request", planned.objection)
-    if planned.objection:
-        print_notice(f"kl apply would stop: {planned.objection}")
+    for warning in verdict.warnings:
+        print_notice(f"kl apply would stop: {warning.reason}")
     if out:
         _save(root, planned.last, planner.fallback, request, out)
     return CHANGES if planned.last.has_changes else 0

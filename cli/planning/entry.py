@@ -32,7 +32,7 @@ from cli.planning.unfinished_runs import (
     read_unfinished,
     warn_of_unfinished,
 )
-from cli.planning.verdict import Finding
+from cli.planning.verdict import Check, Finding, Guard
 from cli.policies.report import Report
 from cli.terraform import flags as terraform_flags
 
@@ -63,6 +63,10 @@ class Planned:
     def objection(self) -> str | None:
         """Return the reason of the strategy's finding, for a plan's messages."""
         return self.finding.reason if self.finding else None
+
+    def strategy_checks(self) -> dict[Guard, Check]:
+        """Return the strategy's finding in the form that `judge` takes."""
+        return {self.finding.guard: lambda: self.objection} if self.finding else {}
 
     def find_wrong_account(self) -> str | None:
         """Return why the credentials of a plan with -changed are probably for another account."""

@@ -1,8 +1,8 @@
 """Decide whether a plan may be applied.
 
 A *guard* is one reason to refuse a plan. `RULES` says what each guard does at each *entrance*, that
-is, in each way of applying or checking a plan. An entrance decides nothing: it hands `judge` a
-*check* for each guard, a function that returns what is wrong, and acts on the verdict.
+is, in each way of making, checking or applying a plan. An entrance decides nothing: it hands
+`judge` a *check* for each guard, a function that returns what is wrong, and acts on the verdict.
 
 To add a guard, add a member of `Guard`, its rule, its checks, and its row in docs/plan-rules.md.
 """
@@ -26,6 +26,9 @@ class Entrance(Enum):
     UNATTENDED = 1
     SAVED_PLAN = 2
     CHECK = 3
+    # This includes the plan for a review file, whose apply plans again.
+    PLAN = 4
+    PLAN_TO_SAVE = 5
 
 
 class Effect(Enum):
@@ -43,6 +46,8 @@ class Effect(Enum):
 class Guard(Enum):
     """A reason to refuse a plan. The value completes a sentence that starts with "The plan"."""
 
+    OTHER_INPUTS = "would have another state, or other files or variables, than the review"
+    STILL_READ = "would destroy a root that another one reads"
     OUTSIDE_SCOPE = "needs a change outside its scope"
     INCOMPLETE = "may break dependents outside its scope"
     REMOVED_BLOCK = "destroys a resource whose block is gone"
@@ -62,35 +67,48 @@ class Guard(Enum):
 class Rule:
     """One row of the table of guards."""
 
-    # With a prompt, without one, for a saved plan, and in `kl check`.
-    effects: tuple[Effect, Effect, Effect, Effect]
+    # With a prompt, without one, for a saved plan, in `kl check`, in `kl plan`, and with its -out.
+    effects: tuple[Effect, Effect, Effect, Effect, Effect, Effect]
     # The flag that overrides the guard. One that takes a name overrides only a part of it, so the
     # check itself must respect that flag.
     override: str | None = None
-    # The guard exists only with one of these arguments. Without any, no entrance may omit it.
+    # The guard exists only with one of these arguments. Without any, an entrance at which it stops
+    # must not omit it.
     only_with: tuple[str, ...] = ()
 
 
 STOPS, ASKS, WARNS, OFF = Effect.STOPS, Effect.ASKS, Effect.WARNS, Effect.OFF
 
 RULES: Final[Mapping[Guard, Rule]] = {
-    Guard.OUTSIDE_SCOPE: Rule((STOPS, STOPS, OFF, OFF), None, ("-f", "-target")),
-    Guard.INCOMPLETE: Rule((STOPS, STOPS, OFF, OFF), "-allow-incomplete", ("-f", "-target")),
-    Guard.REMOVED_BLOCK: Rule((ASKS, STOPS, OFF, OFF), "-allow-removed", ("-changed",)),
-    Guard.LOCKED_BLOCK: Rule((ASKS, STOPS, OFF, OFF), None, ("-changed",)),
-    Guard.WRONG_ACCOUNT: Rule(
-        (ASKS, STOPS, OFF, OFF), "-accept-deletions", ("-changed", "-recursive")
+    Guard.OTHER_INPUTS: Rule((OFF, STOPS, OFF, OFF, OFF, OFF), None, ("-recursive FILE",)),
+    Guard.STILL_READ: Rule(
+        (STOPS, STOPS, OFF, OFF, WARNS, OFF), IGNORE_OTHER_STATES, ("-recursive -destroy",)
     ),
-    Guard.OVERLAP: Rule((ASKS, STOPS, OFF, OFF), None, ("-changed",)),
-    Guard.UNREVIEWED: Rule((OFF, STOPS, OFF, OFF), None, ("-recursive FILE",)),
-    Guard.PENDING_IMPORT: Rule((STOPS, STOPS, OFF, OFF), IGNORE_OTHER_STATES, ("-recursive",)),
-    Guard.CONFLICT: Rule((WARNS, STOPS, STOPS, STOPS), IGNORE_OTHER_STATES),
+    Guard.OUTSIDE_SCOPE: Rule((STOPS, STOPS, OFF, OFF, WARNS, STOPS), None, ("-f", "-target")),
+    Guard.INCOMPLETE: Rule(
+        (STOPS, STOPS, OFF, OFF, WARNS, STOPS), "-allow-incomplete", ("-f", "-target")
+    ),
+    Guard.REMOVED_BLOCK: Rule(
+        (ASKS, STOPS, OFF, OFF, WARNS, STOPS), "-allow-removed", ("-changed",)
+    ),
+    Guard.LOCKED_BLOCK: Rule((ASKS, STOPS, OFF, OFF, WARNS, STOPS), None, ("-changed",)),
+    Guard.WRONG_ACCOUNT: Rule(
+        (ASKS, STOPS, OFF, OFF, WARNS, STOPS), "-accept-deletions", ("-changed", "-recursive")
+    ),
+    Guard.OVERLAP: Rule((ASKS, STOPS, OFF, OFF, OFF, OFF), None, ("-changed",)),
+    Guard.UNREVIEWED: Rule((OFF, STOPS, OFF, OFF, OFF, OFF), None, ("-recursive FILE",)),
+    Guard.PENDING_IMPORT: Rule(
+        (STOPS, STOPS, OFF, OFF, OFF, OFF), IGNORE_OTHER_STATES, ("-recursive",)
+    ),
+    Guard.CONFLICT: Rule((WARNS, STOPS, STOPS, STOPS, WARNS, WARNS), IGNORE_OTHER_STATES),
     # Plain Terraform never records that a move is complete. In `kl check`, an old move would
     # therefore block a rightful removal.
-    Guard.MOVED_HERE: Rule((WARNS, STOPS, STOPS, WARNS), IGNORE_OTHER_STATES),
-    Guard.IN_USE: Rule((WARNS, WARNS, WARNS, WARNS)),
-    Guard.LOOKED_UP: Rule((WARNS, STOPS, OFF, OFF), IGNORE_OTHER_STATES, ("-recursive -destroy",)),
-    Guard.POLICY: Rule((STOPS, STOPS, STOPS, STOPS), IGNORE_POLICY),
+    Guard.MOVED_HERE: Rule((WARNS, STOPS, STOPS, WARNS, WARNS, WARNS), IGNORE_OTHER_STATES),
+    Guard.IN_USE: Rule((WARNS, WARNS, WARNS, WARNS, WARNS, WARNS)),
+    Guard.LOOKED_UP: Rule(
+        (WARNS, STOPS, OFF, OFF, WARNS, OFF), IGNORE_OTHER_STATES, ("-recursive -destroy",)
+    ),
+    Guard.POLICY: Rule((STOPS, STOPS, STOPS, STOPS, STOPS, STOPS), IGNORE_POLICY),
 }
 
 # Returns what is wrong with the plan, or None.
@@ -116,15 +134,23 @@ class Verdict:
 
 
 def judge(
-    entrance: Entrance, checks: Mapping[Guard, Check], overrides: Collection[str] = ()
+    entrance: Entrance,
+    checks: Mapping[Guard, Check],
+    overrides: Collection[str] = (),
+    *,
+    is_last: bool = True,
 ) -> Verdict:
     """Run the checks in their order, until one stops the plan.
 
     A check may start Terraform, so it runs only if its result matters. `overrides` has the given
     flags, each with its value if it takes one.
+
+    A run of many roots judges in steps, such as before and after a root's plan. Only the last step
+    needs the checks that apply to every plan.
     """
     for guard, rule in RULES.items():
-        if guard not in checks and not rule.only_with:
+        is_required = is_last and not rule.only_with and rule.effects[entrance.value] is STOPS
+        if is_required and guard not in checks:
             raise ValueError(f"{entrance} has no check for {guard}")
 
     questions: list[Finding] = []

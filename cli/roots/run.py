@@ -14,6 +14,7 @@ from cli.planning.request import Request
 from cli.planning.unfinished_runs import (
     warn_of_unfinished,
 )
+from cli.planning.verdict import Entrance, Guard, judge
 from cli.policies.checking import require_known
 from cli.policies.report import OVERRIDE, Report
 from cli.roots.finding.repository import Repository
@@ -66,12 +67,14 @@ def run_repository(
     outcomes = {root: decisions.outcomes[root] for root in decisions.order.roots}
 
     warnings = add_warnings(repository, outcomes)
-    if request.will_apply:
+    refusal = None
+    if request.will_apply:  # each root has had its verdict
         record_unfinished(repository, outcomes, options.review, missing)
         policies = sum((outcome.policies for outcome in outcomes.values()), Report())
     else:
         _add_unfinished_runs(repository, outcomes)
         policies = check_run(repository, outcomes, request.ignored_policies)
+        refusal = judge(Entrance.PLAN, {Guard.POLICY: lambda: policies.refusal}).refusal
 
     if options.out:
         review_of(repository, outcomes, digests, request, policies).write(options.out)
@@ -83,7 +86,7 @@ def run_repository(
         repository, request, options, decisions.order, decisions.comparison, command_with
     )
     conclusion.report(outcomes, missing, warnings, policies)
-    if jobs.is_interrupted or missing or policies.refusal:
+    if jobs.is_interrupted or missing or refusal:
         return EXIT_FAILED
     return report.exit_code(
         request.command, {root.name: outcome for root, outcome in outcomes.items()}

@@ -15,10 +15,8 @@ PASSING = dict.fromkeys(Guard, lambda: None)
 
 
 def table() -> str:
-    rows = [
-        "| The plan | Only with | Prompt | No prompt | Saved plan | `kl check` | Override |",
-        "|---|---|---|---|---|---|---|",
-    ]
+    entrances = "Prompt | No prompt | Saved plan | `kl check` | `kl plan` | `kl plan -out`"
+    rows = [f"| The plan | Only with | {entrances} | Override |", "|---" * 9 + "|"]
     for guard in Guard:
         rule = RULES[guard]
         cells = [guard.value, ", ".join(f"`{flag}`" for flag in rule.only_with)]
@@ -62,6 +60,18 @@ def test_a_prompt_leaves_the_decision_to_the_user():
     assert verdict.refusal is None
     assert verdict.questions == [Finding(Guard.WRONG_ACCOUNT, "wrong")]
     assert verdict.warnings == [Finding(Guard.CONFLICT, "wrong")]
+
+
+def test_a_plan_that_would_be_stopped_is_shown_but_not_saved():
+    finding = Finding(Guard.REMOVED_BLOCK, "wrong")
+    assert judge(Entrance.PLAN, failing(finding.guard)) == Verdict(None, [], [finding])
+    assert judge(Entrance.PLAN_TO_SAVE, failing(finding.guard)).refusal == finding
+
+
+def test_a_root_can_be_stopped_before_it_has_a_plan():
+    checks = {Guard.STILL_READ: lambda: "read"}
+    assert judge(Entrance.PROMPT, checks, is_last=False).refusal.reason == "read"
+    assert judge(Entrance.PROMPT, checks, ["-ignore-other-states"], is_last=False).refusal is None
 
 
 def test_a_check_runs_only_if_it_matters():

@@ -23,10 +23,13 @@ four reasons to run a root again.
 """
 
 from dataclasses import replace
+from functools import partial
 
+from cli.applying.invocation import current_invocation
 from cli.configuration.addresses import node_of
 from cli.notices import as_warning
 from cli.planning.request import Request
+from cli.planning.verdict import Check, Entrance, Guard, judge
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import Outcomes, RootOutcome, Status, name_unfinished
@@ -108,10 +111,7 @@ class Decisions:
         """Return the work that applies a root, or the outcome that says why there is none."""
         if unfinished := self._unfinished_before(root):
             return RootOutcome(Status.NOT_RUN, name_unfinished(unfinished, self.outcomes))
-        review = self._options.review
-        if review and (difference := find_difference(root, root.checkout, review)):
-            return RootOutcome(Status.STOPPED, difference)
-        if self._request.is_destroy and (outcome := self._check_destruction(root)):
+        if outcome := self._end_before_plan(root):
             return outcome
 
         task = self._task(root, self._request, {}, self.outcomes)
@@ -131,14 +131,21 @@ class Decisions:
             other for other in dict.fromkeys(before) if self.outcomes[other].status.is_unfinished
         ]
 
-    def _check_destruction(self, root: DiscoveredRoot) -> RootOutcome | None:
-        """Return the outcome of a root that -destroy need not apply, or must not apply."""
-        if outcome := skip_if_empty(root, self.repository):
-            return outcome
-        if self._options.ignore_other_states:
-            return None
-        reason = name_remaining_readers(root, self.repository, self.order)
-        return RootOutcome(Status.STOPPED, reason) if reason else None
+    def _end_before_plan(self, root: DiscoveredRoot) -> RootOutcome | None:
+        """Return the outcome of a root that must not be applied, or has nothing to destroy."""
+        checks: dict[Guard, Check] = {}
+        if review := self._options.review:
+            checks[Guard.OTHER_INPUTS] = partial(find_difference, root, root.checkout, review)
+        empty = skip_if_empty(root, self.repository) if self._request.is_destroy else None
+        if self._request.is_destroy and not empty:
+            checks[Guard.STILL_READ] = partial(self._name_readers, root)
+
+        entrance = Entrance.PROMPT if self._options.confirm else Entrance.UNATTENDED
+        refusal = judge(entrance, checks, current_invocation().overrides, is_last=False).refusal
+        return RootOutcome(Status.STOPPED, refusal.reason) if refusal else empty
+
+    def _name_readers(self, root: DiscoveredRoot) -> str | None:
+        return name_remaining_readers(root, self.repository, self.order)
 
     def _decide_destroy_plan(self, root: DiscoveredRoot) -> RootOutcome | Work:
         """Return the work that plans a root's destruction, unless its state is empty.
@@ -156,11 +163,14 @@ class Decisions:
         outcome = self.outcomes[root]
         if outcome.status is not Status.CHANGED:
             return
-        reason = name_remaining_readers(root, self.repository, self.order)
-        if outcome.effects and not reason:
-            reason = name_lookups(outcome.effects.links, self.repository)
-        if reason:
-            outcome.notices.insert(0, as_warning(f"the apply will stop, because {reason}"))
+        links = outcome.effects.links if outcome.effects else []
+        checks = {
+            Guard.STILL_READ: partial(self._name_readers, root),
+            Guard.LOOKED_UP: partial(name_lookups, links, self.repository),
+        }
+        if warnings := judge(Entrance.PLAN, checks, is_last=False).warnings:
+            notice = f"the apply will stop, because {warnings[0].reason}"
+            outcome.notices.insert(0, as_warning(notice))
 
     def _task(
         self,

@@ -36,6 +36,7 @@ from cli.planning.rounds import PlanFailedError, Round, Workplace
 from cli.planning.summary import addresses_in
 from cli.planning.values.exposure import Previewed
 from cli.planning.values.masking import read_values
+from cli.planning.verdict import Entrance, Guard, judge
 from cli.policies.checking import stored_policies
 from cli.roots.outcome import RootOutcome, Status
 from cli.roots.reviewing.failures import PendingUpstream, find_failed_lookups
@@ -119,9 +120,10 @@ class RootPlan:
         for notice in self._add_values(outcome, planned.last, show, Previewed()):
             outcome.notices.append(notice)
             print_notice(notice)
-        for warning in filter(None, (planned.objection, planned.find_wrong_account())):
-            outcome.notices.insert(0, as_warning(warning))
-            print_notice(warning)
+        checks = planned.strategy_checks() | {Guard.WRONG_ACCOUNT: planned.find_wrong_account}
+        for warning in judge(Entrance.PLAN, checks, is_last=False).warnings:
+            outcome.notices.insert(0, as_warning(warning.reason))
+            print_notice(warning.reason)
 
         if preview_error:
             urls = planned_urls(module.configuration, planned.last.plan)
@@ -193,8 +195,9 @@ class RootPlan:
         outcome.detail += f" (preview after {names})"
 
         outcome.notices += self._add_values(outcome, last, show, previewed)
-        if wrong_account := find_wrong_account(module, last, task.request):
-            outcome.notices.append(as_warning(wrong_account))
+        checks = {Guard.WRONG_ACCOUNT: lambda: find_wrong_account(module, last, task.request)}
+        for warning in judge(Entrance.PLAN, checks, is_last=False).warnings:
+            outcome.notices.append(as_warning(warning.reason))
         outcome.notices += warn_of_reverted_drift(module, last.plan, outcome.masked_addresses)
         outcome.notices += reader_notices(module, last.plan, task.request.states_of_run)
         for notice in outcome.notices:
