@@ -74,6 +74,8 @@ class RootOutcome:
     # or "preview" for a plan against the planned outputs of upstream roots, which is never applied.
     plan: str | None = None
     changes: list[ChangeRecord] = field(default_factory=list)
+    # An apply must store a setting such as `create_before_destroy`, even without changes.
+    has_outdated_settings: bool = False
     # With -values: the masked values of its changes, the attributes that they do not bind, and the
     # outputs that may pass on a secret.
     values: list[ChangeValues] = field(default_factory=list)

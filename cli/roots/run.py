@@ -88,9 +88,8 @@ def run_repository(
     conclusion.report(outcomes, missing, warnings, policies)
     if jobs.is_interrupted or missing or refusal:
         return EXIT_FAILED
-    return report.exit_code(
-        request.command, {root.name: outcome for root, outcome in outcomes.items()}
-    )
+    named = {root.name: outcome for root, outcome in outcomes.items()}
+    return report.exit_code(request.command, named, has_review=bool(options.out))
 
 
 def _add_unfinished_runs(repository: Repository, outcomes: Outcomes) -> None:

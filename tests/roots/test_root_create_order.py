@@ -8,8 +8,10 @@ from tests.support.terraform import programs
 
 def _merge(repository, text):
     repository.write("app/main.tf", text)
-    repository.plan("-out review.json")
-    return repository.kl("apply -recursive review.json").out
+    repository.plan("-detailed-exitcode -out review.json", 2)
+    log = repository.kl("apply -recursive review.json").out
+    repository.plan("-detailed-exitcode -out review.json")
+    return log
 
 
 @pytest.mark.costly

@@ -70,13 +70,16 @@ def count_roots(outcomes: NamedOutcomes) -> str:
     return f"{count(len(outcomes), 'root')}: {', '.join(parts)}{note}"
 
 
-def exit_code(command: str, outcomes: NamedOutcomes) -> int:
+def exit_code(command: str, outcomes: NamedOutcomes, *, has_review: bool = False) -> int:
     """Return the exit status of -detailed-exitcode."""
     statuses = {outcome.status for outcome in outcomes.values()}
     if any(status.is_failure for status in statuses) or Status.NOT_RUN in statuses:
         return EXIT_FAILED
     if Status.INCOMPLETE in statuses:
         return CHANGES if command == "plan" else EXIT_FAILED
+    # A pipeline applies a review file only after this status.
+    if has_review and any(outcome.has_outdated_settings for outcome in outcomes.values()):
+        return CHANGES
     return CHANGES if Status.CHANGED in statuses else 0
 
 

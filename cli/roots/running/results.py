@@ -107,6 +107,7 @@ def outcome_of(module: RootModule, last: Round, kind: str, links: list[Link]) ->
     changes = summary.records_of(last.plan)
     status = Status.CHANGED if last.has_changes else Status.UNCHANGED
     outcome = RootOutcome(status, summary.describe(changes), kind, changes)
+    outcome.has_outdated_settings = bool(last.outdated)
     outcome.outputs = changed_outputs(module, last)
     outcome.effects = Effects.of(last.plan, links)
     outcome.lookups = lookups_of(module.configuration, last.plan)
