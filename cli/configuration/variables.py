@@ -37,6 +37,8 @@ class Variables:
         self.flagged: set[str] = set()
         # For each file, a name that is the same in every checkout, and the hash of its content.
         self.file_digests: list[tuple[bytes, bytes]] = []
+        # As `files`, by the hash of the content.
+        self.names_by_digest: dict[bytes, set[str]] = {}
         # The result of `stamp` for each file, from before it was read.
         self._stamps: dict[Path, object] = {}
 
@@ -79,7 +81,8 @@ class Variables:
             return
 
         source = path.read_bytes()
-        self.file_digests.append((os.fsencode(label), hashlib.sha256(source).digest()))
+        digest = hashlib.sha256(source).digest()
+        self.file_digests.append((os.fsencode(label), digest))
         try:
             if path.suffix == ".json":
                 found = [
@@ -93,5 +96,6 @@ class Variables:
             return
 
         self.files[path.resolve()] = [name for name, _ in found]
+        self.names_by_digest[digest] = {name for name, _ in found}
         for name, text in found:
             self.texts.setdefault(name, []).append(text)

@@ -22,16 +22,17 @@ from cli.configuration.tree import configuration_directories
 from pyengine.module_directory import configuration_files
 
 
-def files_digest(checkout: Checkout) -> bytes:
+def files_digest(checkout: Checkout, *, with_ephemeral: bool = True) -> bytes:
     """Hash the configuration, the local modules and the variable files. Lock files are left out."""
     found = _files_by_directory(checkout)
-    encoded = msgspec.msgpack.encode([sorted(found.items()), checkout.variables.file_digests])
+    variables = checkout.variables.file_digests if with_ephemeral else _lasting_files(checkout)
+    encoded = msgspec.msgpack.encode([sorted(found.items()), variables])
     return hashlib.sha256(encoded).digest()
 
 
 def short_digests(checkout: Checkout) -> dict[str, str]:
-    """Return a digest of each file in `files_digest`, long enough to name those that differ."""
-    files: list[tuple[bytes, bytes | None]] = list(checkout.variables.file_digests)
+    """Return a digest of each file of a review, long enough to name those that differ."""
+    files: list[tuple[bytes, bytes | None]] = list(_lasting_files(checkout))
     for directory, inside in _files_by_directory(checkout).items():
         files += [(os.fsencode(directory) + b"/" + name, digest) for name, digest in inside]
 
@@ -42,6 +43,18 @@ def short_digests(checkout: Checkout) -> dict[str, str]:
             shown_path = os.path.normpath(path).decode(errors="replace")
             digests[shown_path] = (digest or b"").hex()[:8]
     return digests
+
+
+def _lasting_files(checkout: Checkout) -> list[tuple[bytes, bytes]]:
+    """Leave out the files that set only ephemeral variables, such as the credentials of one job."""
+    declared = {node.name: node for node in checkout.root("var")}
+    files = []
+    for label, digest in checkout.variables.file_digests:
+        names = declared.keys() & checkout.variables.names_by_digest.get(digest, ())
+        settings = {checkout.fact(declared[name], "ephemeral") for name in names}
+        if settings != {"true"} or checkout.unreadable:
+            files.append((label, digest))
+    return files
 
 
 def _files_by_directory(checkout: Checkout) -> dict[str, list[tuple[bytes, bytes | None]]]:

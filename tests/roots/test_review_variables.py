@@ -105,3 +105,26 @@ def test_a_review_that_needs_no_variable_keeps_the_first_format(repository):
     assert review["version"] == 1
     assert "variables" not in review["roots"][0]
     assert repository.kl(APPLY).results == {"app": "applied"}
+
+
+@pytest.mark.slow
+def test_a_root_needs_its_variable_file_only_if_it_has_changes(repository):
+    repository.root("app", SERVICE)
+    repository.root("idle", TAG + 'R "a" {}')
+    repository.write("v2.tfvars", 'tag = "v2"')
+    repository.apply("-var-file=../v2.tfvars")
+    repository.plan("-var-file=../v2.tfvars -out ../review.json")
+    done = repository.kl(APPLY, 1)
+    assert done.results == {"app": "stopped"}
+    assert "../v2.tfvars (missing)" in done.table["app"][1]
+
+
+@pytest.mark.slow
+def test_a_file_with_the_credentials_of_a_job_is_not_bound(repository):
+    repository.root("app", 'variable "token" { ephemeral = true }\nR "a" {}')
+    repository.write("job.tfvars", 'token = "first"')
+    repository.plan("-var-file=../job.tfvars -out ../review.json")
+    assert "job.tfvars" not in (repository.top / "../review.json").read_text()
+    repository.write("job.tfvars", 'token = "second"')
+    done = repository.kl(f"{APPLY} -var-file=../job.tfvars")
+    assert done.results == {"app": "applied"}

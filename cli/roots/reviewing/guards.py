@@ -20,6 +20,7 @@ from cli.roots.reviewing.later_changes import name_later_changes
 from cli.roots.reviewing.review_file import Review, ReviewedRoot, digest_of, url_of
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.work import RootTask
+from pyengine.module_directory import CONFIGURATION
 
 
 def check_review(task: RootTask, module: RootModule, last: Round) -> str | None:
@@ -31,7 +32,8 @@ def check_review(task: RootTask, module: RootModule, last: Round) -> str | None:
     if not last.needs_apply:  # it may be empty because it lacks a reviewed value
         return name_other_values(task, module, last.plan, show, review.by_name.get(root.name))
     # An upstream apply, or anyone else, may have written a file since the run began.
-    if difference := find_difference(root, task.repository.read_again(root), review):
+    checkout = task.repository.read_again(root)
+    if difference := find_difference(root, checkout, review, has_changes=last.has_changes):
         return difference
 
     changes = records_of(last.plan)
@@ -44,8 +46,13 @@ def check_review(task: RootTask, module: RootModule, last: Round) -> str | None:
     return unreviewed or name_other_values(task, module, last.plan, show, reviewed)
 
 
-def find_difference(root: DiscoveredRoot, checkout: Checkout | None, review: Review) -> str | None:
-    """Say how a root differs from the one that was reviewed."""
+def find_difference(
+    root: DiscoveredRoot, checkout: Checkout | None, review: Review, *, has_changes: bool = False
+) -> str | None:
+    """Say how a root differs from the one that was reviewed.
+
+    A root needs its variable files only if its review or its new plan has changes.
+    """
     reviewed = review.by_name.get(root.name)
     if reviewed is None:
         return "it is not in the review; review again"
@@ -55,13 +62,21 @@ def find_difference(root: DiscoveredRoot, checkout: Checkout | None, review: Rev
         return forgotten
 
     current = digest_of(root, checkout)
-    if reviewed.digest == current.whole:
+    if reviewed.digest in (current.whole, current.former):
         return None
     if reviewed.files is UNSET:  # an older review file has no digests of single files
         return "its files differ from the reviewed ones; review again"
+    is_idle = not (has_changes or reviewed.changes)
+    if is_idle and _lacks_only_variables(reviewed.files, current.files):
+        return None
     names = _name_differing(reviewed.files, current.files)
     where = shorten(names, 5) or "its [[root]] table in .kl.toml, or the order of -var-file"
     return f"its files differ from the reviewed ones: {where}; review again"
+
+
+def _lacks_only_variables(reviewed: dict[str, str], current: dict[str, str]) -> bool:
+    lacks_configuration = any(name.endswith(CONFIGURATION) for name in reviewed.keys() - current)
+    return current.items() < reviewed.items() and not lacks_configuration
 
 
 def _name_differing(reviewed: dict[str, str], current: dict[str, str]) -> list[str]:

@@ -54,6 +54,8 @@ class RootDigest(Struct, frozen=True):
     whole: str
     # A short digest of each file, only to name the files that differ.
     files: dict[str, str]
+    # `whole` as releases before 0.9.2 wrote it, with the files of ephemeral variables.
+    former: str = ""
 
 
 class ReviewedRoot(Struct, frozen=True):
@@ -256,8 +258,9 @@ def digest_of(root: DiscoveredRoot, checkout: Checkout | None) -> RootDigest:
     variables = [flag for flag in root.flags if flag.startswith("-var=")]
     after = [os.path.relpath(path, root.directory) for path in root.after]
     table = b"\0".join(map(os.fsencode, [*variables, "", *after]))
-    whole = hashlib.sha256(files_digest(checkout) + table).hexdigest()
-    return RootDigest(whole, short_digests(checkout))
+    whole = hashlib.sha256(files_digest(checkout, with_ephemeral=False) + table).hexdigest()
+    former = hashlib.sha256(files_digest(checkout) + table).hexdigest()
+    return RootDigest(whole, short_digests(checkout), former)
 
 
 def _covers(reviewed: ChangeRecord, change: ChangeRecord) -> bool:
