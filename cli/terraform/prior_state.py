@@ -270,6 +270,11 @@ class PriorState:
         for instance in self._fresh.get(node, {}).values():
             yield _VALUES.decode(instance.attributes)
 
+    def former_values(self, node: Node) -> Iterator[dict[str, Any]]:
+        """Like `values`, but as they were stored before the refresh."""
+        for instance in self._stored.get(node, {}).values():
+            yield _VALUES.decode(instance.attributes)
+
     @property
     def has_stored_values(self) -> bool:
         """Return whether the stored values of drifted objects are known. `show -json` has none."""

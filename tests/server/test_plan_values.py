@@ -1,6 +1,5 @@
 """POST /v1/plan-values: which values a reviewer sees, and which of them bind an apply."""
 
-import base64
 import json
 
 import pytest
@@ -178,24 +177,3 @@ def test_an_update_is_bound_although_its_old_value_is_masked(backend, old, tag, 
     reviewed = {"before": {"a": old}, "after": {"a": {"tag": "v2", "key": MASK}}}
     found = masked(backend, stored, stored, ["no-op"], reviewed=reviewed)
     assert [difference["path"] for difference in found["unreviewed"]] == paths
-
-
-@pytest.mark.parametrize(
-    ("old", "is_masked"),
-    [
-        ("jdbc://db1/x?password=Zq7xK2m9Tw4v&ssl=true", True),
-        ("mysql -pZq7xK2m9Tw4v", True),
-        (base64.b64encode(b"H=db1\nP=Zq7xK2m9Tw4v").decode(), True),
-        ("postgres", False),
-        ("production", False),
-        # A mask would confirm this guess, and then that of each further character.
-        ("postgres://app:Z", False),
-    ],
-)
-def test_an_old_value_is_searched_for_whole_parts_of_a_secret(backend, old, is_masked):
-    change = {"address": "thing.a", "type": "thing", "actions": ["update"], "had_upstream": True}
-    change |= {"before": {"a": old}, "after": {"a": "none"}}
-    plan = {"state": backend.name, "terraform_version": "1.15.0", "objects": [change]}
-    plan["read_secrets"] = ["postgres://app:Zq7xK2m9Tw4v@orders.internal/production"]
-    (found,) = backend.server.client.post("/v1/plan-values", json=plan).json()
-    assert found["values"]["before"] == {"a": MASK if is_masked else old}

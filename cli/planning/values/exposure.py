@@ -75,7 +75,7 @@ class Exposure:
         # The remote state blocks that have no secret, and those whose secrets the server can find.
         self._harmless: set[Node] = set()
         self._searchable: set[Node] = set()
-        # The values of the sensitive outputs that the plan has read.
+        # The values of the sensitive outputs that the plan has read, and the last apply before it.
         self.secrets: list[object] = []
 
         for block in reading_blocks(root.configuration):
@@ -139,6 +139,10 @@ class Exposure:
                 return
             names |= secret
             self.secrets += [outputs[name] for name in secret if name in outputs]
+
+        for values in self._plan.state.former_values(block):
+            former = _untyped(values.get("outputs"))
+            self.secrets += [former[name] for name in names if name in former]
 
         self._flow.add_outputs(block, names)
         environments = {StateUrl.read(url).environment for url, _ in reads}

@@ -3,7 +3,7 @@
 -- 1. Mask it as for a policy (mask_plans.sql).
 -- 2. Mask the attributes that may depend on a secret. Only the client has the configuration, so it
 --    names the other parts in shown_before and shown_after. Null stands for all.
--- 3. Mask the old values that have a trace of a secret. Their configuration is gone.
+-- 3. Mask the old values that may come from a secret (old_values.sql).
 -- 4. Label the masked values that change, and keep only the attributes that a reviewer needs.
 -- 5. For an apply, compare the real values with the reviewed ones (unreviewed_values.sql).
 --
@@ -21,6 +21,7 @@ declare
     v_state_id uuid;
     v_upstream text[];
     v_parts    text[];
+    v_held     text[];
 begin
     perform kl_internal.require_permission('state:read', p_any_slice => true);
     v_plan := kl_internal.whole_jsonb(p_plan::json);
@@ -44,23 +45,31 @@ begin
         except
         select unnest(v_upstream)
     );
+    v_held := kl_internal.searchable(array(
+        select unnest(array[string.value, kl_internal.from_base64(string.value)])
+        from kl_internal.sensitive_strings('', jsonb_build_array(
+            v_plan -> 'read_secrets', jsonb_path_query_array(v_plan, '$.upstream_outputs[*].value')
+        ), p_shortest => 4) as string
+        -- The fields of a JSON document count by themselves, without their names.
+        where jsonb_typeof(kl_internal.decoded(to_jsonb(string.value))) = 'string'
+    ));
 
     return (
         with objects as materialized (
             select
                 clear.*,
-                kl_internal.mask_other_parts(
+                kl_internal.mask_kept(kl_internal.mask_other_parts(
                     kl_internal.mask_shifted(masked.before, clear.after, masked.after),
                     coalesce(clear.shown_before, 'true')
-                ) as masked_before,
-                kl_internal.mask_other_parts(
+                ), clear.kept) as masked_before,
+                kl_internal.mask_kept(kl_internal.mask_other_parts(
                     kl_internal.mask_shifted(masked.after, clear.before, masked.before),
                     coalesce(clear.shown_after, 'true')
-                ) as masked_after
+                ), clear.kept) as masked_after
             from jsonb_to_recordset(v_plan -> 'objects') as clear (
                 address text, deposed_key text, type text, actions text[], is_import boolean,
                 before jsonb, after jsonb, shown_before jsonb, shown_after jsonb,
-                had_upstream boolean, reviewed jsonb
+                had_upstream boolean, kept jsonb, reviewed jsonb
             )
             join jsonb_to_recordset(v_masked)
                 as masked (address text, deposed_key text, before jsonb, after jsonb)
@@ -70,11 +79,12 @@ begin
         shown as materialized (
             select
                 object.*,
-                kl_internal.mask_traces(
-                    object.before, object.masked_before, object.after,
-                    case when object.had_upstream then v_upstream end,
-                    case when object.had_upstream then v_parts end
-                ) as old,
+                kl_internal.mask_computed(object.before, case
+                    when object.had_upstream then kl_internal.mask_old_values(
+                        object.masked_before, object.masked_after, v_upstream, v_parts, v_held
+                    )
+                    else object.masked_before
+                end, object.after) as old,
                 kl_internal.label_masks(object.masked_after, object.before, object.after) as new
             from objects as object
         )
@@ -183,98 +193,6 @@ begin
         from jsonb_array_elements(p_value) with ordinality as element (value, no);
     end if;
     return '"(sensitive value)"';
-end;
-$$;
-
--- Step 3. An old value may come from a secret of an upstream state. And a provider may have
--- computed it from a secret of the same object, as a checksum or in the response of an API. Such a
--- computed attribute has no known new value.
-create or replace function kl_internal.mask_traces(
-    p_before   jsonb,
-    p_shown    jsonb,
-    p_after    jsonb,
-    p_upstream text[],
-    p_parts    text[]
-)
-returns jsonb
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_own text[];
-begin
-    if p_upstream <> '{}' or p_parts <> '{}' then
-        select p_shown || coalesce(jsonb_object_agg(attribute.key, '(sensitive value)'::text), '{}')
-        into p_shown
-        from jsonb_each(p_shown) as attribute
-        where attribute.value is distinct from p_after -> attribute.key
-            and (
-                kl_internal.has_trace(attribute.value, p_upstream)
-                or kl_internal.loses_part(attribute.value, p_after -> attribute.key, p_parts)
-            );
-    end if;
-    if p_shown is not distinct from p_before then
-        return p_shown;
-    end if;
-
-    v_own := array(
-        select string.value
-        from kl_internal.hidden_values(p_before, p_shown) as hidden (value)
-        cross join lateral kl_internal.sensitive_strings('', hidden.value, p_shortest => 1)
-            as string
-        where string.is_secret or length(string.value) >= 8
-    );
-    return p_shown || coalesce(jsonb_object_agg(attribute.key, '(sensitive value)'::text), '{}')
-    from jsonb_each(p_shown) as attribute
-    where coalesce(p_after -> attribute.key, 'null') in ('null', '"(known after apply)"')
-        and (
-            attribute.value #>> '{}' ~ '^("?[0-9a-f]{32,}"?|[A-Za-z0-9+/]{6,}==?)$'
-            or kl_internal.has_trace(attribute.value, v_own)
-        );
-end;
-$$;
-
--- Step 3. Whether a change removes a part of a secret. One that stays, such as a host name, is
--- public, because the new value does not depend on a secret.
---
--- Never search a secret for the caller's text instead: the answers would spell the secret out.
-create or replace function kl_internal.loses_part(p_old jsonb, p_new jsonb, p_parts text[])
-returns boolean
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    select kl_internal.has_trace(p_old, p_parts) and exists (
-        select
-        from unnest(p_parts) as part (text)
-        where kl_internal.has_trace(p_old, array[part.text])
-            and not kl_internal.has_trace(coalesce(p_new, 'null'), array[part.text])
-    );
-$$;
-
--- What a configuration may cut or decode out of a secret, such as the password of a URL.
-create or replace function kl_internal.parts_of_secret(p_secret text)
-returns setof text
-language plpgsql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_base64    constant text := '^([A-Za-z0-9+/]{4})+([A-Za-z0-9+/]{2}[A-Za-z0-9+/=]=)?$';
-    -- Neither the lines of a PEM key nor the scheme of a URL are worth a search.
-    v_delimiter constant text := '-----BEGIN[^-]*-----[^-]*|\w+://|[\s"''=:@,;&?<>]';
-    v_decoded   text;
-begin
-    if p_secret ~ v_base64 then
-        v_decoded := encode(decode(p_secret, 'base64'), 'escape');
-    end if;
-    if v_decoded ~ '\\[0-7]{3}' then  -- binary data
-        v_decoded := null;
-    end if;
-    return query
-        select part.text
-        from unnest(array[p_secret, v_decoded]) as whole (text)
-        cross join unnest(whole.text || regexp_split_to_array(whole.text, v_delimiter))
-            as part (text)
-        where length(kl_internal.letters_and_digits(part.text)) >= 8;
 end;
 $$;
 

@@ -12,18 +12,27 @@ declare
     );
     v_strings text[];
     v_secrets text[];
+    v_held    text[];
 begin
     select
         coalesce(array_agg(string.value), '{}'),
         coalesce(array_agg(string.value) filter (where string.is_secret), '{}')
     into v_strings, v_secrets
     from kl_internal.strings_used_by(kl_internal.with_upstreams(v_state.id)) as string;
+    v_held := kl_internal.searchable(array(
+        select kl_internal.random_parts(form.text)
+        from kl_internal.secrets_held(v_state.id, v_secrets) as secret (text)
+        cross join unnest(array[secret.text, kl_internal.from_base64(secret.text)]) as form (text)
+        -- The secret fields of a JSON document count by themselves.
+        where jsonb_typeof(kl_internal.decoded(to_jsonb(secret.text))) = 'string'
+    ));
 
     return array(
         select output.key
         from jsonb_each(v_outputs) as output
         where output.value -> 'sensitive' = 'true'
             or kl_internal.has_trace(output.value -> 'value', v_secrets)
+            or kl_internal.has_fragment(output.value -> 'value', null, v_held)
             -- A region beside a password is in every ARN, so only its exact copy counts.
             or kl_internal.has_any(output.value -> 'value', jsonb_build_object('values', v_strings))
         union
@@ -43,6 +52,30 @@ comment on function kl.secret_outputs(text, text) is
 
 kl plan -values masks the attributes that depend on them. The permission outputs:read is enough.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL205, KL206.';
+
+-- Those secrets that a state has in its terraform_remote_state objects, so that its writers know
+-- them. Any state can claim to read another.
+create or replace function kl_internal.secrets_held(p_state_id uuid, p_secrets text[])
+returns setof text
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with reads (letters) as materialized (
+        select kl_internal.letters_and_digits(object.body::text)
+        from (
+            select distinct block.config_path
+            from kl_internal.blocks as block
+            where block.state_id = p_state_id and block.type = 'terraform_remote_state'
+        ) as block
+        cross join lateral kl_internal.instances_of(p_state_id, block.config_path) as instance
+        cross join lateral kl_internal.object_of(p_state_id, instance.id) as object
+    )
+    select secret.text
+    from unnest(p_secrets) as secret (text)
+    cross join kl_internal.letters_and_digits(kl_internal.json_escaped(secret.text))
+        as plain (letters)
+    where exists (select from reads where strpos(reads.letters, plain.letters) > 0);
+$$;
 
 -- A state, and those that it has read directly or indirectly.
 create or replace function kl_internal.with_upstreams(p_state_id uuid)

@@ -75,7 +75,7 @@ declare
     v_kind       constant text := jsonb_typeof(p_reviewed);
     v_is_kept    constant boolean := p_after = p_before;
     v_may_be_old constant boolean := p_before = p_reviewed_old
-        or p_reviewed_old @? 'strict $.** ? (@ == "(sensitive value)")';
+        or strpos(p_reviewed_old::text, '(sensitive value)') > 0;
     -- Many providers store an unset argument as false or 0.
     v_must_leave constant boolean := v_may_be_old
         and (p_reviewed is distinct from 'null' or p_before not in ('false', '0'));

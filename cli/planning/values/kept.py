@@ -1,0 +1,38 @@
+"""Find the old parts of a new value: those that `ignore_changes` keeps.
+
+They come from an earlier configuration, which may have read a secret. An update does not change
+them, so a reviewer loses nothing if they are masked.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from cli.policies.plan_json import Change, Json, decode_values
+
+_STEP: Final = re.compile(r'"((?:[^"\\]|\\.)*)"|([\w-]+)')
+
+
+def find_kept(change: Change, ignored: Sequence[str]) -> Iterator[list[str]]:
+    """Yield the paths of the ignored parts, and those of their copies, as in `tags_all`."""
+    if not ignored or "create" in change.actions:  # a new object ignores nothing
+        return
+    before, after = decode_values(change.before) or {}, decode_values(change.after) or {}
+    for entry in ignored:
+        path = [quoted or bare for quoted, bare in _STEP.findall(entry)]
+        kept = _part_of(before, path)
+        if len(path) < 2 or not kept:  # an unchanged attribute does not show at all
+            continue
+        for name in after:
+            copy = [name, *path[1:]]
+            if _part_of(before, copy) == kept == _part_of(after, copy):
+                yield copy
+
+
+def _part_of(value: Json, path: list[str]) -> Json:
+    """Return None if the value has no such part."""
+    for step in path:
+        if isinstance(value, list):
+            value = {str(index): element for index, element in enumerate(value)}
+        value = value.get(step) if isinstance(value, dict) else None
+    return value

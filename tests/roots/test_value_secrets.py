@@ -1,0 +1,321 @@
+"""kl plan -values: no secret is in the summary or the review file."""
+
+import json
+
+import pytest
+
+from tests.support.monorepo import git_module
+from tests.support.reviewed_values import APPLY, PLAN, TAG, VAULT, leaked, summary
+from tests.support.scoped_plans import install_providers
+from tests.support.terraform import programs
+
+
+@pytest.mark.opentofu
+def test_a_short_upstream_secret_shows_in_no_form(repository):
+    repository.root("vault", VAULT)
+    app = 'R "a" {\ninput = strrev(O.vault.pin)\ntriggers_replace = "${O.vault.host}/${var.tag}"\n}'
+    repository.root("app", f"{TAG}READ(vault)\n{app}")
+    repository.plan(PLAN)  # a preview
+    assert 'triggers_replace = "db1/v1"' in summary(repository)
+    assert "input = (sensitive value)" in summary(repository)
+    assert leaked(repository, "qz7x") == []
+
+    repository.kl(APPLY)
+    repository.plan(PLAN, TF_VAR_tag="v2")  # on the stored outputs
+    assert '"db1/v1" -> "db1/v2" # forces replacement' in summary(repository)
+    assert leaked(repository, "qz7x") == []
+
+
+@pytest.mark.slow
+def test_an_old_value_does_not_show_the_secret_that_it_came_from(repository):
+    repository.root("vault", VAULT)
+    repository.root(
+        "app",
+        """READ(vault)
+        R "deleted" { input = strrev(O.vault.pin) }
+        R "constant" { input = sha1(O.vault.pin) }
+        R "sum" { input = sha1(O.vault.pin) }
+        R "reader" { input = base64encode(O.vault.pin) }""",
+    )
+    repository.apply()
+    repository.root(
+        "app", 'READ(vault)\nR "constant" { input = "none" }\nR "reader" { input = O.vault.host }'
+    )
+    repository.write("app/sum.tf", 'R "sum" { input = O.vault.host }')
+    repository.plan(PLAN)
+    assert 'input = (sensitive value) -> "none"' in summary(repository)
+    assert 'input = (sensitive value) -> "db1"' in summary(repository)
+    assert leaked(repository, "qz7x") == []
+
+
+@pytest.mark.slow
+def test_an_old_value_does_not_show_a_part_of_a_secret(repository):
+    repository.root(
+        "vault",
+        """output "host" { value = "orders.internal" }
+        output "url" {
+          value     = "postgres://app:qz7x!k2m9@orders.internal"
+          sensitive = true
+        }
+        output "kubeconfig" {
+          value     = base64encode("user: deploy\\ntoken: w9v4m1t8")
+          sensitive = true
+        }""",
+    )
+    password = 'regex("app:(.*)@", O.vault.url)[0]'
+    token = "yamldecode(base64decode(O.vault.kubeconfig)).token"
+    app = """READ(vault)
+        R "cut" { input = [O.vault.host, PASSWORD] }
+        R "script" { input = "PW='${PASSWORD}' psql -h ${O.vault.host}" }
+        R "decoded" { input = [O.vault.host, TOKEN] }
+        R "public" { input = "${O.vault.host} ${var.tag}" }"""
+    repository.root("app", TAG + app.replace("PASSWORD", password).replace("TOKEN", token))
+    repository.apply()
+    repository.root("app", TAG + app.replace("PASSWORD", '"none"').replace("TOKEN", '"none"'))
+    repository.plan(PLAN, TF_VAR_tag="v2")
+    assert 'input = "orders.internal v1" -> "orders.internal v2"' in summary(repository)
+    assert leaked(repository, "qz7x") + leaked(repository, "w9v4m1t8") == []
+
+
+@pytest.mark.slow
+def test_a_secret_is_followed_through_a_root_that_passes_it_on(repository):
+    repository.root("vault", VAULT)
+    repository.root("mid", 'READ(vault)\noutput "auth" { value = base64encode(O.vault.pin) }')
+    repository.root("app", 'READ(mid)\nR "a" { input = O.mid.auth }')
+    repository.plan(PLAN)
+    assert "input = (sensitive value)" in summary(repository)
+    repository.apply("-exclude app")
+    repository.kl_in("app", "plan -changed -values -summary ../../plan.md")
+    assert "input = (sensitive value)" in summary(repository)
+    assert leaked(repository, "qz7x") == []
+
+    repository.apply()
+    repository.root("app", 'READ(mid)\nR "a" { input = try(O.mid.other, "none") }')
+    repository.plan(PLAN)
+    assert 'input = (sensitive value) -> "none"' in summary(repository)
+    assert leaked(repository, "qz7x") == []
+
+
+@pytest.mark.slow
+def test_all_outputs_of_another_backend_are_secret(repository):
+    outputs = {"pin": {"value": "qz7x", "type": "string"}}
+    document = {"version": 4, "serial": 1, "lineage": "old", "outputs": outputs}
+    (repository.top / "old.tfstate").write_text(json.dumps(document))
+    read = 'backend = "local"\nconfig = { path = "../old.tfstate" }'
+    repository.root(
+        "app", f'data "terraform_remote_state" "old" {{\n{read}\n}}\nR "a" {{ input = O.old.pin }}'
+    )
+    repository.plan(PLAN)
+    assert "input = (sensitive value)" in summary(repository)
+    assert leaked(repository, "qz7x") == []
+
+
+@pytest.mark.slow
+def test_a_sensitive_variable_leaves_no_digest_and_stays_free(repository):
+    install_providers(repository.terraform, "local")
+    repository.root(
+        "app",
+        """variable "key" { sensitive = true }
+        resource "local_file" "a" {
+          filename = "../key"
+          content  = var.key
+        }
+        R "sum" { input = local_file.a.content_md5 }
+        R "kept" { input = sensitive("qz7x") }""",
+    )
+    repository.apply(TF_VAR_key="first-key")
+    repository.write("app/copy.tf", 'R "copy" { input = upper(T.kept.output) }')
+    repository.plan(PLAN, TF_VAR_key="second-key")
+    assert "content = (sensitive value) -> (new sensitive value)" in summary(repository)
+    assert "does not bind the masked new values of local_file.a" in summary(repository)
+    for secret in ("first-key", "second-key", "qz7x"):
+        assert leaked(repository, secret) == []
+    assert repository.kl(APPLY, TF_VAR_key="third-key").results == {"app": "applied"}
+    assert "already applied" in repository.kl(APPLY, TF_VAR_key="third-key").err
+
+    repository.root("app", "# empty")
+    repository.write("app/copy.tf", 'R "copy" { input = "none" }')
+    repository.plan(PLAN)
+    assert 'input = (sensitive value) -> "none"' in summary(repository)
+    assert leaked(repository, "qz7x") + leaked(repository, "third-key") == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("repository", ["tofu"] if "tofu" in programs() else [], indirect=True)
+def test_an_encrypted_root_shows_only_names(repository):
+    encryption = """
+        key_provider "pbkdf2" "k" { passphrase = "a-passphrase-for-this-test" }
+        method "aes_gcm" "m" { keys = key_provider.pbkdf2.k }
+        state { method = method.aes_gcm.m }"""
+    repository.root("app", 'R "a" { input = "qz7x" }')
+    repository.plan(PLAN, TF_ENCRYPTION=encryption)
+    assert "no values are shown or bound, because TF_ENCRYPTION" in summary(repository)
+    assert leaked(repository, "qz7x") == []
+    assert repository.kl(APPLY, TF_ENCRYPTION=encryption).results == {"app": "applied"}
+
+
+@pytest.mark.slow
+def test_an_identifier_shows_unless_it_is_made_of_the_secret(repository):
+    install_providers(repository.terraform, "local", "random")
+    repository.root("vault", VAULT)
+    repository.root(
+        "app",
+        """READ(vault)
+        R "a" { input = O.vault.pin }
+        resource "random_pet" "a" { prefix = O.vault.pin }
+        resource "local_file" "a" {
+          filename = "../pin"
+          content  = O.vault.pin
+        }""",
+    )
+    repository.apply()
+    users = "{ own = T.a.id, name = random_pet.a.id, sum = local_file.a.id }"
+    repository.write("app/users.tf", f'R "b" {{ input = {users} }}')
+    repository.plan(PLAN)
+    assert 'own = "' in summary(repository)
+    assert leaked(repository, "qz7x") == []
+
+
+@pytest.mark.slow
+def test_a_value_beside_a_sensitive_element_is_shown_and_bound(repository):
+    settings = '[{ value = var.tag }, { value = sensitive("qz7x") }]'
+    repository.root("app", TAG + f'R "a" {{ input = {{ set = {settings} }} }}')
+    repository.apply()
+    repository.plan(PLAN, TF_VAR_tag="v2")
+    assert 'value = "v1" -> "v2"' in summary(repository)
+    assert leaked(repository, "qz7x") == []
+    assert '"latest" instead of "v2"' in repository.kl(APPLY, 1, TF_VAR_tag="latest").out
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("edit", [('"one"', '"two"'), ('sensitive("qz7x")', '"none"')])
+def test_the_old_result_of_a_data_source_with_a_secret_is_masked(repository, edit):
+    install_providers(repository.terraform, "null")
+    repository.root(
+        "app",
+        """R "a" { input = "one" }
+        data "null_data_source" "a" { inputs = { pin = sensitive("qz7x"), a = T.a.output } }
+        R "b" { input = data.null_data_source.a.outputs.pin }""",
+    )
+    repository.apply()
+    repository.edit("app/main.tf", *edit)
+    repository.plan(PLAN)
+    assert "input = (sensitive value) ->" in summary(repository)
+    assert leaked(repository, "qz7x") == []
+
+
+@pytest.mark.slow
+def test_a_skipped_root_passes_on_a_secret_in_a_form_that_no_search_finds(repository):
+    repository.root("vault", VAULT)
+    outputs = """output "auth" { value = md5("salt${O.vault.pin}") }
+        output "host" { value = O.vault.host }"""
+    repository.root("mid", f"READ(vault)\n{outputs}")
+    repository.settle()
+    repository.root("app", 'READ(mid)\nR "a" { input = { a = O.mid.auth, host = O.mid.host } }')
+    assert repository.plan(PLAN).planned == {"app"}
+    assert 'host = "db1"' in summary(repository)
+    assert leaked(repository, "saltqz7x") == []
+
+
+@pytest.mark.slow
+def test_a_skipped_root_passes_on_secrets_through_modules_and_templates(repository):
+    install_providers(repository.terraform, "local", "null")
+    library = """READ(vault)
+        output "read" { value = md5("salt${O.vault.pin}") }
+        output "subnet_ids" { value = "subnet-1" }"""
+    call = git_module(repository, library)
+    repository.root("vault", VAULT)
+    repository.apply()
+    repository.root(
+        "mid",
+        f"""READ(vault)
+        {call}
+        variable "key" {{ sensitive = true }}
+        data "null_data_source" "a" {{ inputs = {{ script = "join ${{var.key}}" }} }}
+        resource "local_file" "a" {{
+          filename = "../../pin"
+          content  = O.vault.pin
+        }}
+        output "read" {{ value = module.m.read }}
+        output "subnets" {{ value = module.m.subnet_ids }}
+        output "script" {{ value = data.null_data_source.a.outputs.script }}
+        output "sum" {{ value = local_file.a.id }}""",
+    )
+    repository.apply(TF_VAR_key="own-key")
+    names = ("read", "subnets", "script", "sum")
+    users = "\n".join(f'R "{name}" {{ input = O.mid.{name} }}' for name in names)
+    optional = 'R "optional" { input = var.tag == "v1" ? null : O.mid.script }'
+    repository.root("app", f"{TAG}READ(mid)\n{users}\n{optional}")
+    repository.plan(f"{PLAN} -only app")
+    assert 'input = "subnet-1"' in summary(repository)
+    assert "does not bind the masked new values of terraform_data.read" in summary(repository)
+    assert leaked(repository, "qz7x") + leaked(repository, "own-key") == []
+    assert leaked(repository, "saltqz7x") == []
+
+    _, detail = repository.kl(APPLY, 1, TF_VAR_tag="v2").table["app"]
+    assert "has input = (sensitive value) instead of null" in detail
+
+
+@pytest.mark.slow
+def test_removing_an_output_does_not_show_the_secret_that_it_passed_on(repository):
+    repository.root("vault", VAULT.replace('"qz7x"', 'base64encode("w9v4m1t8")'))
+    host = 'output "host" { value = "db1" }\n'
+    token = 'READ(vault)\noutput "token" { value = base64decode(O.vault.pin) }'
+    repository.root("mid", host + token)
+    users = 'R "a" { input = O.mid.token }\nR "b" { input = O.mid.token }'
+    repository.root("app", f"READ(mid)\n{users}")
+    repository.apply()
+    repository.root("mid", host)
+    repository.root("app", 'READ(mid)\nR "a" { input = O.mid.host }')
+    for _ in range(2):
+        repository.plan(PLAN)
+        assert 'input = (sensitive value) -> "db1"' in summary(repository)
+        assert leaked(repository, "w9v4m1t8") == []
+        repository.apply("-only mid")
+
+
+@pytest.mark.slow
+def test_a_rendered_secret_stays_masked_when_it_moves_to_another_argument(repository):
+    install_providers(repository.terraform, "null")
+    repository.root(
+        "app",
+        """data "null_data_source" "a" { inputs = { pin = sensitive("qz7x") } }
+        R "b" { input = data.null_data_source.a.outputs.pin }""",
+    )
+    repository.apply()
+    moved = '{\ninput = "none"\ntriggers_replace = data.null_data_source.a.outputs.pin\n}'
+    repository.edit("app/main.tf", "{ input = data.null_data_source.a.outputs.pin }", moved)
+    repository.plan(PLAN)
+    assert 'input = (sensitive value) -> "none"' in summary(repository)
+    assert leaked(repository, "qz7x") == []
+
+
+@pytest.mark.slow
+def test_an_old_value_does_not_show_a_cut_of_a_rotated_secret(repository):
+    repository.root("vault", VAULT.replace("qz7x", "w9v4m1t8k3"))
+    app = 'READ(vault)\nR "a" { input = [O.vault.host, %s] }'
+    repository.root("app", app % "strrev(substr(O.vault.pin, 1, 5))")
+    repository.apply()
+    repository.root("vault", VAULT)
+    repository.apply("-only vault")
+    repository.root("app", app % '"none"')
+    repository.plan(PLAN)
+    assert '(sensitive value) -> ["db1", "none"]' in summary(repository)
+    assert leaked(repository, "9v4m1") == []
+
+
+@pytest.mark.slow
+def test_ignore_changes_does_not_carry_a_secret_into_a_new_value(repository):
+    repository.root("vault", VAULT)
+    app = """READ(vault)
+        R "a" {
+          input = tomap({ pin = O.vault.pin, tag = var.tag })
+          lifecycle { ignore_changes = [input["pin"]] }
+        }"""
+    repository.root("app", TAG + app)
+    repository.apply()
+    repository.root("app", TAG + app.replace("O.vault.pin", "O.vault.host"))
+    repository.plan(PLAN, TF_VAR_tag="v2")
+    assert 'tag = "v1" -> "v2"' in summary(repository)
+    assert leaked(repository, "qz7x") == []
+    assert repository.kl(APPLY, TF_VAR_tag="v2").results == {"app": "applied"}
