@@ -17,6 +17,7 @@ from typing import Any, Final
 import click
 
 from cli.applying import saved_plan
+from cli.applying.guard import single_root_checks
 from cli.commands.env import root_option
 from cli.commands.recursive import (
     is_recursive,
@@ -51,7 +52,7 @@ from cli.planning.rounds import CHANGES, PlanFailedError, Round, Workplace
 from cli.planning.summary import addresses_in, as_markdown, code, records_of, section_of, totals
 from cli.planning.terragrunt import require_unit_arguments
 from cli.planning.values.masking import PlanValues, read_values
-from cli.planning.verdict import Entrance, Guard, judge
+from cli.planning.verdict import Entrance, judge
 from cli.terraform import flags
 from cli.terraform.masking import mask_keys
 from pyengine.errors import EXIT_FAILED, KilolockError
@@ -284,7 +285,7 @@ def _plan_and_save(
         _remove_earlier_plan(out)
         return EXIT_FAILED
 
-    checks = {Guard.POLICY: lambda: planned.policies.refusal, **planned.strategy_checks()}
+    checks = single_root_checks(planned.policies, planned.links) | planned.strategy_checks()
     verdict = judge(Entrance.PLAN_TO_SAVE if out else Entrance.PLAN, checks)
     if refusal := verdict.refusal:
         _remove_earlier_plan(out)
@@ -292,8 +293,8 @@ def _plan_and_save(
             raise KilolockError("invalid_request", refusal.reason)
         print_notice(refusal.reason)
         return EXIT_FAILED
-    for warning in verdict.warnings:
-        print_notice(f"kl apply would stop: {warning.reason}")
+    if planned.finding in verdict.warnings:  # the plan's notices have the other warnings
+        print_notice(f"kl apply would stop: {planned.objection}")
     if out:
         _save(root, planned.last, planner.fallback, request, out)
     return CHANGES if planned.last.has_changes else 0

@@ -234,5 +234,5 @@ def _has_fixed_parts(member: NativeElement) -> bool:
     """Return whether a member is a plain block, or an object with constant keys."""
     if member.is_block:
         return member.name != "dynamic"
-    has_constant_keys = all(re.fullmatch(r"[\w-]+", part.name) for part in member.members())
+    has_constant_keys = all(re.fullmatch(r"[\w./-]+", part.name) for part in member.members())
     return has_constant_keys and bool(_OBJECT.fullmatch(member.expression))

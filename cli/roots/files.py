@@ -46,13 +46,13 @@ def short_digests(checkout: Checkout) -> dict[str, str]:
 
 
 def _lasting_files(checkout: Checkout) -> list[tuple[bytes, bytes]]:
-    """Leave out the files that set only ephemeral variables, such as the credentials of one job."""
-    declared = {node.name: node for node in checkout.root("var")}
+    """Omit the files that set only ephemeral or undeclared variables, such as a job's token."""
+    declared = checkout.root("var")
+    lasting = {node.name for node in declared if checkout.fact(node, "ephemeral") != "true"}
     files = []
     for label, digest in checkout.variables.file_digests:
-        names = declared.keys() & checkout.variables.names_by_digest.get(digest, ())
-        settings = {checkout.fact(declared[name], "ephemeral") for name in names}
-        if settings != {"true"} or checkout.unreadable:
+        names = checkout.variables.names_by_digest.get(digest)
+        if not names or checkout.unreadable or names & lasting:
             files.append((label, digest))
     return files
 

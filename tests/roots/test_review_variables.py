@@ -122,9 +122,10 @@ def test_a_root_needs_its_variable_file_only_if_it_has_changes(repository):
 @pytest.mark.slow
 def test_a_file_with_the_credentials_of_a_job_is_not_bound(repository):
     repository.root("app", 'variable "token" { ephemeral = true }\nR "a" {}')
+    repository.root("other", 'R "a" {}')
     repository.write("job.tfvars", 'token = "first"')
     repository.plan("-var-file=../job.tfvars -out ../review.json")
     assert "job.tfvars" not in (repository.top / "../review.json").read_text()
     repository.write("job.tfvars", 'token = "second"')
     done = repository.kl(f"{APPLY} -var-file=../job.tfvars")
-    assert done.results == {"app": "applied"}
+    assert done.results == {"app": "applied", "other": "applied"}

@@ -109,6 +109,13 @@ def test_all_outputs_of_another_backend_are_secret(repository):
     assert "input = (sensitive value)" in summary(repository)
     assert leaked(repository, "qz7x") == []
 
+    repository.apply()
+    repository.root("old", 'output "pin" { value = "none" }')
+    repository.root("app", 'READ(old)\nR "a" { input = O.old.pin }')
+    repository.plan(PLAN)
+    assert 'input = (sensitive value) -> "none"' in summary(repository)
+    assert leaked(repository, "qz7x") == []
+
 
 @pytest.mark.slow
 def test_a_sensitive_variable_leaves_no_digest_and_stays_free(repository):
@@ -319,3 +326,29 @@ def test_ignore_changes_does_not_carry_a_secret_into_a_new_value(repository):
     assert 'tag = "v1" -> "v2"' in summary(repository)
     assert leaked(repository, "qz7x") == []
     assert repository.kl(APPLY, TF_VAR_tag="v2").results == {"app": "applied"}
+
+
+@pytest.mark.slow
+def test_an_attribute_is_bound_once_its_secret_is_moved_out(repository):
+    repository.root("vault", VAULT.replace("qz7x", "w9v4m1t8k3"))
+    repository.root("app", TAG + 'READ(vault)\nR "a" { input = "${var.tag} ${O.vault.pin}" }')
+    repository.apply()
+    repository.edit("app/main.tf", ".pin", ".host")
+    repository.plan(PLAN, TF_VAR_tag="v2")
+    assert 'input = (sensitive value) -> "v2 db1"' in summary(repository)
+    assert leaked(repository, "w9v4m1t8k3") == []
+    assert repository.kl(APPLY, 1, TF_VAR_tag="latest").results == {"app": "stopped"}
+
+
+@pytest.mark.slow
+def test_only_a_constant_key_separates_a_value_from_a_secret(repository):
+    repository.root("vault", VAULT)
+    app = """READ(vault)
+        locals { key = "local.key" }
+        R "a" { input = { "image.tag" = "v1", pin = O.vault.pin } }
+        R "b" { input = { "x" = 1, (local.key) = 2, "${local.key}" = O.vault.pin } }"""
+    repository.root("app", app)
+    repository.plan(PLAN)
+    assert '"image.tag" = "v1"' in summary(repository)
+    assert "input = (sensitive value)" in summary(repository)
+    assert leaked(repository, "qz7x") == []

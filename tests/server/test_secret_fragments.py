@@ -8,7 +8,7 @@ import pytest
 from tests.support.documents import resource, state
 
 MASK = "(sensitive value)"
-URL = "postgres://app:Zq7xK2m9Tw4v@orders.c9akciq32.eu-west-1.internal:5432/production"
+URL = "postgres://readonly:Zq7xK2m9Tw4v@orders.c9akciq32.eu-west-1.internal:5432/production"
 SALTED = hashlib.sha256(f"salt{URL}".encode())
 
 
@@ -18,10 +18,11 @@ def encoded(text):
 
 def reader_of(backend, secret, *, held, outputs=()):
     """Store a secret, and a state that reads it. Its data source has `held` as the secret."""
-    output = {"value": secret, "type": "string", "sensitive": True}
+    kind = "string" if isinstance(secret, str) else ["map", "string"]
+    output = {"value": secret, "type": kind, "sensitive": True}
     backend.post(state(1) | {"outputs": {"url": output}}).raise_for_status()
     config = {"address": f"{backend.server.url}/v1/states/{backend.name}"}
-    attributes = {"backend": "http", "config": config, "outputs": {"url": held}}
+    attributes = {"backend": "http", "config": config, "outputs": {"value": {"url": held}}}
     read = resource("up", {"attributes": attributes})
     read |= {"mode": "data", "type": "terraform_remote_state"}
     typed = {name: {"value": outputs[name], "type": "string"} for name in outputs}
@@ -49,6 +50,10 @@ def shown_before(backend, old, new="none", secrets=(URL,), **more):
         {"Zq7x": 1},
         encoded("H=db1\nP=Zq7xK2m9Tw4v"),
         "Basic " + encoded("é:K2m9T"),
+        encoded("content: " + encoded("P=Zq7xK2m9Tw4v")),
+        base64.b64encode("$p = Zq7xK2m9Tw4v".encode("utf-16-le")).decode(),
+        encoded("content: H4sIAAAAAAAA/0rLz"),
+        "admin:$2a$10$abc",
     ],
 )
 def test_an_old_value_with_a_fragment_is_masked(backend, old):
@@ -58,7 +63,8 @@ def test_an_old_value_with_a_fragment_is_masked(backend, old):
 @pytest.mark.parametrize(
     ("old", "new"),
     [
-        ("s3:GetObject", "*"),
+        ("read", "*"),
+        (["POST", 5432, "prod", "eu-west-1a"], []),
         ("arn:aws:sns:eu-west-1:1:production-a", "arn:aws:sns:eu-west-1:1:production-b"),
         ("shop:" + "3f" * 20, "shop:v2"),
         ("shop@sha256:" + "3f" * 32, "shop:v2"),
@@ -67,6 +73,19 @@ def test_an_old_value_with_a_fragment_is_masked(backend, old):
 )
 def test_an_unrelated_old_value_shows(backend, old, new):
     assert shown_before(backend, old, new) == old
+
+
+def test_a_sensitive_word_that_the_new_value_shows_masks_nothing(backend):
+    assert shown_before(backend, "read orders-1", "* orders-1", ["orders"]) == "read orders-1"
+
+
+def test_a_secret_outlasts_the_dependencies_of_its_object(backend):
+    assert shown_before(backend, encoded("Zq7xK2m9Tw4v"), had_upstream=False) == MASK
+
+
+def test_a_replacement_shows_no_change_where_there_is_none(backend):
+    options = {"actions": ["delete", "create"], "shown_before": {}}
+    assert shown_before(backend, "small", "small", **options) == "small"
 
 
 @pytest.mark.parametrize("digest", [SALTED.hexdigest(), base64.b64encode(SALTED.digest()).decode()])
@@ -81,9 +100,12 @@ def test_a_masked_new_value_does_not_make_a_fragment_public(backend):
     assert shown_before(backend, old, new, shown_before=safe, shown_after=safe) == MASK
 
 
-@pytest.mark.parametrize("secret", [URL, encoded(URL)])
+@pytest.mark.parametrize(
+    "secret", [URL, encoded(URL), "Name=stproduction01;Key=Zq7xK2m9Tw4v", {"a": "Zq7xK2m9Tw4v"}]
+)
 def test_an_output_with_a_fragment_is_secret(backend, secret):
     outputs = {
+        "stage": "prod",
         "cut": "key-Zq7xK",
         "reversed": "v4wT9m2Kx7qZ",
         "host": "orders.c9akciq32.eu-west-1.internal:5432",
@@ -98,3 +120,13 @@ def test_no_answer_confirms_a_part_of_a_guess(backend):
     assert backend.server.call("secret_outputs", state=reader.name) == []
     assert shown_before(reader, "Zq7xK", secrets=[]) == "Zq7xK"
     assert shown_before(reader, "Zq7xK2m9Tw4v", secrets=[]) == MASK
+
+
+def test_an_output_with_the_password_of_another_backend_is_secret(backend):
+    inputs = {"db_password": "correct-horse", "vpc": "vpc-0123456789"}
+    read = resource("old", {"attributes": {"backend": "s3", "outputs": {"value": inputs}}})
+    read |= {"mode": "data", "type": "terraform_remote_state"}
+    outputs = {"env": {"value": "P=correct-horse"}, "vpc": {"value": inputs["vpc"]}}
+    typed = {name: output | {"type": "string"} for name, output in outputs.items()}
+    backend.post(state(1, read) | {"outputs": typed}).raise_for_status()
+    assert backend.server.call("secret_outputs", state=backend.name) == ["env"]

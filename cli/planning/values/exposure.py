@@ -140,11 +140,12 @@ class Exposure:
             names |= secret
             self.secrets += [outputs[name] for name in secret if name in outputs]
 
-        for values in self._plan.state.former_values(block):
-            former = _untyped(values.get("outputs"))
-            self.secrets += [former[name] for name in names if name in former]
-
         self._flow.add_outputs(block, names)
+        for url, outputs in map(self._read_of, self._plan.state.former_values(block)):
+            self.secrets += [outputs[name] for name in names if name in outputs]
+            if not any(url == new_url or outputs == new for new_url, new in reads):
+                return  # it has read another state, whose secrets are unknown
+
         environments = {StateUrl.read(url).environment for url, _ in reads}
         if reads and not names:
             self._harmless.add(block)
@@ -153,17 +154,18 @@ class Exposure:
 
     def _reads(self, block: Node) -> Iterator[tuple[str, dict[str, Json]]]:
         """Yield the URL and the outputs of each instance. Another backend has the URL ""."""
-        for values in self._plan.state.values(block):
-            config = _untyped(values.get("config"))
-            if values.get("backend") == "http":
-                url = str(config.get("address"))
-            else:
-                url = self._previewed.urls.get(str(config.get("path")), "")
-            yield url, _untyped(values.get("outputs"))
-
+        yield from map(self._read_of, self._plan.state.values(block))
         if not self._plan.state.has(block):  # it may be read only during the apply
             deferred = planned_urls(self._root.configuration, self._plan)
             yield from ((url, {}) for node, url in deferred if node == block)
+
+    def _read_of(self, values: dict[str, Json]) -> tuple[str, dict[str, Json]]:
+        config = _untyped(values.get("config"))
+        if values.get("backend") == "http":
+            url = str(config.get("address"))
+        else:
+            url = self._previewed.urls.get(str(config.get("path")), "")
+        return url, _untyped(values.get("outputs"))
 
     def _secret_outputs(self, url: str) -> set[str] | None:
         """Return the names of a state's secret outputs, or None if any may be one."""

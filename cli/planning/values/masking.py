@@ -182,9 +182,7 @@ def _describe(
         after=Raw(encode_json(after)),
     )
     shown = exposure.of(resource)
-    kept: list[list[str]] = []
-    if shown.had_upstream or shown.before == {}:
-        kept += find_kept(change, ignored.get(node_of(resource.address), ()))
+    kept = list(find_kept(change, ignored.get(node_of(resource.address), ())))
     return asdict(described) | {
         "shown_before": shown.before,
         "shown_after": shown.after,

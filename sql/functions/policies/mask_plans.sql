@@ -70,7 +70,9 @@ Raises: KL001, KL101, KL102, KL206, KL310.';
 -- of a resource, and to their values before and after the change.
 --
 -- A review cannot bind a masked value, so with is_review a mask covers no more than Terraform's
--- does: only the marked element of a list, and only the marked part of a dynamic value.
+-- does: only the marked element of a list, and only the marked part of a dynamic value. And
+-- an upstream secret that was once in an attribute masks only its old value, since the client tells
+-- whether the new one depends on a secret.
 create or replace function kl_internal.mask_plan(
     p_state_id   uuid,
     p_state_name text,
@@ -113,25 +115,28 @@ as $$
         from (select distinct o.type from objects as o) as t
     ),
     resources as materialized (
-        select o.config_path, array_agg(distinct m.marks) as marks
+        select
+            o.config_path, array_agg(distinct m.marks) as marks,
+            array_agg(distinct m.marks)
+                filter (where not (m.is_former and (select p_plan ? 'is_review'))) as new_marks
         from objects as o
         cross join secrets as s
         cross join lateral (
-            select coalesce(o.marks, '[]')
+            select coalesce(o.marks, '[]'), false
             union all
             select case
                 when m.upstream is null and (select p_plan ? 'is_review')
                     then kl_internal.other_marks(m.marks, o.marks)
                 else m.marks
-            end
+            end, m.upstream is not null
             from kl_internal.sensitive_marks as m
             where m.state_id = p_state_id
                 and m.config_path in (o.config_path, kl_internal.config_path(o.previous_address))
             union all
-            select kl_internal.marks_of_secrets(v.attributes, s.forms)
-            from (values (o.before), (o.after)) as v (attributes)
+            select kl_internal.marks_of_secrets(v.attributes, s.forms), v.is_former
+            from (values (o.before, true), (o.after, false)) as v (attributes, is_former)
             where s.forms is not null
-        ) as m (marks)
+        ) as m (marks, is_former)
         group by o.config_path
     )
     select jsonb_build_object(
@@ -173,7 +178,7 @@ as $$
             ) as before,
             kl_internal.mask_planned(
                 kl_internal.as_stored(o.after, t.dynamic), p_state_id, provider.address, o.type,
-                r.marks || t.schema_marks, terraform.version
+                r.new_marks || t.schema_marks, terraform.version
             ) as after
         offset 0  -- masks each value once
     ) as masked;

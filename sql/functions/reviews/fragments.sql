@@ -54,20 +54,13 @@ as $$
     where form.text <> '';
 $$;
 
--- The keys and the text of a value, split at spaces and quotes, with any base64 also decoded.
+-- The keys and the text of a value, split at spaces and quotes.
 create or replace function kl_internal.tokens_of(p_value jsonb)
 returns setof text
 language sql immutable
 set search_path = pg_catalog, pg_temp
 as $$
-    with whole (text) as materialized (
-        select regexp_replace(p_value::text, '\(sensitive value\)|\\+[nrt]', ' ', 'g')
-    )
-    select regexp_split_to_table(whole.text, '[\s"'']+') from whole
-    union
-    select regexp_split_to_table(kl_internal.from_base64(encoded.match[1]), '[\s"'']+')
-    from whole
-    cross join regexp_matches(whole.text, '[A-Za-z0-9+/]{6,}=*', 'g') as encoded (match);
+    select regexp_split_to_table(p_value::text, '\(sensitive value\)|\\+[nrt]|[\s"'']+');
 $$;
 
 -- Each 8 consecutive letters and digits of a token, and its shorter words of at least 4.
@@ -89,40 +82,58 @@ as $$
     where length(letters.text) between 4 and 7;
 $$;
 
--- The text that a string encodes in base64. Null for any other string, and for binary data.
-create or replace function kl_internal.from_base64(p_text text)
-returns text
-language plpgsql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-    if length(p_text) % 4 <> 0 or p_text !~ '^[A-Za-z0-9+/]+={0,2}$' then
-        return null;
-    end if;
-    begin
-        return convert_from(decode(p_text, 'base64'), 'UTF8');
-    exception
-        when data_exception then
-            return null;
-    end;
-end;
-$$;
-
--- A secret without its host names, ARNs, numbers and ordinary words, except the password of a URL.
--- Unrelated names share those, such as "production" or a region.
-create or replace function kl_internal.random_parts(p_secret text)
+-- The parts of a sensitive string that grant access. A URL or a document also has names, such as
+-- "production" or "readonly", which unrelated values share. p_is_secret is false for a field of a
+-- sensitive object that is not named like a secret.
+create or replace function kl_internal.credentials_in(p_string text, p_is_secret boolean)
 returns setof text
 language plpgsql immutable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_place  constant text := 'arn:\S+|[\w-]+(\.[\w-]+)*\.[a-z]{2,8}\M';
-    v_word   constant text := '[A-Z]?[a-z]{1,12}([A-Z][a-z]{2,12})*|[A-Z]{1,12}|\d+';
-    v_inside constant text := '[^\s"''=:@,;/?&._-]';
+    v_compound constant text := '\n.|://|^\s*[[{]\s*["{]|^[A-Za-z _]{3,}=.*[;& ]\w+=|^arn:'
+        '|[a-z0-9-]{3}\.[a-z]{2,8}(:\d+|/|$)';
+    v_in_url   constant text := ':([^:@/\s]+)@';
+    v_named    constant text := '(?i)(?:password|pwd|secret|token|key|sig)'
+        '"?\s*[=:]\s*"?([^\s";&]+)';
+    v_text     text;
 begin
-    return next substring(p_secret, '://[^:/@]*:([^@]+)@');
-    return query select regexp_split_to_table(
-        p_secret, format('%s|(?<!%3$s)(%2$s)(?!%3$s)', v_place, v_word, v_inside)
-    );
+    foreach v_text in array array_remove(array[p_string, kl_internal.from_base64(p_string)], null)
+    loop
+        if p_is_secret and v_text !~ v_compound then
+            return next v_text;
+            continue;
+        end if;
+        v_text := regexp_replace(v_text, '([A-Za-z0-9+/]{64})\r?\n', '\1', 'g');  -- as in PEM
+        return query
+            select (regexp_matches(v_text, v_in_url, 'g'))[1]
+            union
+            select (regexp_matches(v_text, v_named, 'g'))[1]
+            union
+            select run.match[1]
+            from regexp_matches(v_text, '[A-Za-z0-9+/]{100,}|[^\s"''=:@,;&?/.]{12,}', 'g')
+                as run (match)
+            where kl_internal.looks_random(run.match[1]);
+    end loop;
 end;
+$$;
+
+-- Unlike a name or the ID of a cloud object, a generated secret mixes both cases with digits.
+create or replace function kl_internal.looks_random(p_text text)
+returns boolean
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select p_text ~ '^[0-9a-f]{32,}$' or (p_text ~ '[a-z][A-Z0-9]' and p_text ~ '\d[A-Z]|[A-Z]\d');
+$$;
+
+-- A value without its numbers and ordinary words, which a secret may have by chance.
+create or replace function kl_internal.without_words(p_value jsonb)
+returns jsonb
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select to_jsonb(regexp_replace(
+        p_value::text, '(?<![A-Za-z0-9])([A-Z]?[a-z]{3,12}|\d{3,12})(?![A-Za-z0-9])', ' ', 'g'
+    ));
 $$;

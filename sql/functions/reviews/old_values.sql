@@ -2,32 +2,102 @@
 -- is gone, so only the values tell. The client has masked those whose secrets are out of reach.
 --
 -- A function of Terraform either keeps some characters of its argument, encodes it, or hashes it.
--- The first two leave a trace or a fragment (fragments.sql). A digest cannot be searched, so it is
--- masked without a search.
+-- The first two leave a trace (traces.sql) or a fragment (fragments.sql). A digest or a compressed
+-- text cannot be searched, so it is masked without a search.
 
--- p_old and p_new are masked. The server knows p_upstream and p_parts; the client has sent p_held.
-create or replace function kl_internal.mask_old_values(
-    p_old      jsonb,
-    p_new      jsonb,
-    p_upstream text[],
-    p_parts    text[],
-    p_held     text[]
+-- What to search the old values of a plan for.
+create or replace function kl_internal.secrets_to_search(
+    p_state_id      uuid,
+    p_plan          jsonb,
+    -- The sensitive strings of all upstream states, and their parts.
+    out strings     text[],
+    -- The long credentials among them. With ignore_changes, those outlast an object's dependencies.
+    out credentials text[],
+    -- The credentials that the client has sent, as has_fragment takes them.
+    out held        text[]
 )
-returns jsonb
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select coalesce(jsonb_object_agg(attribute.key, case
-        when attribute.value in (p_new -> attribute.key, '"(sensitive value)"')
-            then attribute.value
-        when kl_internal.has_trace(attribute.value, p_upstream)
-            or kl_internal.loses_part(attribute.value, p_new -> attribute.key, p_parts)
-            or kl_internal.has_fragment(attribute.value, p_new -> attribute.key, p_held)
-            then '"(sensitive value)"'
-        else kl_internal.mask_digests(attribute.value, p_new -> attribute.key)
-    end), p_old)
-    from jsonb_each(p_old) as attribute
-    where p_upstream <> '{}' or p_parts <> '{}' or p_held <> '{}';
+    with sent as materialized (
+        select string.*, output.is_read
+        from (
+            select jsonb_path_query(p_plan, '$.read_secrets[*]'), true
+            union
+            select jsonb_path_query(p_plan, '$.upstream_outputs[*].value'), false
+        ) as output (value, is_read)
+        cross join kl_internal.sensitive_strings('', output.value, p_shortest => 1) as string
+    ),
+    direct as materialized (
+        select string.* from kl_internal.strings_used_by(array[p_state_id]) as string
+        union
+        select sent.value, sent.is_secret from sent where sent.is_read
+    ),
+    -- A root in between may no longer have the output that passed a secret on.
+    known as materialized (
+        select string.*
+        from kl_internal.strings_used_by(kl_internal.with_upstreams(p_state_id)) as string
+        union
+        table direct
+    ),
+    long as materialized (
+        select distinct credential.text
+        from known
+        cross join kl_internal.credentials_in(known.value, known.is_secret) as credential (text)
+        where length(kl_internal.letters_and_digits(credential.text)) >= 8
+    )
+    select
+        array(
+            select direct.value from direct
+            union
+            select kl_internal.parts_of_secret(known.value) from known
+            union
+            table long
+        ),
+        array(table long),
+        kl_internal.searchable(array(
+            select kl_internal.credentials_in(sent.value, sent.is_secret) from sent
+        ));
+$$;
+
+-- p_old and p_new are masked. The secrets in p_whole count only as a whole, because the caller may
+-- not know them. p_held has those that the caller has sent. p_is_exposed says that the object
+-- depended on a secret's source.
+create or replace function kl_internal.mask_old_values(
+    p_old        jsonb,
+    p_new        jsonb,
+    p_whole      text[],
+    p_held       text[],
+    p_is_exposed boolean
+)
+returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_name text;
+    v_old  jsonb;
+    v_new  jsonb;
+begin
+    for v_name, v_old, v_new in
+        select
+            attribute.key, kl_internal.unwrapped(attribute.value),
+            kl_internal.unwrapped(p_new -> attribute.key)
+        from jsonb_each(p_old) as attribute
+        where (p_is_exposed or p_whole <> '{}')
+            and attribute.value is distinct from p_new -> attribute.key
+            and attribute.value not in ('null', '"(sensitive value)"')
+    loop
+        if kl_internal.loses_part(v_old, v_new, p_whole)
+            or (p_is_exposed and kl_internal.is_unsearchable(v_old))
+            or (p_is_exposed and kl_internal.has_fragment(v_old, v_new, p_held))
+        then
+            p_old := jsonb_set(p_old, array[v_name], '"(sensitive value)"');
+        end if;
+    end loop;
+    return p_old;
+end;
 $$;
 
 -- Mask the digests that a change removes, except the tag or digest of a container image. The rest
@@ -38,8 +108,8 @@ language plpgsql immutable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_image   constant text := '(\w:([\w.]+-)*[0-9a-f]{40}|@sha256:[0-9a-f]{64})\M';
-    v_hex     constant text := '[0-9a-fA-F]{32,}';
+    v_image   constant text := '(\w:([\w.-]*[_.-])?[0-9a-f]{40}|@sha256:[0-9a-f]{64})\M';
+    v_hex     constant text := '[0-9a-f]{32,}';
     v_base64  constant text := '(?<![\w+/])(?:[A-Za-z0-9+/]{43}=|[A-Za-z0-9+/]{86}==)';
     v_uuid_5  constant text := '[0-9a-f]{8}-[0-9a-f]{4}-5[0-9a-f-]{21}';
     v_new     constant text := coalesce(p_new::text, '');
@@ -108,6 +178,7 @@ begin
     where coalesce(p_after -> attribute.key, 'null') in ('null', '"(known after apply)"')
         and (
             attribute.value #>> '{}' ~ '^("?[0-9a-f]{32,}"?|[A-Za-z0-9+/]{6,}==?)$'
+            or (v_own <> '{}' and kl_internal.is_unsearchable(attribute.value))
             or kl_internal.has_trace(attribute.value, v_own)
         );
 end;
@@ -115,8 +186,6 @@ $$;
 
 -- Whether a change removes a part of a secret. One that stays, such as a host name, is
 -- public, because the new value does not depend on a secret.
---
--- The caller may not know these secrets, so only their whole parts count, and not fragments.
 create or replace function kl_internal.loses_part(p_old jsonb, p_new jsonb, p_parts text[])
 returns boolean
 language sql stable

@@ -19,74 +19,31 @@ declare
     v_plan     jsonb;
     v_masked   jsonb;
     v_state_id uuid;
-    v_upstream text[];
-    v_parts    text[];
-    v_held     text[];
+    v_secrets  record;
 begin
     perform kl_internal.require_permission('state:read', p_any_slice => true);
     v_plan := kl_internal.whole_jsonb(p_plan::json);
     -- This checks the caller's permission for the state.
     v_masked := kl.mask_plans(jsonb_build_array(v_plan || '{"is_review": true}')::text);
     v_state_id := v_masked #>> '{0,state_id}';
-    v_upstream := array(
-        select string.value
-        from kl_internal.strings_used_by(array[v_state_id]) as string
-        union
-        select string.value
-        from kl_internal.sensitive_strings('', v_plan -> 'read_secrets', p_shortest => 1) as string
-    );
-    v_parts := array(
-        select kl_internal.parts_of_secret(unnest(v_upstream))
-        union
-        -- A root in between may no longer have the output that passed a part on.
-        select kl_internal.parts_of_secret(string.value)
-        from kl_internal.strings_used_by(kl_internal.with_upstreams(v_state_id)) as string
-        where string.is_secret
-        except
-        select unnest(v_upstream)
-    );
-    v_held := kl_internal.searchable(array(
-        select unnest(array[string.value, kl_internal.from_base64(string.value)])
-        from kl_internal.sensitive_strings('', jsonb_build_array(
-            v_plan -> 'read_secrets', jsonb_path_query_array(v_plan, '$.upstream_outputs[*].value')
-        ), p_shortest => 4) as string
-        -- The fields of a JSON document count by themselves, without their names.
-        where jsonb_typeof(kl_internal.decoded(to_jsonb(string.value))) = 'string'
-    ));
+    v_secrets := kl_internal.secrets_to_search(v_state_id, v_plan);
 
     return (
-        with objects as materialized (
-            select
-                clear.*,
-                kl_internal.mask_kept(kl_internal.mask_other_parts(
-                    kl_internal.mask_shifted(masked.before, clear.after, masked.after),
-                    coalesce(clear.shown_before, 'true')
-                ), clear.kept) as masked_before,
-                kl_internal.mask_kept(kl_internal.mask_other_parts(
-                    kl_internal.mask_shifted(masked.after, clear.before, masked.before),
-                    coalesce(clear.shown_after, 'true')
-                ), clear.kept) as masked_after
-            from jsonb_to_recordset(v_plan -> 'objects') as clear (
+        with shown as materialized (
+            select clear.*, sides.shown_old as old, sides.shown_new as new
+            from jsonb_array_elements(v_plan -> 'objects') as object
+            cross join jsonb_to_record(object.value) as clear (
                 address text, deposed_key text, type text, actions text[], is_import boolean,
-                before jsonb, after jsonb, shown_before jsonb, shown_after jsonb,
-                had_upstream boolean, kept jsonb, reviewed jsonb
+                before jsonb, after jsonb, reviewed jsonb
             )
             join jsonb_to_recordset(v_masked)
                 as masked (address text, deposed_key text, before jsonb, after jsonb)
                 on masked.address = clear.address
                 and concat(masked.deposed_key) = concat(clear.deposed_key)
-        ),
-        shown as materialized (
-            select
-                object.*,
-                kl_internal.mask_computed(object.before, case
-                    when object.had_upstream then kl_internal.mask_old_values(
-                        object.masked_before, object.masked_after, v_upstream, v_parts, v_held
-                    )
-                    else object.masked_before
-                end, object.after) as old,
-                kl_internal.label_masks(object.masked_after, object.before, object.after) as new
-            from objects as object
+            cross join kl_internal.mask_change(
+                object.value, masked.before, masked.after,
+                v_secrets.strings, v_secrets.credentials, v_secrets.held
+            ) as sides
         )
         select coalesce(json_agg(json_build_object(
             'values', json_build_object(
@@ -127,6 +84,59 @@ comment on function kl.plan_values(text) is
 'Return the masked values of a plan, and their differences from a review, as JSON. For servers.
 
 Nothing is stored. Raises: KL001, KL101, KL102, KL206, KL310.';
+
+-- Steps 1 to 4 for one object. p_old and p_new are masked as for a policy. The last three arguments
+-- come from secrets_to_search.
+create or replace function kl_internal.mask_change(
+    p_object      jsonb,
+    p_old         jsonb,
+    p_new         jsonb,
+    p_strings     text[],
+    p_credentials text[],
+    p_held        text[],
+    out shown_old jsonb,
+    out shown_new jsonb
+)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_before     constant jsonb := nullif(p_object -> 'before', 'null');
+    v_after      constant jsonb := nullif(p_object -> 'after', 'null');
+    v_is_exposed constant boolean := p_object @> '{"had_upstream": true}'
+        and p_strings || p_held <> '{}';
+begin
+    shown_old := kl_internal.mask_other_parts(
+        kl_internal.mask_shifted(p_old, v_after, p_new),
+        coalesce(nullif(p_object -> 'shown_before', 'null'), 'true')
+    );
+    shown_new := kl_internal.mask_other_parts(
+        kl_internal.mask_shifted(p_new, v_before, p_old),
+        coalesce(nullif(p_object -> 'shown_after', 'null'), 'true')
+    );
+    if v_is_exposed or p_credentials <> '{}' or p_object -> 'shown_before' = '{}' then
+        shown_old := kl_internal.mask_kept(shown_old, p_object -> 'kept');
+        shown_new := kl_internal.mask_kept(shown_new, p_object -> 'kept');
+    end if;
+
+    shown_old := kl_internal.mask_old_values(
+        shown_old, shown_new, case when v_is_exposed then p_strings else p_credentials end,
+        p_held, v_is_exposed
+    );
+    shown_old := kl_internal.mask_computed(v_before, shown_old, v_after);
+    if v_is_exposed then  -- last, because a secret with a gap leaves no trace
+        shown_old := kl_internal.mask_digests(shown_old, shown_new);
+    end if;
+
+    -- An attribute that stays the same must not look changed.
+    select shown_old || coalesce(jsonb_object_agg(attribute.key, attribute.value), '{}')
+    into shown_old
+    from jsonb_each(shown_new) as attribute
+    where v_before -> attribute.key = v_after -> attribute.key;
+    shown_new := kl_internal.label_masks(shown_new, v_before, v_after);
+end;
+$$;
 
 -- Step 1. The stored marks that the plan does not repeat, if list indexes are ignored.
 create or replace function kl_internal.other_marks(p_stored jsonb, p_planned jsonb)

@@ -14,25 +14,40 @@ declare
     v_secrets text[];
     v_held    text[];
 begin
+    with strings as materialized (
+        select string.*, array(
+            select kl_internal.credentials_in(string.value, string.is_secret)
+        ) as credentials
+        from kl_internal.strings_used_by(kl_internal.with_upstreams(v_state.id)) as string
+    )
     select
-        coalesce(array_agg(string.value), '{}'),
-        coalesce(array_agg(string.value) filter (where string.is_secret), '{}')
-    into v_strings, v_secrets
-    from kl_internal.strings_used_by(kl_internal.with_upstreams(v_state.id)) as string;
-    v_held := kl_internal.searchable(array(
-        select kl_internal.random_parts(form.text)
-        from kl_internal.secrets_held(v_state.id, v_secrets) as secret (text)
-        cross join unnest(array[secret.text, kl_internal.from_base64(secret.text)]) as form (text)
-        -- The secret fields of a JSON document count by themselves.
-        where jsonb_typeof(kl_internal.decoded(to_jsonb(secret.text))) = 'string'
-    ));
+        array(select string.value from strings as string),
+        array(
+            select string.value from strings as string where string.is_secret
+            union
+            select credential.text
+            from strings as string
+            cross join unnest(string.credentials) as credential (text)
+            where kl_internal.looks_random(credential.text) and length(credential.text) >= 8
+        ),
+        kl_internal.searchable(array(
+            select unnest(string.credentials)
+            from strings as string
+            where strpos(
+                (select kl_internal.readable_inputs(p_state)),
+                kl_internal.letters_and_digits(kl_internal.json_escaped(string.value))
+            ) > 0
+        ))
+    into v_strings, v_secrets, v_held;
 
     return array(
         select output.key
         from jsonb_each(v_outputs) as output
+        cross join kl_internal.unwrapped(output.value -> 'value') as layers (value)
         where output.value -> 'sensitive' = 'true'
-            or kl_internal.has_trace(output.value -> 'value', v_secrets)
-            or kl_internal.has_fragment(output.value -> 'value', null, v_held)
+            or (v_secrets <> '{}' and kl_internal.is_unsearchable(layers.value))
+            or kl_internal.has_trace(layers.value, v_secrets)
+            or kl_internal.has_fragment(kl_internal.without_words(layers.value), null, v_held)
             -- A region beside a password is in every ARN, so only its exact copy counts.
             or kl_internal.has_any(output.value -> 'value', jsonb_build_object('values', v_strings))
         union
@@ -53,28 +68,40 @@ comment on function kl.secret_outputs(text, text) is
 kl plan -values masks the attributes that depend on them. The permission outputs:read is enough.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL205, KL206.';
 
--- Those secrets that a state has in its terraform_remote_state objects, so that its writers know
--- them. Any state can claim to read another.
-create or replace function kl_internal.secrets_held(p_state_id uuid, p_secrets text[])
-returns setof text
+-- The letters and digits of the outputs that a state has read, if the caller may read the whole
+-- state. So the caller already has any secret that is in this text.
+create or replace function kl_internal.readable_inputs(p_state text)
+returns text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state kl_internal.states;
+begin
+    v_state := kl_internal.find_state(p_state, 'state:read');
+    return string_agg(kl_internal.letters_and_digits(remote.outputs::text), ' ')
+    from kl_internal.stored_inputs(v_state.id, p_since => null) as remote;
+exception
+    when sqlstate 'KL101' or sqlstate 'KL102' then
+        return null;
+end;
+$$;
+
+-- The terraform_remote_state objects of a state: the current ones, or all since a version.
+create or replace function kl_internal.stored_inputs(p_state_id uuid, p_since bigint)
+returns table (backend text, outputs jsonb)
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    with reads (letters) as materialized (
-        select kl_internal.letters_and_digits(object.body::text)
-        from (
-            select distinct block.config_path
-            from kl_internal.blocks as block
-            where block.state_id = p_state_id and block.type = 'terraform_remote_state'
-        ) as block
-        cross join lateral kl_internal.instances_of(p_state_id, block.config_path) as instance
-        cross join lateral kl_internal.object_of(p_state_id, instance.id) as object
-    )
-    select secret.text
-    from unnest(p_secrets) as secret (text)
-    cross join kl_internal.letters_and_digits(kl_internal.json_escaped(secret.text))
-        as plain (letters)
-    where exists (select from reads where strpos(reads.letters, plain.letters) > 0);
+    select parsed.body #>> '{attributes,backend}', parsed.body #> '{attributes,outputs,value}'
+    from (
+        select distinct block.config_path
+        from kl_internal.blocks as block
+        where block.state_id = p_state_id and block.type = 'terraform_remote_state'
+    ) as block
+    cross join lateral kl_internal.instances_of(p_state_id, block.config_path, p_since) as instance
+    cross join lateral kl_internal.object_of(p_state_id, instance.id) as object
+    cross join kl_internal.projected(object.body) as parsed (body);
 $$;
 
 -- A state, and those that it has read directly or indirectly.
@@ -99,7 +126,8 @@ returns table (value text, is_secret boolean)
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select distinct string.value, string.is_secret or exists (
+    -- Modules mark the user of a database, who is often named after the product.
+    select string.value, (string.is_secret and output.name !~ 'user(_?name)?$') or exists (
         select
         from kl_internal.output_secrets as known
         where known.state_id = reader.upstream_id and known.value = string.value and known.is_secret
@@ -122,71 +150,18 @@ as $$
         p_shortest => 1
     ) as string
     where reader.reader_id = any (p_reader_ids)
-        and (reader.outputs is null or reader.outputs && array['*', output.name]);
-$$;
-
--- Whether a value may have a secret in one of the forms that Terraform's functions give it: as it
--- is, in another case, escaped, in base64, compressed or hashed. The search is for values whose
--- configuration is not at hand. It accepts more coincidences than the permanent marks could.
-create or replace function kl_internal.has_trace(p_value jsonb, p_secrets text[])
-returns boolean
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_text    constant text := p_value::text;
-    v_letters constant text := kl_internal.letters_and_digits(v_text);
-    v_secret  text;
-    v_plain   text;
-begin
-    if p_value in ('null', 'true', 'false', '""', '[]', '{}') then
-        return false;
-    end if;
-    foreach v_secret in array p_secrets loop
-        v_plain := kl_internal.letters_and_digits(kl_internal.json_escaped(v_secret));
-        if v_text ~ '"(H4sI|\$2a\$)'  -- base64gzip and bcrypt, which cannot be searched
-            or (length(v_plain) >= 4 and strpos(v_letters, v_plain) > 0)
-            or (length(v_plain) < 4 and v_secret = any (regexp_split_to_array(v_text, '\W+')))
-            or exists (
-                select
-                from kl_internal.encoded_forms(convert_to(v_secret, 'UTF8')) as form (text)
-                where form.text <> '' and strpos(v_text, form.text) > 0
-            )
-        then
-            return true;
-        end if;
-    end loop;
-    return false;
-end;
-$$;
-
--- The part of a JSON text that neither a change of case nor the escapes of JSON and URLs alter.
-create or replace function kl_internal.letters_and_digits(p_text text)
-returns text
-language sql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-    select lower(regexp_replace(p_text, '\\+(u00..|[nrt])|%[0-9A-F]{2}|[^A-Za-z0-9]', '', 'g'));
-$$;
-
--- Strings that give a secret away: itself in quotes, base64 at each alignment, and its digests.
-create or replace function kl_internal.encoded_forms(p_secret bytea)
-returns setof text
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    select to_json(convert_from(p_secret, 'UTF8'))::text
-    union all
-    select '"' || encode(p_secret, 'base64') || '"'
-    union all
-    select encode(
-        substr(p_secret, shift.start, least((length(p_secret) - shift.start + 1) / 3 * 3, 54)),
-        'base64'  -- 54 bytes fit into its first line
-    )
-    from generate_series(1, 3) as shift (start)
-    union all
-    select left(encode(digest.bytes, encoding.name), 8)
-    from unnest(array[decode(md5(p_secret), 'hex'), sha256(p_secret), sha512(p_secret)])
-        as digest (bytes)
-    cross join unnest('{hex,base64}'::text[]) as encoding (name);
+        and (reader.outputs is null or reader.outputs && array['*', output.name])
+    union
+    -- Another backend does not tell which outputs are sensitive, so their names must.
+    select string.value, true
+    from (
+        select distinct output.key, output.value
+        from unnest(p_reader_ids) as reader (id)
+        cross join lateral kl_internal.stored_inputs(reader.id, p_since => 0) as remote
+        cross join lateral kl_internal.members(remote.outputs) as output
+        where remote.backend <> 'http' and output.key is not null
+    ) as output
+    cross join lateral kl_internal.long_strings('', jsonb_build_object(output.key, output.value))
+        as string
+    where string.is_secret and string.value !~ '^(arn:|/|projects/)';
 $$;
