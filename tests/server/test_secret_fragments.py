@@ -83,6 +83,11 @@ def test_a_secret_outlasts_the_dependencies_of_its_object(backend):
     assert shown_before(backend, encoded("Zq7xK2m9Tw4v"), had_upstream=False) == MASK
 
 
+def test_a_credential_is_masked_although_the_new_value_has_it_too(backend):
+    copy = encoded("Zq7xK2m9Tw4v")
+    assert shown_before(backend, copy, copy, actions=["delete", "create"]) == MASK
+
+
 def test_a_replacement_shows_no_change_where_there_is_none(backend):
     options = {"actions": ["delete", "create"], "shown_before": {}}
     assert shown_before(backend, "small", "small", **options) == "small"

@@ -60,15 +60,16 @@ as $$
         ));
 $$;
 
--- p_old and p_new are masked. The secrets in p_whole count only as a whole, because the caller may
--- not know them. p_held has those that the caller has sent. p_is_exposed says that the object
--- depended on a secret's source.
-create or replace function kl_internal.mask_old_values(
-    p_old        jsonb,
-    p_new        jsonb,
-    p_whole      text[],
-    p_held       text[],
-    p_is_exposed boolean
+-- Mask the attributes of p_shown with a secret that p_public lacks. One that the new value shows
+-- too, such as a host name, is public.
+--
+-- The secrets in p_whole count only as a whole, because the caller may not know them. p_held has
+-- those that the caller has sent, or is null if the object did not depend on a secret's source.
+create or replace function kl_internal.mask_found(
+    p_shown  jsonb,
+    p_public jsonb,
+    p_whole  text[],
+    p_held   text[] default null
 )
 returns jsonb
 language plpgsql stable
@@ -76,27 +77,34 @@ set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 declare
-    v_name text;
-    v_old  jsonb;
-    v_new  jsonb;
+    v_name   text;
+    v_value  jsonb;
+    v_public jsonb;
 begin
-    for v_name, v_old, v_new in
+    if p_whole <> '{}' then  -- most objects have none of them
+        p_whole := array(select kl_internal.traces_in(kl_internal.unwrapped(p_shown), p_whole));
+    end if;
+    for v_name, v_value, v_public in
         select
             attribute.key, kl_internal.unwrapped(attribute.value),
-            kl_internal.unwrapped(p_new -> attribute.key)
-        from jsonb_each(p_old) as attribute
-        where (p_is_exposed or p_whole <> '{}')
-            and attribute.value is distinct from p_new -> attribute.key
+            kl_internal.unwrapped(p_public -> attribute.key)
+        from jsonb_each(p_shown) as attribute
+        where (p_held is not null or p_whole <> '{}')
+            and attribute.value is distinct from p_public -> attribute.key
             and attribute.value not in ('null', '"(sensitive value)"')
     loop
-        if kl_internal.loses_part(v_old, v_new, p_whole)
-            or (p_is_exposed and kl_internal.is_unsearchable(v_old))
-            or (p_is_exposed and kl_internal.has_fragment(v_old, v_new, p_held))
+        if (p_held is not null and kl_internal.is_unsearchable(v_value))
+            or kl_internal.has_fragment(v_value, v_public, p_held)
+            or exists (
+                select kl_internal.traces_in(v_value, p_whole)
+                except
+                select kl_internal.traces_in(v_public, p_whole)
+            )
         then
-            p_old := jsonb_set(p_old, array[v_name], '"(sensitive value)"');
+            p_shown := jsonb_set(p_shown, array[v_name], '"(sensitive value)"');
         end if;
     end loop;
-    return p_old;
+    return p_shown;
 end;
 $$;
 
@@ -182,21 +190,6 @@ begin
             or kl_internal.has_trace(attribute.value, v_own)
         );
 end;
-$$;
-
--- Whether a change removes a part of a secret. One that stays, such as a host name, is
--- public, because the new value does not depend on a secret.
-create or replace function kl_internal.loses_part(p_old jsonb, p_new jsonb, p_parts text[])
-returns boolean
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    select kl_internal.has_trace(p_old, p_parts) and exists (
-        select
-        from unnest(p_parts) as part (text)
-        where kl_internal.has_trace(p_old, array[part.text])
-            and not kl_internal.has_trace(coalesce(p_new, 'null'), array[part.text])
-    );
 $$;
 
 -- What a configuration may cut or decode out of a secret, such as the password of a URL.

@@ -120,10 +120,17 @@ begin
         shown_new := kl_internal.mask_kept(shown_new, p_object -> 'kept');
     end if;
 
-    shown_old := kl_internal.mask_old_values(
-        shown_old, shown_new, case when v_is_exposed then p_strings else p_credentials end,
-        p_held, v_is_exposed
-    );
+    -- A new value may copy an old one of another object. But a mask leaves it unbound, so only a
+    -- credential that it cannot have by chance counts.
+    shown_new := kl_internal.mask_found(shown_new, null, array(
+        select credential.text
+        from unnest(p_credentials) as credential (text)
+        where kl_internal.looks_random(credential.text)
+    ));
+    shown_old := case
+        when v_is_exposed then kl_internal.mask_found(shown_old, shown_new, p_strings, p_held)
+        else kl_internal.mask_found(shown_old, shown_new, p_credentials)
+    end;
     shown_old := kl_internal.mask_computed(v_before, shown_old, v_after);
     if v_is_exposed then  -- last, because a secret with a gap leaves no trace
         shown_old := kl_internal.mask_digests(shown_old, shown_new);

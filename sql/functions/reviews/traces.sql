@@ -1,8 +1,8 @@
--- Whether a value may have a secret in one of the forms that Terraform's functions give it: as it
--- is, in another case, escaped, in base64 or hashed. The search is for values whose
+-- The secrets that a value may have in one of the forms that Terraform's functions give them: as
+-- they are, in another case, escaped, in base64 or hashed. The search is for values whose
 -- configuration is not at hand. It accepts more coincidences than the permanent marks could.
-create or replace function kl_internal.has_trace(p_value jsonb, p_secrets text[])
-returns boolean
+create or replace function kl_internal.traces_in(p_value jsonb, p_secrets text[])
+returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
@@ -13,7 +13,7 @@ declare
     v_plain   text;
 begin
     if p_value <@ '[null, true, false, "", [], {}]' then
-        return false;
+        return;
     end if;
     foreach v_secret in array p_secrets loop
         v_plain := kl_internal.letters_and_digits(kl_internal.json_escaped(v_secret));
@@ -25,11 +25,18 @@ begin
                 where form.text <> '' and strpos(v_text, form.text) > 0
             )
         then
-            return true;
+            return next v_secret;
         end if;
     end loop;
-    return false;
 end;
+$$;
+
+create or replace function kl_internal.has_trace(p_value jsonb, p_secrets text[])
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select p_secrets <> '{}' and exists (select from kl_internal.traces_in(p_value, p_secrets));
 $$;
 
 -- The part of a JSON text that neither a change of case nor the escapes of JSON and URLs alter.
