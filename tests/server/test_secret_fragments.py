@@ -88,6 +88,23 @@ def test_a_credential_is_masked_although_the_new_value_has_it_too(backend):
     assert shown_before(backend, copy, copy, actions=["delete", "create"]) == MASK
 
 
+@pytest.mark.parametrize(
+    "name",
+    [
+        "Standard_D4s_v3",
+        "AmazonS3FullAccess",
+        "arn:aws:secretsmanager:eu-west-1:1:secret:orders-database-aB3xYz",
+        "eu-west-1_aB3xYz9Kq",
+        "3f" * 20,
+    ],
+)
+def test_a_name_beside_a_password_is_no_credential(backend, name):
+    secret = {"password": "Zq7xK2m9Tw4v", "setting": name}
+    assert shown_before(backend, [name, "v1"], [name, "v2"], [secret]) == [name, "v1"]
+    reader = reader_of(backend, secret, held=secret, outputs={"label": f"uses {name}"})
+    assert backend.server.call("secret_outputs", state=reader.name) == []
+
+
 def test_a_replacement_shows_no_change_where_there_is_none(backend):
     options = {"actions": ["delete", "create"], "shown_before": {}}
     assert shown_before(backend, "small", "small", **options) == "small"
@@ -128,7 +145,7 @@ def test_no_answer_confirms_a_part_of_a_guess(backend):
 
 
 def test_an_output_with_the_password_of_another_backend_is_secret(backend):
-    inputs = {"db_password": "correct-horse", "vpc": "vpc-0123456789"}
+    inputs = {"db_password": "correct-horse", "vpc": "vpc-shop-prod", "secrets_prefix": "shop-prod"}
     read = resource("old", {"attributes": {"backend": "s3", "outputs": {"value": inputs}}})
     read |= {"mode": "data", "type": "terraform_remote_state"}
     outputs = {"env": {"value": "P=correct-horse"}, "vpc": {"value": inputs["vpc"]}}

@@ -143,7 +143,7 @@ class Exposure:
         self._flow.add_outputs(block, names)
         for url, outputs in map(self._read_of, self._plan.state.former_values(block)):
             self.secrets += [outputs[name] for name in names if name in outputs]
-            if not any(url == new_url or outputs == new for new_url, new in reads):
+            if not any(url == new_url or outputs.items() <= new.items() for new_url, new in reads):
                 return  # it has read another state, whose secrets are unknown
 
         environments = {StateUrl.read(url).environment for url, _ in reads}

@@ -21,7 +21,8 @@ def find_kept(change: Change, ignored: Sequence[str]) -> Iterator[list[str]]:
     for entry in ignored:
         path = [quoted or bare for quoted, bare in _STEP.findall(entry)]
         kept = _part_of(before, path)
-        if len(path) < 2 or not kept:  # an unchanged attribute does not show at all
+        # An unchanged attribute does not show at all, and a number is mostly a scaled size.
+        if len(path) < 2 or not kept or isinstance(kept, int):
             continue
         for name in after:
             copy = [name, *path[1:]]

@@ -84,15 +84,19 @@ $$;
 
 -- The parts of a sensitive string that grant access. A URL or a document also has names, such as
 -- "production" or "readonly", which unrelated values share. p_is_secret is false for a field of a
--- sensitive object that is not named like a secret.
+-- sensitive object that is not named like a secret. A part is not certain if only its name or only
+-- its randomness suggests it.
 create or replace function kl_internal.credentials_in(p_string text, p_is_secret boolean)
-returns setof text
+returns table (value text, is_certain boolean)
 language plpgsql immutable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_compound constant text := '\n.|://|^\s*[[{]\s*["{]|^[A-Za-z _]{3,}=.*[;& ]\w+=|^arn:'
-        '|[a-z0-9-]{3}\.[a-z]{2,8}(:\d+|/|$)';
+        '|^/[a-z]+/|[a-z0-9-]{3}\.[a-z]{2,8}(:\d+|/|$)';
+    -- ARNs and certificates, the latter also in base64.
+    v_public   constant text := '\marn:[^\s"]+|BEGIN CERTIFICATE-+[^-]+'
+        '|LS0tLS1CRUdJTiBDRVJU[^\s"]*';
     v_in_url   constant text := ':([^:@/\s]+)@';
     v_named    constant text := '(?i)(?:password|pwd|secret|token|key|sig)'
         '"?\s*[=:]\s*"?([^\s";&]+)';
@@ -101,30 +105,36 @@ begin
     foreach v_text in array array_remove(array[p_string, kl_internal.from_base64(p_string)], null)
     loop
         if p_is_secret and v_text !~ v_compound then
-            return next v_text;
+            return query select v_text, true;
             continue;
         end if;
+        v_text := regexp_replace(v_text, v_public, ' ', 'g');
         v_text := regexp_replace(v_text, '([A-Za-z0-9+/]{64})\r?\n', '\1', 'g');  -- as in PEM
         return query
-            select (regexp_matches(v_text, v_in_url, 'g'))[1]
+            select (regexp_matches(v_text, v_in_url, 'g'))[1], true
             union
-            select (regexp_matches(v_text, v_named, 'g'))[1]
+            select named.match[1], kl_internal.looks_random(named.match[1])
+            from regexp_matches(v_text, v_named, 'g') as named (match)
             union
-            select run.match[1]
-            from regexp_matches(v_text, '[A-Za-z0-9+/]{100,}|[^\s"''=:@,;&?/.]{12,}', 'g')
+            select run.match[1], false
+            from regexp_matches(v_text, '[A-Za-z0-9+/]{100,}|[^\s"''=:@,;&?/._-]{12,}', 'g')
                 as run (match)
             where kl_internal.looks_random(run.match[1]);
     end loop;
 end;
 $$;
 
--- Unlike a name or the ID of a cloud object, a generated secret mixes both cases with digits.
+-- Unlike a name, a commit or the ID of a cloud object, a generated secret mixes both cases with
+-- digits, and has few words.
 create or replace function kl_internal.looks_random(p_text text)
 returns boolean
 language sql immutable
 set search_path = pg_catalog, pg_temp
 as $$
-    select p_text ~ '^[0-9a-f]{32,}$' or (p_text ~ '[a-z][A-Z0-9]' and p_text ~ '\d[A-Z]|[A-Z]\d');
+    select (p_text ~ '^[0-9a-f]{32,}$' and length(p_text) <> 40) or (
+        p_text ~ '[a-z][A-Z0-9]' and p_text ~ '\d[A-Z]|[A-Z]\d'
+        and length(regexp_replace(p_text, '[A-Z]?[a-z]{3,}|[_-]', '', 'g')) >= 8
+    );
 $$;
 
 -- A value without its numbers and ordinary words, which a secret may have by chance.

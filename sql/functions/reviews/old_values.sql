@@ -11,7 +11,7 @@ create or replace function kl_internal.secrets_to_search(
     p_plan          jsonb,
     -- The sensitive strings of all upstream states, and their parts.
     out strings     text[],
-    -- The long credentials among them. With ignore_changes, those outlast an object's dependencies.
+    -- The long, certain credentials among them, for objects that depend on no secret's source.
     out credentials text[],
     -- The credentials that the client has sent, as has_fragment takes them.
     out held        text[]
@@ -41,22 +41,24 @@ as $$
         table direct
     ),
     long as materialized (
-        select distinct credential.text
+        select distinct credential.*
         from known
-        cross join kl_internal.credentials_in(known.value, known.is_secret) as credential (text)
-        where length(kl_internal.letters_and_digits(credential.text)) >= 8
+        cross join kl_internal.credentials_in(known.value, known.is_secret) as credential
+        where length(kl_internal.letters_and_digits(credential.value)) >= 8
     )
     select
         array(
             select direct.value from direct
             union
-            select kl_internal.parts_of_secret(known.value) from known
+            select kl_internal.parts_of_secret(known.value) from known where known.is_secret
             union
-            table long
+            select long.value from long
         ),
-        array(table long),
+        array(select long.value from long where long.is_certain),
         kl_internal.searchable(array(
-            select kl_internal.credentials_in(sent.value, sent.is_secret) from sent
+            select credential.value
+            from sent
+            cross join kl_internal.credentials_in(sent.value, sent.is_secret) as credential
         ));
 $$;
 

@@ -20,6 +20,7 @@ declare
     v_masked   jsonb;
     v_state_id uuid;
     v_secrets  record;
+    v_found    text[];  -- null if there are no secrets to search for
 begin
     perform kl_internal.require_permission('state:read', p_any_slice => true);
     v_plan := kl_internal.whole_jsonb(p_plan::json);
@@ -27,6 +28,15 @@ begin
     v_masked := kl.mask_plans(jsonb_build_array(v_plan || '{"is_review": true}')::text);
     v_state_id := v_masked #>> '{0,state_id}';
     v_secrets := kl_internal.secrets_to_search(v_state_id, v_plan);
+    if v_secrets.strings || v_secrets.held <> '{}' then
+        -- Few secrets are anywhere in a plan, and only those are worth a search of each object.
+        v_found := array(
+            select kl_internal.traces_in(kl_internal.unwrapped(v_masked), v_secrets.strings)
+        );
+        v_secrets.credentials := array(
+            select unnest(v_secrets.credentials) intersect select unnest(v_found)
+        );
+    end if;
 
     return (
         with shown as materialized (
@@ -42,7 +52,7 @@ begin
                 and concat(masked.deposed_key) = concat(clear.deposed_key)
             cross join kl_internal.mask_change(
                 object.value, masked.before, masked.after,
-                v_secrets.strings, v_secrets.credentials, v_secrets.held
+                v_found, v_secrets.credentials, v_secrets.held
             ) as sides
         )
         select coalesce(json_agg(json_build_object(
@@ -86,7 +96,7 @@ comment on function kl.plan_values(text) is
 Nothing is stored. Raises: KL001, KL101, KL102, KL206, KL310.';
 
 -- Steps 1 to 4 for one object. p_old and p_new are masked as for a policy. The last three arguments
--- come from secrets_to_search.
+-- come from secrets_to_search, and p_strings is null if that has found nothing.
 create or replace function kl_internal.mask_change(
     p_object      jsonb,
     p_old         jsonb,
@@ -104,8 +114,7 @@ as $$
 declare
     v_before     constant jsonb := nullif(p_object -> 'before', 'null');
     v_after      constant jsonb := nullif(p_object -> 'after', 'null');
-    v_is_exposed constant boolean := p_object @> '{"had_upstream": true}'
-        and p_strings || p_held <> '{}';
+    v_is_exposed constant boolean := p_object @> '{"had_upstream": true}' and p_strings is not null;
 begin
     shown_old := kl_internal.mask_other_parts(
         kl_internal.mask_shifted(p_old, v_after, p_new),
@@ -115,7 +124,7 @@ begin
         kl_internal.mask_shifted(p_new, v_before, p_old),
         coalesce(nullif(p_object -> 'shown_after', 'null'), 'true')
     );
-    if v_is_exposed or p_credentials <> '{}' or p_object -> 'shown_before' = '{}' then
+    if p_strings is not null or p_object -> 'shown_before' = '{}' then
         shown_old := kl_internal.mask_kept(shown_old, p_object -> 'kept');
         shown_new := kl_internal.mask_kept(shown_new, p_object -> 'kept');
     end if;
@@ -125,7 +134,7 @@ begin
     shown_new := kl_internal.mask_found(shown_new, null, array(
         select credential.text
         from unnest(p_credentials) as credential (text)
-        where kl_internal.looks_random(credential.text)
+        where kl_internal.looks_random(credential.text) or length(credential.text) >= 16
     ));
     shown_old := case
         when v_is_exposed then kl_internal.mask_found(shown_old, shown_new, p_strings, p_held)

@@ -16,7 +16,8 @@ declare
 begin
     with strings as materialized (
         select string.*, array(
-            select kl_internal.credentials_in(string.value, string.is_secret)
+            select credential.value
+            from kl_internal.credentials_in(string.value, string.is_secret) as credential
         ) as credentials
         from kl_internal.strings_used_by(kl_internal.with_upstreams(v_state.id)) as string
     )
@@ -28,12 +29,14 @@ begin
             select credential.text
             from strings as string
             cross join unnest(string.credentials) as credential (text)
-            where kl_internal.looks_random(credential.text) and length(credential.text) >= 8
+            where kl_internal.looks_random(credential.text)
         ),
         kl_internal.searchable(array(
-            select unnest(string.credentials)
+            select credential.text
             from strings as string
-            where strpos(
+            cross join unnest(string.credentials) as credential (text)
+            -- Private keys and signed tokens share their headers with public values.
+            where length(credential.text) <= 128 and strpos(
                 (select kl_internal.readable_inputs(p_state)),
                 kl_internal.letters_and_digits(kl_internal.json_escaped(string.value))
             ) > 0
@@ -126,8 +129,7 @@ returns table (value text, is_secret boolean)
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    -- Modules mark the user of a database, who is often named after the product.
-    select string.value, (string.is_secret and output.name !~ 'user(_?name)?$') or exists (
+    select string.value, (string.is_secret and not naming.is_user) or exists (
         select
         from kl_internal.output_secrets as known
         where known.state_id = reader.upstream_id and known.value = string.value and known.is_secret
@@ -149,6 +151,10 @@ as $$
         end,
         p_shortest => 1
     ) as string
+    -- Modules mark the user of a database, who is often named after the product.
+    cross join lateral (
+        select output.name ~ 'user(_?name)?$' and output.value::text ~ '^"[\w-]+"$'
+    ) as naming (is_user)
     where reader.reader_id = any (p_reader_ids)
         and (reader.outputs is null or reader.outputs && array['*', output.name])
     union
@@ -159,9 +165,12 @@ as $$
         from unnest(p_reader_ids) as reader (id)
         cross join lateral kl_internal.stored_inputs(reader.id, p_since => 0) as remote
         cross join lateral kl_internal.members(remote.outputs) as output
-        where remote.backend <> 'http' and output.key is not null
+        where remote.backend <> 'http' and output.key is not null and (
+            jsonb_typeof(output.value) = 'object'
+            or output.key ~* '(password|pass|pwd?|secret|token|key|connection_string)$'
+        )
     ) as output
     cross join lateral kl_internal.long_strings('', jsonb_build_object(output.key, output.value))
         as string
-    where string.is_secret and string.value !~ '^(arn:|/|projects/)';
+    where string.is_secret and string.value !~ '^(arn:|/?[a-z-]+/)';
 $$;
