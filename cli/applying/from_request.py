@@ -157,14 +157,12 @@ def _end_unapplied(
 def _has_hidden_write(root: RootModule, request: Request, planned: Planned) -> bool:
     """Return whether a plan without changes must be applied all the same.
 
-    Its apply may store refreshed values or dependencies, or encrypt the state with a new key. But
-    it must not create a state, which may still have to be migrated.
+    Its apply may store refreshed values, or encrypt the state with a new key. But it must not
+    create a state, which may still have to be migrated.
     """
     plan = planned.last.plan
     strategy = planned.strategy
     if isinstance(strategy, ChangedScope) and strategy.drift_to_store(planned.last):
-        return True
-    if planned.dependencies_to_store:
         return True
     # Terraform lists no drift for a provider that has neither a block nor an object left.
     if request.full and (plan.has_drift or plan.state.lost_providers(set())):

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from cli.configuration.addresses import Node, addresses
+from cli.configuration.addresses import addresses
 from cli.configuration.variables import Variables
 from cli.conflicts.links import Link, warnings
 from cli.output import print_notice, print_output
@@ -64,13 +64,6 @@ class Planned:
         """Return the reason of the strategy's finding, for a plan's messages."""
         return self.finding.reason if self.finding else None
 
-    @property
-    def dependencies_to_store(self) -> set[Node]:
-        """Return the blocks without a change whose dependencies an apply with -changed stores."""
-        if isinstance(self.strategy, ChangedScope):
-            return self.strategy.dependencies_to_store(self.last)
-        return set()
-
     def strategy_checks(self) -> dict[Guard, Check]:
         """Return the strategy's finding in the form that `judge` takes."""
         return {self.finding.guard: lambda: self.objection} if self.finding else {}
@@ -119,8 +112,6 @@ def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
             "the state may have another lifecycle setting or another provider configuration for"
             f" {names(last.outdated)}; kl apply stores the new one"
         )
-    if reordered := planned.dependencies_to_store:
-        planned.notices.append(f"kl apply stores the new dependencies of {names(reordered)}")
 
     # The server makes the plan stale if one of these blocks gets a new dependent before the apply.
     if request.will_apply and last.cut and (blocks := last.plan.destroyed):

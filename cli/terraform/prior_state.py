@@ -242,16 +242,6 @@ class PriorState:
                     found.add(node)
         return found
 
-    def has_other_dependencies(self, node: Node) -> bool:
-        """Return whether a block has gained or lost a dependency on a resource that exists."""
-        for key, fresh in self._fresh.get(node, {}).items():
-            stored = self._stored.get(node, {}).get(key, fresh)
-            differing = set(fresh.dependencies or ()) ^ set(stored.dependencies or ())
-            for other in map(node_of, differing):
-                if other.kind == "resource" and self.has(other):
-                    return True
-        return False
-
     def stored_with(self, *, create_before_destroy: bool) -> set[Node]:
         """Return the blocks with a current object that is stored with this setting."""
         return {

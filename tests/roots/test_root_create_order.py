@@ -1,6 +1,4 @@
-"""A merge that only adds `create_before_destroy` or `depends_on` orders a later deletion."""
-
-import json
+"""A merge that only adds `create_before_destroy` orders the deletion in the next one."""
 
 import pytest
 
@@ -28,21 +26,3 @@ def test_the_user_is_updated_before_the_deletion(repository, is_encrypted):
     _merge(repository, server + 'R "group" {\nlifecycle { create_before_destroy = true }\n}')
     log = _merge(repository, 'R "server" { input = "none" }')
     assert log.index("server: Modifying") < log.index("group: Destroying")
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("other_change", ["", 'R "new" {}'])
-def test_an_edited_dependency_is_stored(repository, other_change):
-    repository.root("app", "\n".join(f'R "group{number}" {{}}' for number in range(9)))
-    repository.write("app/server.tf", 'R "server" { depends_on = [T.group0] }')
-    repository.settle()
-    repository.write("app/server.tf", 'R "server" { depends_on = [T.group1] }\n' + other_change)
-    planned = repository.plan("-detailed-exitcode -out ../review.json", 2)
-    assert "stores the new dependencies of terraform_data.server" in planned.out
-    assert "(scoped plan)" in repository.kl("apply -recursive ../review.json").out
-
-    stored = json.loads(repository.kl_in("app", "state pull").out)["resources"]
-    (server,) = (resource for resource in stored if resource["name"] == "server")
-    assert server["instances"][0]["dependencies"] == ["terraform_data.group1"]
-    repository.plan()
-    assert repository.plan().planned == set()

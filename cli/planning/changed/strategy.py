@@ -245,19 +245,11 @@ class ChangedScope:
             return drifted
         # Storing drift takes a write lock. Avoid that for dependencies and for unedited blocks,
         # which colleagues may need at the same time.
+        edited = {node for node, cause in self.causes.items() if cause.reason is Reason.INPUT}
         changing = [
             change.node for change in last.plan.changes if change.node in self.root.configuration
         ]
-        return lost | ((drifted & self._edited()) - self.root.configuration.closure(changing))
-
-    def dependencies_to_store(self, last: Round) -> set[Node]:
-        """Return the edited resources with other dependencies, which order their later deletion."""
-        unchanged = self._edited().difference(change.node for change in last.plan.changes)
-        resources = (node for node in unchanged if node.kind == "resource")
-        return set(filter(last.plan.state.has_other_dependencies, resources))
-
-    def _edited(self) -> set[Node]:
-        return {node for node, cause in self.causes.items() if cause.reason is Reason.INPUT}
+        return lost | ((drifted & edited) - self.root.configuration.closure(changing))
 
     def verify(self, last: Round) -> bool:
         """Return whether the plan equals the full plan, and drop contradicted receipts."""
@@ -280,7 +272,6 @@ class ChangedScope:
 
         may_change = self.root.statements.connected(change.node for change in last.plan.changes)
         may_change.update(self._affected(receipts, last), last.outdated, pending_drift)
-        may_change.update(self.dependencies_to_store(last))
         planned = last.cut.keep if last.cut else receipts.digests.keys()
         with bookkeeping("cache the results of this plan"):
             receipts.record(planned - may_change, last.plan.state, self.outline.version_no)
@@ -331,15 +322,15 @@ class ChangedScope:
 
     def _narrow(self, receipts: Receipts, last: Round, chosen: Cut) -> bool:
         """Let the apply lock only the blocks that it needs. Return False if the plan is stale."""
-        drifted, reordered = self.drift_to_store(last), self.dependencies_to_store(last)
-        if not (last.needs_apply or drifted or reordered):
+        drifted = self.drift_to_store(last)
+        if not (last.needs_apply or drifted):
             return True
         changing = {change.node for change in last.plan.changes}
         # The server drops the refreshed values of blocks that the apply only reads. So a dependency
         # is written, too, if a change uses one of those values.
         if refreshed := self._refreshed(last):
             drifted |= _drift_read_by(changing, receipts, refreshed)
-        to_store = changing | last.outdated | drifted | reordered
+        to_store = changing | last.outdated | drifted
         return narrow_slice(self.root, self.orphans, last, chosen, to_store)
 
     def _add(self, nodes: Iterable[Node], cause: PlanCause) -> None:

@@ -39,7 +39,6 @@ def conclude_success(task: RootTask, module: RootModule, planned: Planned) -> Ro
     root = task.root
     last = planned.last
     outcome = outcome_of(module, last, "partial" if last.cut else "full", planned.links)
-    outcome.has_outdated_settings |= bool(planned.dependencies_to_store)
     outcome.notices = [
         notice for notice in planned.notices if not isinstance(notice, RoutineNotice)
     ]
@@ -128,11 +127,10 @@ def _report_wrong_skip(task: RootTask, outcome: RootOutcome) -> None:
 def _has_work_left(planned: Planned) -> bool:
     """Return whether an apply would do anything.
 
-    Even the apply of an empty plan settles moves, drops lost objects, and stores dependencies.
+    Even the apply of an empty plan settles moves, and drops the objects that are gone.
     """
     last = planned.last
-    has_lost = any(last.plan.state.lost_objects())
-    return last.needs_apply or has_lost or bool(planned.moves or planned.dependencies_to_store)
+    return last.needs_apply or bool(planned.moves) or any(last.plan.state.lost_objects())
 
 
 def _store_receipts(
