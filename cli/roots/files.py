@@ -11,7 +11,6 @@ import hashlib
 import os
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
 
 import msgspec
 
@@ -22,21 +21,18 @@ from cli.configuration.named_files import content_digest
 from cli.configuration.tree import configuration_directories
 from pyengine.module_directory import configuration_files
 
-# The settings of the variables whose values a digest leaves out.
-EPHEMERAL: Final = ("ephemeral",)
-SECRET: Final = ("ephemeral", "sensitive")
 
-
-def files_digest(checkout: Checkout, without: tuple[str, ...] = ()) -> bytes:
+def files_digest(checkout: Checkout, *, with_ephemeral: bool = True) -> bytes:
     """Hash the configuration, the local modules and the variable files. Lock files are left out."""
     found = _files_by_directory(checkout)
-    encoded = msgspec.msgpack.encode([sorted(found.items()), _variable_files(checkout, without)])
+    variables = checkout.variables.file_digests if with_ephemeral else _lasting_files(checkout)
+    encoded = msgspec.msgpack.encode([sorted(found.items()), variables])
     return hashlib.sha256(encoded).digest()
 
 
 def short_digests(checkout: Checkout) -> dict[str, str]:
     """Return a digest of each file of a review, long enough to name those that differ."""
-    files: list[tuple[bytes, bytes | None]] = list(_variable_files(checkout, SECRET))
+    files: list[tuple[bytes, bytes | None]] = list(_lasting_files(checkout))
     for directory, inside in _files_by_directory(checkout).items():
         files += [(os.fsencode(directory) + b"/" + name, digest) for name, digest in inside]
 
@@ -49,27 +45,15 @@ def short_digests(checkout: Checkout) -> dict[str, str]:
     return digests
 
 
-def _variable_files(checkout: Checkout, without: tuple[str, ...]) -> list[tuple[bytes, bytes]]:
-    """Return the names and digests of the variable files, without the variables of some kinds.
-
-    Undeclared variables are then left out too, since another root may declare them as that kind.
-    """
-    variables = checkout.variables
-    if not without or checkout.unreadable:
-        return variables.file_digests
-    bound = set()
-    for node in checkout.root("var"):
-        if not any(checkout.fact(node, setting) == "true" for setting in without):
-            bound.add(node.name)
-
+def _lasting_files(checkout: Checkout) -> list[tuple[bytes, bytes]]:
+    """Omit the files that set only ephemeral or undeclared variables, such as a job's token."""
+    declared = checkout.root("var")
+    lasting = {node.name for node in declared if checkout.fact(node, "ephemeral") != "true"}
     files = []
-    for label, digest in variables.file_digests:
-        assignments = variables.assignments.get(digest, [])
-        kept = [(name, text) for name, text in assignments if name in bound]
-        if kept == assignments:
+    for label, digest in checkout.variables.file_digests:
+        names = checkout.variables.names_by_digest.get(digest)
+        if not names or checkout.unreadable or names & lasting:
             files.append((label, digest))
-        elif kept:
-            files.append((label, hashlib.sha256(msgspec.msgpack.encode(kept)).digest()))
     return files
 
 

@@ -50,11 +50,7 @@ def run_repository(
     if options.plan_json:
         plan_json.create_directory(options.plan_json)
     # The files are hashed first, so that an edit during the plan does not count as reviewed.
-    digests = {
-        root: digest_of(root, root.checkout, with_values=request.with_values)
-        for root in repository.roots
-        if options.out
-    }
+    digests = {root: digest_of(root, root.checkout) for root in repository.roots if options.out}
 
     decisions = Decisions(repository, request, options)
     jobs = Jobs(options.confirm or (lambda: False), sys.stdout.buffer)

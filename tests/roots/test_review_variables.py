@@ -6,7 +6,6 @@ import pytest
 
 from cli.configuration.checkout import Checkout
 from cli.roots.reviewing.given_variables import find_given, name_forgotten
-from cli.roots.reviewing.review_file import digest_of, has_digest
 from cli.roots.root import DiscoveredRoot
 
 TAG = 'variable "tag" { default = "latest" }\n'
@@ -130,19 +129,3 @@ def test_a_file_with_the_credentials_of_a_job_is_not_bound(repository):
     repository.write("job.tfvars", 'token = "second"')
     done = repository.kl(f"{APPLY} -var-file=../job.tfvars")
     assert done.results == {"app": "applied", "other": "applied"}
-
-
-@pytest.mark.parametrize("with_values", [False, True])
-def test_a_review_with_values_has_no_digest_of_a_sensitive_variable(tmp_path, with_values):
-    (tmp_path / "key.tf").write_text('variable "key" { sensitive = true }\n')
-
-    def root_given(tag, key):
-        (tmp_path / "job.tfvars").write_text(f"tag = {tag}\nkey = {key}\n")
-        root = root_with(tmp_path, "-var-file=job.tfvars")
-        return root, root.checkout
-
-    reviewed = digest_of(*root_given(1, 1), with_values=with_values)
-    assert (digest_of(*root_given(1, 2), with_values=with_values) == reviewed) is with_values
-    assert has_digest(*root_given(1, 1), reviewed.whole)
-    assert has_digest(*root_given(1, 2), reviewed.whole) is with_values
-    assert not has_digest(*root_given(2, 1), reviewed.whole)

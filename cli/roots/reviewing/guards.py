@@ -17,7 +17,7 @@ from cli.roots.outcome import Status
 from cli.roots.reviewing.bound_values import name_other_values
 from cli.roots.reviewing.given_variables import name_forgotten
 from cli.roots.reviewing.later_changes import name_later_changes
-from cli.roots.reviewing.review_file import Review, ReviewedRoot, digest_of, has_digest, url_of
+from cli.roots.reviewing.review_file import Review, ReviewedRoot, digest_of, url_of
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.work import RootTask
 from pyengine.module_directory import CONFIGURATION
@@ -61,17 +61,16 @@ def find_difference(
     if reviewed.variables and (forgotten := name_forgotten(root, reviewed.variables)):
         return forgotten
 
-    if has_digest(root, checkout, reviewed.digest):
+    current = digest_of(root, checkout)
+    if reviewed.digest in (current.whole, current.former):
         return None
     if reviewed.files is UNSET:  # an older review file has no digests of single files
         return "its files differ from the reviewed ones; review again"
-    current = digest_of(root, checkout)
     is_idle = not (has_changes or reviewed.changes)
     if is_idle and _lacks_only_variables(reviewed.files, current.files):
         return None
     names = _name_differing(reviewed.files, current.files)
-    unnamed = "its [[root]] table in .kl.toml, a sensitive variable, or the order of -var-file"
-    where = shorten(names, 5) or unnamed
+    where = shorten(names, 5) or "its [[root]] table in .kl.toml, or the order of -var-file"
     return f"its files differ from the reviewed ones: {where}; review again"
 
 

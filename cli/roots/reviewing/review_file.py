@@ -30,7 +30,7 @@ from cli.planning.request import Request
 from cli.planning.summary import ChangeRecord
 from cli.planning.values.diff import ChangeValues
 from cli.policies.report import Report
-from cli.roots.files import EPHEMERAL, SECRET, files_digest, short_digests
+from cli.roots.files import files_digest, short_digests
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import Outcomes
 from cli.roots.reviewing.given_variables import find_given
@@ -54,6 +54,8 @@ class RootDigest(Struct, frozen=True):
     whole: str
     # A short digest of each file, only to name the files that differ.
     files: dict[str, str]
+    # `whole` as releases before 0.9.2 wrote it, with the files of ephemeral variables.
+    former: str = ""
 
 
 class ReviewedRoot(Struct, frozen=True):
@@ -249,34 +251,16 @@ def url_of(root: DiscoveredRoot) -> str:
     return with_slice(url, root.address.slice) if root.address.slice else url
 
 
-def digest_of(
-    root: DiscoveredRoot, checkout: Checkout | None, *, with_values: bool = False
-) -> RootDigest:
-    """Hash a root's configuration, local modules, variable files and [[root]] table.
-
-    A review with values shows the rest of a variable file, so its digest would confirm a guessed
-    secret.
-    """
+def digest_of(root: DiscoveredRoot, checkout: Checkout | None) -> RootDigest:
+    """Hash a root's configuration, local modules, variable files and [[root]] table."""
     if checkout is None:
         return RootDigest("", {})
-    whole = _hash_inputs(root, checkout, SECRET if with_values else EPHEMERAL)
-    return RootDigest(whole, short_digests(checkout))
-
-
-def has_digest(root: DiscoveredRoot, checkout: Checkout | None, digest: str) -> bool:
-    """Return whether a root has the reviewed inputs. Releases before 0.9.2 hashed all variables."""
-    if checkout is None:
-        return digest == ""
-    return any(
-        _hash_inputs(root, checkout, without) == digest for without in (SECRET, EPHEMERAL, ())
-    )
-
-
-def _hash_inputs(root: DiscoveredRoot, checkout: Checkout, without: tuple[str, ...]) -> str:
     variables = [flag for flag in root.flags if flag.startswith("-var=")]
     after = [os.path.relpath(path, root.directory) for path in root.after]
     table = b"\0".join(map(os.fsencode, [*variables, "", *after]))
-    return hashlib.sha256(files_digest(checkout, without) + table).hexdigest()
+    whole = hashlib.sha256(files_digest(checkout, with_ephemeral=False) + table).hexdigest()
+    former = hashlib.sha256(files_digest(checkout) + table).hexdigest()
+    return RootDigest(whole, short_digests(checkout), former)
 
 
 def _covers(reviewed: ChangeRecord, change: ChangeRecord) -> bool:
