@@ -50,6 +50,8 @@ as $$
         array(
             select direct.value from direct
             union
+            select kl_internal.parts_of_secret(direct.value) from direct
+            union
             select kl_internal.parts_of_secret(known.value) from known where known.is_secret
             union
             select long.value from long

@@ -134,7 +134,7 @@ begin
     shown_new := kl_internal.mask_found(shown_new, null, array(
         select credential.text
         from unnest(p_credentials) as credential (text)
-        where kl_internal.looks_random(credential.text) or length(credential.text) >= 16
+        where kl_internal.looks_random(credential.text)
     ));
     shown_old := case
         when v_is_exposed then kl_internal.mask_found(shown_old, shown_new, p_strings, p_held)
