@@ -105,6 +105,16 @@ def test_a_name_beside_a_password_is_no_credential(backend, name):
     assert backend.server.call("secret_outputs", state=reader.name) == []
 
 
+def test_a_password_that_was_cut_from_a_neutral_field_is_masked(backend):
+    assert shown_before(backend, "wintersun2019", secrets=[{"conn": "app:wintersun2019"}]) == MASK
+
+
+def test_a_long_sensitive_name_does_not_mask_its_neighbours(backend):
+    logs = "/aws/eks/shop-production-eks/app"
+    old, new = [logs, "v1"], [logs, "v2"]
+    assert shown_before(backend, old, new, ["shop-production-eks"]) == old
+
+
 def test_a_replacement_shows_no_change_where_there_is_none(backend):
     options = {"actions": ["delete", "create"], "shown_before": {}}
     assert shown_before(backend, "small", "small", **options) == "small"
