@@ -37,8 +37,8 @@ class Variables:
         self.flagged: set[str] = set()
         # For each file, a name that is the same in every checkout, and the hash of its content.
         self.file_digests: list[tuple[bytes, bytes]] = []
-        # As `files`, by the hash of the content.
-        self.names_by_digest: dict[bytes, set[str]] = {}
+        # The names and texts that each readable file assigns, by the hash of its content.
+        self.assignments: dict[bytes, list[tuple[str, bytes]]] = {}
         # The result of `stamp` for each file, from before it was read.
         self._stamps: dict[Path, object] = {}
 
@@ -96,6 +96,6 @@ class Variables:
             return
 
         self.files[path.resolve()] = [name for name, _ in found]
-        self.names_by_digest[digest] = {name for name, _ in found}
+        self.assignments[digest] = found
         for name, text in found:
             self.texts.setdefault(name, []).append(text)

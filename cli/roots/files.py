@@ -1,7 +1,7 @@
 """Hash the bytes of a root module's files.
 
 The digest tells whether a root was edited since its last empty plan (skipping/inputs.py), or since
-its review (reviewing/review_file.py). Paths are relative, so checkouts in different places agree.
+its review (reviewing/digests.py). Paths are relative, so checkouts in different places agree.
 
 It leaves out the lock file, downloaded modules, and the files that functions such as `templatefile`
 read. skipping/inputs.py accounts for those separately.
@@ -21,18 +21,22 @@ from cli.configuration.named_files import content_digest
 from cli.configuration.tree import configuration_directories
 from pyengine.module_directory import configuration_files
 
+# The name and the digest of each variable file, in Terraform's order.
+VariableFiles = list[tuple[bytes, bytes]]
 
-def files_digest(checkout: Checkout, *, with_ephemeral: bool = True) -> bytes:
+
+def files_digest(checkout: Checkout, variables: VariableFiles | None = None) -> bytes:
     """Hash the configuration, the local modules and the variable files. Lock files are left out."""
     found = _files_by_directory(checkout)
-    variables = checkout.variables.file_digests if with_ephemeral else _lasting_files(checkout)
+    if variables is None:
+        variables = checkout.variables.file_digests
     encoded = msgspec.msgpack.encode([sorted(found.items()), variables])
     return hashlib.sha256(encoded).digest()
 
 
-def short_digests(checkout: Checkout) -> dict[str, str]:
+def short_digests(checkout: Checkout, variables: VariableFiles) -> dict[str, str]:
     """Return a digest of each file of a review, long enough to name those that differ."""
-    files: list[tuple[bytes, bytes | None]] = list(_lasting_files(checkout))
+    files: list[tuple[bytes, bytes | None]] = list(variables)
     for directory, inside in _files_by_directory(checkout).items():
         files += [(os.fsencode(directory) + b"/" + name, digest) for name, digest in inside]
 
@@ -43,18 +47,6 @@ def short_digests(checkout: Checkout) -> dict[str, str]:
             shown_path = os.path.normpath(path).decode(errors="replace")
             digests[shown_path] = (digest or b"").hex()[:8]
     return digests
-
-
-def _lasting_files(checkout: Checkout) -> list[tuple[bytes, bytes]]:
-    """Omit the files that set only ephemeral or undeclared variables, such as a job's token."""
-    declared = checkout.root("var")
-    lasting = {node.name for node in declared if checkout.fact(node, "ephemeral") != "true"}
-    files = []
-    for label, digest in checkout.variables.file_digests:
-        names = checkout.variables.names_by_digest.get(digest)
-        if not names or checkout.unreadable or names & lasting:
-            files.append((label, digest))
-    return files
 
 
 def _files_by_directory(checkout: Checkout) -> dict[str, list[tuple[bytes, bytes | None]]]:

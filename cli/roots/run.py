@@ -23,8 +23,9 @@ from cli.roots.outcome import Outcomes
 from cli.roots.recording import record_unfinished
 from cli.roots.reviewing import plan_json, report
 from cli.roots.reviewing.conclusion import Conclusion
+from cli.roots.reviewing.digests import digest_of
 from cli.roots.reviewing.policies import check_run, find_policies
-from cli.roots.reviewing.review_file import Review, digest_of, find_missing, review_of
+from cli.roots.reviewing.review_file import Review, find_missing, review_of
 from cli.roots.reviewing.shared_objects import add_warnings
 from cli.roots.running.decisions import Decisions
 from cli.roots.running.jobs import Jobs
@@ -50,7 +51,11 @@ def run_repository(
     if options.plan_json:
         plan_json.create_directory(options.plan_json)
     # The files are hashed first, so that an edit during the plan does not count as reviewed.
-    digests = {root: digest_of(root, root.checkout) for root in repository.roots if options.out}
+    digests = {
+        root: digest_of(root, hide_secrets=request.with_values)
+        for root in repository.roots
+        if options.out
+    }
 
     decisions = Decisions(repository, request, options)
     jobs = Jobs(options.confirm or (lambda: False), sys.stdout.buffer)

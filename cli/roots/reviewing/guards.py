@@ -6,6 +6,8 @@ Before the new plan is applied, `check_review` checks that the root has the revi
 (bound_values.py). Each returns the reason to stop, or None.
 """
 
+from functools import partial
+
 from msgspec import UNSET
 
 from cli.configuration.checkout import Checkout
@@ -15,9 +17,10 @@ from cli.planning.rounds import Round, Workplace
 from cli.planning.summary import ChangeRecord, records_of
 from cli.roots.outcome import Status
 from cli.roots.reviewing.bound_values import name_other_values
+from cli.roots.reviewing.digests import possible_digests
 from cli.roots.reviewing.given_variables import name_forgotten
 from cli.roots.reviewing.later_changes import name_later_changes
-from cli.roots.reviewing.review_file import Review, ReviewedRoot, digest_of, url_of
+from cli.roots.reviewing.review_file import Review, ReviewedRoot, url_of
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.work import RootTask
 from pyengine.module_directory import CONFIGURATION
@@ -61,15 +64,19 @@ def find_difference(
     if reviewed.variables and (forgotten := name_forgotten(root, reviewed.variables)):
         return forgotten
 
-    current = digest_of(root, checkout)
-    if reviewed.digest in (current.whole, current.former):
+    if any(reviewed.digest == current.whole for current in possible_digests(root, checkout)):
         return None
     if reviewed.files is UNSET:  # an older review file has no digests of single files
         return "its files differ from the reviewed ones; review again"
+
+    # The review's own way of hashing shows the fewest differences.
+    differing = partial(_name_differing, reviewed.files)
+    candidates = [current.files for current in possible_digests(root, checkout)]
+    files = min(candidates, key=lambda candidate: len(differing(candidate)))
     is_idle = not (has_changes or reviewed.changes)
-    if is_idle and _lacks_only_variables(reviewed.files, current.files):
+    if is_idle and _lacks_only_variables(reviewed.files, files):
         return None
-    names = _name_differing(reviewed.files, current.files)
+    names = differing(files)
     where = shorten(names, 5) or "its [[root]] table in .kl.toml, or the order of -var-file"
     return f"its files differ from the reviewed ones: {where}; review again"
 

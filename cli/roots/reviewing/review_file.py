@@ -12,7 +12,6 @@ encoded, so that the checksums of those files still hold.
 """
 
 import hashlib
-import os
 import uuid
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
@@ -24,15 +23,14 @@ from typing import Final
 import msgspec
 from msgspec import UNSET, Struct, UnsetType
 
-from cli.configuration.checkout import Checkout
 from cli.output import encode_json, shorten
 from cli.planning.request import Request
 from cli.planning.summary import ChangeRecord
 from cli.planning.values.diff import ChangeValues
 from cli.policies.report import Report
-from cli.roots.files import files_digest, short_digests
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import Outcomes
+from cli.roots.reviewing.digests import RootDigest
 from cli.roots.reviewing.given_variables import find_given
 from cli.roots.root import DiscoveredRoot
 from pyengine import textfile
@@ -47,24 +45,13 @@ _CREATE_FIRST: Final = ("create", "delete")
 _REPLACEMENTS: Final = (("delete", "create"), _CREATE_FIRST)
 
 
-class RootDigest(Struct, frozen=True):
-    """The digests of a root's inputs."""
-
-    # The digest of all inputs, which decides whether the root differs from the reviewed one.
-    whole: str
-    # A short digest of each file, only to name the files that differ.
-    files: dict[str, str]
-    # `whole` as releases before 0.9.2 wrote it, with the files of ephemeral variables.
-    former: str = ""
-
-
 class ReviewedRoot(Struct, frozen=True):
     """One root of a review."""
 
     name: str
     # The URL of its state.
     state: str
-    # The digest of all its inputs, from `digest_of`.
+    # The digest of all its inputs (digests.py).
     digest: str
     # The result and the details in the plan's table.
     result: str
@@ -249,18 +236,6 @@ def url_of(root: DiscoveredRoot) -> str:
         return ""
     url = root.address.server + state_path(root.address.state)
     return with_slice(url, root.address.slice) if root.address.slice else url
-
-
-def digest_of(root: DiscoveredRoot, checkout: Checkout | None) -> RootDigest:
-    """Hash a root's configuration, local modules, variable files and [[root]] table."""
-    if checkout is None:
-        return RootDigest("", {})
-    variables = [flag for flag in root.flags if flag.startswith("-var=")]
-    after = [os.path.relpath(path, root.directory) for path in root.after]
-    table = b"\0".join(map(os.fsencode, [*variables, "", *after]))
-    whole = hashlib.sha256(files_digest(checkout, with_ephemeral=False) + table).hexdigest()
-    former = hashlib.sha256(files_digest(checkout) + table).hexdigest()
-    return RootDigest(whole, short_digests(checkout), former)
 
 
 def _covers(reviewed: ChangeRecord, change: ChangeRecord) -> bool:

@@ -1,0 +1,91 @@
+"""Which assignments of a variable file a review binds."""
+
+import json
+
+import pytest
+
+from cli.configuration.checkout import Checkout
+from cli.roots.reviewing.digests import digest_of, possible_digests
+from cli.roots.root import DiscoveredRoot
+from tests.support.reviewed_values import APPLY, PLAN
+
+DECLARATIONS = """
+variable "tag" { default = "latest" }
+variable "db_password" { default = "" }
+variable "manage_password" { default = false }
+variable "pin" {
+  default   = "none"
+  sensitive = true
+}
+variable "session" {
+  default   = ""
+  ephemeral = true
+}
+"""
+REVIEWED = {"tag": "v2", "pin": "4711", "db_password": "winter", "manage_password": True}
+
+
+def root_with(directory, values, name="ci.auto.tfvars"):
+    lines = [f"{key} = {json.dumps(value)}\n" for key, value in values.items()]
+    (directory / name).write_text(json.dumps(values) if name.endswith("json") else "".join(lines))
+    (directory / "main.tf").write_text(DECLARATIONS)
+    return DiscoveredRoot("app", directory, checkout=Checkout(directory))
+
+
+@pytest.mark.parametrize("name", ["ci.auto.tfvars", "ci.auto.tfvars.json"])
+@pytest.mark.parametrize(
+    ("edit", "is_free", "is_free_with_values"),
+    [
+        ({"session": "other"}, True, True),
+        ({"undeclared": 1}, True, True),
+        ({"pin": "0815"}, False, True),
+        ({"db_password": "summer"}, False, True),
+        ({"pin": ""}, False, False),
+        ({"pin": None}, False, False),
+        ({"manage_password": False}, False, False),
+        ({"tag": "v3"}, False, False),
+    ],
+)
+def test_only_a_bound_value_is_in_a_digest(tmp_path, name, edit, is_free, is_free_with_values):
+    for hide_secrets, expected in ((False, is_free), (True, is_free_with_values)):
+        reviewed = digest_of(root_with(tmp_path, REVIEWED, name), hide_secrets=hide_secrets)
+        edited = root_with(tmp_path, REVIEWED | edit, name)
+        assert (digest_of(edited, hide_secrets=hide_secrets) == reviewed) is expected
+        assert (reviewed in possible_digests(edited, edited.checkout)) is expected
+
+
+@pytest.mark.parametrize(
+    "recorded",
+    [
+        pytest.param(
+            "b20216a378d8e9cab5e5203a6b312ce803e21596cae843995628a897df9ba4b3", id="0.9.1"
+        ),
+        pytest.param(
+            "2114510ca46b26e3ac3bc47975e318f4d1bbb01d428bce58eb1cf56532b7939c", id="0.9.2"
+        ),
+    ],
+)
+def test_the_digest_of_an_earlier_release_still_binds(tmp_path, recorded):
+    def matches(values):
+        root = root_with(tmp_path, values)
+        return recorded in [digest.whole for digest in possible_digests(root, root.checkout)]
+
+    (tmp_path / "job.auto.tfvars").write_text('session = "a"\n')
+    assert matches(REVIEWED)
+    assert not matches(REVIEWED | {"pin": "0815"})
+
+
+@pytest.mark.slow
+def test_an_apply_may_have_another_secret_but_must_have_one(repository):
+    repository.root("app", DECLARATIONS + 'R "a" { input = [var.tag, var.pin] }')
+    repository.write("app/terraform.tfvars", 'tag = "v2"\nsession = "plan"')
+    repository.write("app/secrets.auto.tfvars", 'pin = "4711"')
+    repository.plan(PLAN)
+
+    repository.write("app/terraform.tfvars", 'tag = "v2"\nsession = "apply"')
+    (repository.top / "app/secrets.auto.tfvars").unlink()
+    assert "ones: secrets.auto.tfvars (missing);" in repository.kl(APPLY, 1).table["app"][1]
+    repository.write("app/secrets.auto.tfvars", 'pin = ""')
+    assert "ones: secrets.auto.tfvars;" in repository.kl(APPLY, 1).table["app"][1]
+    repository.write("app/secrets.auto.tfvars", 'pin = "0815"')
+    assert repository.kl(APPLY).results == {"app": "applied"}
