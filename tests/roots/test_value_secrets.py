@@ -352,3 +352,21 @@ def test_only_a_constant_key_separates_a_value_from_a_secret(repository):
     assert '"image.tag" = "v1"' in summary(repository)
     assert "input = (sensitive value)" in summary(repository)
     assert leaked(repository, "qz7x") == []
+
+
+@pytest.mark.slow
+def test_a_secret_that_ignore_changes_keeps_is_followed_to_its_readers(repository):
+    repository.root("vault", VAULT.replace("qz7x", "correct-horse"))
+    app = """READ(vault)
+        R "a" {
+          input = O.vault.pin
+          lifecycle { ignore_changes = [input] }
+        }
+        """
+    repository.root("app", app)
+    repository.apply()
+    reader = 'R "b" { input = { copy = base64encode(T.a.output), owner = T.a.id } }'
+    repository.root("app", app.replace(".pin", ".host") + reader)
+    repository.plan(PLAN)
+    assert 'owner = "' in summary(repository)
+    assert leaked(repository, "correct-horse") == []

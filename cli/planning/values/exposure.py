@@ -13,11 +13,13 @@ from operator import getitem
 from typing import Final, NamedTuple
 
 from cli.configuration.addresses import Node, is_root_output, node_of
+from cli.configuration.ignore_changes import find_ignore_changes
 from cli.configuration.remote_state_urls import reading_blocks
 from cli.configuration.secret_flow import SafeParts, SecretFlow
 from cli.planning.planned_reads import planned_urls
 from cli.planning.root_module import RootModule
 from cli.planning.values.identifiers import Identifiers
+from cli.planning.values.kept import find_holding
 from cli.policies.plan_json import Json, PlanJson, ResourceChange, decode_values
 from cli.policies.plans import true_paths
 from cli.terraform.plan import Plan
@@ -80,6 +82,12 @@ class Exposure:
 
         for block in reading_blocks(root.configuration):
             self._add_upstream(block)
+        # The paths in the `ignore_changes` of each block.
+        self.ignored = {
+            node_of(address): paths
+            for address, paths in find_ignore_changes(root.configuration).items()
+        }
+        self._add_kept_secrets()
         self._sensitive = _sensitive_inputs(plan_json)
         for block, names in self._sensitive.items():
             if block in root.configuration:
@@ -151,6 +159,16 @@ class Exposure:
             self._harmless.add(block)
         elif environments == {self._own_url.environment}:  # another may be in another database
             self._searchable.add(block)
+
+    def _add_kept_secrets(self) -> None:
+        """Follow the secrets that `ignore_changes` keeps in a block that no longer reads them."""
+        secrets = {text for text in self.secrets if isinstance(text, str) and text}
+        if not secrets:
+            return
+        for block, paths in self.ignored.items():
+            instances = list(self._plan.state.values(block))
+            if holding := find_holding(instances, paths, secrets):
+                self._flow.add_item(block, frozenset(instances[0].keys() - holding))
 
     def _reads(self, block: Node) -> Iterator[tuple[str, dict[str, Json]]]:
         """Yield the URL and the outputs of each instance. Another backend has the URL ""."""

@@ -5,7 +5,7 @@ them, so a reviewer loses nothing if they are masked.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from cli.policies.plan_json import Change, Json, decode_values
@@ -28,6 +28,28 @@ def find_kept(change: Change, ignored: Sequence[str]) -> Iterator[list[str]]:
             copy = [name, *path[1:]]
             if _part_of(before, copy) == kept == _part_of(after, copy):
                 yield copy
+
+
+def find_holding(
+    instances: Iterable[dict[str, Json]], ignored: Sequence[str], secrets: set[str]
+) -> set[str]:
+    """Return the attributes of a block that have a secret, if an ignored one is among them."""
+    names = {
+        name
+        for attributes in instances
+        for name, value in attributes.items()
+        if _has_any(value, secrets)
+    }
+    is_kept = any(entry == "*" or re.split(r"[.\[\s]", entry)[0] in names for entry in ignored)
+    return names if is_kept else set()
+
+
+def _has_any(value: Json, secrets: set[str]) -> bool:
+    if isinstance(value, dict):
+        value = list(value.values())
+    if isinstance(value, list):
+        return any(_has_any(part, secrets) for part in value)
+    return value in secrets
 
 
 def _part_of(value: Json, path: list[str]) -> Json:

@@ -14,7 +14,6 @@ from msgspec.structs import asdict, replace
 from cli import client
 from cli.configuration.addresses import Node, node_of
 from cli.configuration.cut import find_encryption
-from cli.configuration.ignore_changes import find_ignore_changes
 from cli.output import encode_json
 from cli.planning.root_module import RootModule
 from cli.planning.values.diff import Attributes, ChangeValues
@@ -93,14 +92,12 @@ def read_values(
     previewed, bounds = previewed or Previewed(), bounds or {}
     plan_json = parse_plan(show(), "the plan")
     exposure = Exposure(root, plan, plan_json, previewed, more_secrets)
-    by_address = find_ignore_changes(root.configuration)
-    ignored = {node_of(address): paths for address, paths in by_address.items()}
     objects = []
     for resource in _reviewable(plan_json, bounds):
         after = planned_attributes(
             resource, root.configuration, has_unknown_provider=previewed.has_unknown_provider
         )
-        objects.append(_describe(resource, after, exposure, bounds, ignored))
+        objects.append(_describe(resource, after, exposure, bounds))
     body = encode_plan(
         plan_json,
         objects,
@@ -170,7 +167,6 @@ def _describe(
     after: Attributes | None,
     exposure: Exposure,
     bounds: Mapping[str, Bound],
-    ignored: Mapping[Node, list[str]],
 ) -> dict[str, Json]:
     """Return an object as kl.plan_values reads it."""
     change = resource.change
@@ -182,7 +178,7 @@ def _describe(
         after=Raw(encode_json(after)),
     )
     shown = exposure.of(resource)
-    kept = list(find_kept(change, ignored.get(node_of(resource.address), ())))
+    kept = list(find_kept(change, exposure.ignored.get(node_of(resource.address), ())))
     return asdict(described) | {
         "shown_before": shown.before,
         "shown_after": shown.after,

@@ -205,12 +205,18 @@ as $$
 declare
     -- Neither the lines of a PEM key nor the scheme of a URL are worth a search.
     v_delimiter constant text := '-----BEGIN[^-]*-----[^-]*|\w+://|[\s"''=:@,;&?<>]';
+    v_in_path   constant text := '[/:]([\w-]{16,})(?![\w.-])';
 begin
     return query
         select part.text
         from unnest(array[p_secret, kl_internal.from_base64(p_secret)]) as whole (text)
         cross join unnest(whole.text || regexp_split_to_array(whole.text, v_delimiter))
             as part (text)
-        where length(kl_internal.letters_and_digits(part.text)) >= 8;
+        where length(kl_internal.letters_and_digits(part.text)) >= 8
+        union
+        -- The URL of a webhook has its token in the path.
+        select segment.match[1]
+        from regexp_matches(p_secret, v_in_path, 'g') as segment (match)
+        where strpos(p_secret, '://') > 0 and segment.match[1] ~ '\d|[a-z][A-Z]';
 end;
 $$;
