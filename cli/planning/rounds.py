@@ -40,8 +40,8 @@ from cli.terraform.backend import RECORD
 from cli.terraform.errors import reports_error
 from cli.terraform.plan import Plan
 from cli.terraform.plan_file import read_plan
-from cli.terraform.prior_state import Pulled, find_pulled_state
 from cli.terraform.shown_plan import shown_json
+from cli.terraform.state_blocks import Pulled, find_pulled_state
 from pyengine.errors import KilolockError
 
 # The lanes, which say how a plan ran: on a cut, or in the real directory.

@@ -4,6 +4,7 @@
 - `backend` reads the backend settings that `init` has recorded.
 - `plan_file` reads a plan into the types of `plan` and `prior_state`, either directly or through
   `shown_plan`. `state_changes` tells whether its apply must write the state.
+- `state_blocks` reads the state documents for `prior_state`.
 - `errors` parses the errors in its output, and `masking` removes known secrets from it.
 - `relay` serves large providers to Terraform, to shorten a plan.
 """

@@ -22,8 +22,9 @@ from cli.configuration.graph import ALL
 from cli.configuration.provider_graph import ProviderAddress
 from cli.terraform import tfplan_pb2 as proto
 from cli.terraform.plan import Plan, PlannedChange, differing_attributes
-from cli.terraform.prior_state import PriorState, Pulled
+from cli.terraform.prior_state import PriorState
 from cli.terraform.shown_plan import read_shown
+from cli.terraform.state_blocks import Pulled
 
 # The first and the last minor release of 1.x whose format is known to match tfplan.proto.
 _TESTED: Final = {"terraform": (5, 16), "tofu": (9, 12)}

@@ -7,75 +7,37 @@ If kl cannot read the states in the file, as with an encrypted plan, it uses the
 `show -json`, which has less detail (see `from_shown`).
 """
 
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple, Self
 
 import msgspec
-from msgspec import Raw, Struct
+from msgspec import Raw
 
-from cli.configuration.addresses import Node, node_of, split_instance
+from cli.configuration.addresses import Node, node_of
 from cli.configuration.graph import ALL
-from cli.configuration.provider_graph import ProviderAddress
+from cli.terraform.state_blocks import (
+    NO_STATE,
+    Blocks,
+    Instance,
+    Pulled,
+    as_planned,
+    node_and_key,
+    object_key,
+    read_blocks,
+)
 
-_NO_STATE: Final = b'{"version":4}'
-# A state on one line, or an indented one.
-_PULLED: Final = re.compile(rb'(?ms)^\{"version":\d[^\n]*|^\{\s+"version": ?\d.*?^\}')
 _ATTRIBUTES: Final = msgspec.json.Decoder(dict[str, Raw])
 _VALUES: Final = msgspec.json.Decoder(float_hook=str)
-
-
-class _Instance(Struct):
-    index_key: int | str | None = None
-    deposed: str = ""
-    attributes: Raw = Raw(b"{}")
-    sensitive_attributes: list[Any] | None = None
-    dependencies: list[str] | None = None
-    skip_destroy: bool = False  # OpenTofu's `lifecycle { destroy = false }`
-    create_before_destroy: bool | None = None
-    provider: str = ""  # OpenTofu has it here if it has a key
-    address: str = ""  # set by kl, for a data source
-
-
-class _Resource(Struct, frozen=True):
-    mode: str
-    type: str
-    name: str
-    instances: list[_Instance]
-    module: str = ""
-    provider: str = ""
-
-
-class _StateDocument(Struct, frozen=True):
-    version: int
-    resources: list[_Resource] = []
-
-
-# The objects of each block, by the result of `_key`.
-_Blocks = dict[Node, dict[str, _Instance]]
 
 
 class _RefreshResult(NamedTuple):
     """A stored resource instance with its block, and whether the refresh has found it."""
 
     node: Node
-    instance: _Instance
+    instance: Instance
     is_found: bool
-
-
-class Pulled(Struct, frozen=True):
-    """The stored state, and the provider that each resource is configured with."""
-
-    document: bytes | None
-    providers: Mapping[Node, ProviderAddress]
-
-
-def find_pulled_state(output: bytes) -> bytes | None:
-    """Return the state that `state pull` has printed, without the lines of a wrapper."""
-    found = _PULLED.search(output)
-    return found[0] if found else None
 
 
 class PriorState:
@@ -83,8 +45,8 @@ class PriorState:
 
     def __init__(
         self,
-        fresh: _Blocks,
-        stored: _Blocks,
+        fresh: Blocks,
+        stored: Blocks,
         results: Sequence[_RefreshResult] = (),
         *,
         has_types: bool,
@@ -98,9 +60,9 @@ class PriorState:
         self._before_drift = before_drift or {}
 
     @classmethod
-    def from_documents(cls, fresh: bytes, stored: bytes = _NO_STATE) -> Self:
+    def from_documents(cls, fresh: bytes, stored: bytes = NO_STATE) -> Self:
         """Read the two state documents of a plan file, or a single state."""
-        after, before = _blocks(fresh), _blocks(stored)
+        after, before = read_blocks(fresh), read_blocks(stored)
         return cls(after, before, _refresh_results(before, after), has_types=True)
 
     @classmethod
@@ -111,17 +73,17 @@ class PriorState:
         as stored with its fresh values. A data source or a drifted block that has fresh objects
         counts as not stored: `is_new` is true, and `refreshed` returns ALL.
         """
-        fresh: _Blocks = {}
+        fresh: Blocks = {}
         modules = [shown.get("prior_state", {}).get("values", {}).get("root_module", {})]
         for module in modules:
             modules += module.get("child_modules", ())
             for resource in module.get("resources", ()):
-                key = _key(
+                key = object_key(
                     module.get("address", ""),
                     resource.get("index"),
                     resource.get("deposed_key", ""),
                 )
-                fresh.setdefault(node_of(resource["address"]), {})[key] = _Instance(
+                fresh.setdefault(node_of(resource["address"]), {})[key] = Instance(
                     attributes=Raw(msgspec.json.encode(resource.get("values", {}))),
                     sensitive_attributes=[resource.get("sensitive_values")],
                     address=resource["address"],
@@ -129,7 +91,7 @@ class PriorState:
         drifted = {node_of(resource["address"]) for resource in shown.get("resource_drift", ())}
         # The pulled attributes are encoded differently, so they would all look changed.
         stored = {node: fresh[node] for node in fresh.keys() - drifted if node.kind != "data"}
-        before = _as_planned(pulled, shown) if pulled else {}
+        before = as_planned(pulled, shown) if pulled else {}
         stored |= {node: before[node] for node in before.keys() - fresh.keys()}
         before_drift = {
             resource["address"]: resource["change"]["before"]
@@ -144,7 +106,7 @@ class PriorState:
 
         Terraform adds them to both states of a plan file, as if they had been stored before.
         """
-        objects = (_node_and_key(address, "") for address in addresses)
+        objects = (node_and_key(address, "") for address in addresses)
         imported = {id(self._stored.get(node, {}).get(key)) for node, key in objects}
         results = [result for result in self._results if id(result.instance) not in imported]
         return type(self)(
@@ -181,7 +143,7 @@ class PriorState:
 
     def has_instance(self, address: str) -> bool:
         """Return whether a resource instance has a current object after the refresh."""
-        node, key = _node_and_key(address, "")
+        node, key = node_and_key(address, "")
         return key in self._fresh.get(node, {})
 
     def is_new(self, node: Node) -> bool:
@@ -282,7 +244,7 @@ class PriorState:
 
     def stored_values(self, address: str) -> dict[str, Any] | None:
         """Return the attributes of an object before the refresh, or None if it is not stored."""
-        node, key = _node_and_key(address, "")
+        node, key = node_and_key(address, "")
         instance = self._stored.get(node, {}).get(key)
         return _VALUES.decode(instance.attributes) if instance else None
 
@@ -290,7 +252,7 @@ class PriorState:
         """Return the earlier attributes of an object that the refresh has changed or lost."""
         if not self.has_stored_values:
             return self._before_drift.get(address)
-        node, key = _node_and_key(address, "")
+        node, key = node_and_key(address, "")
         fresh, stored = (side.get(node, {}).get(key) for side in (self._fresh, self._stored))
         if fresh and stored and fresh.attributes == stored.attributes:
             return None
@@ -298,8 +260,8 @@ class PriorState:
 
     def stored_dependencies(self, address: str, deposed: str) -> set[Node]:
         """Return the blocks on which an object depended, even indirectly, at its last apply."""
-        node, key = _node_and_key(address, deposed)
-        instance = self._stored.get(node, {}).get(key, _Instance())
+        node, key = node_and_key(address, deposed)
+        instance = self._stored.get(node, {}).get(key, Instance())
         return set(map(node_of, instance.dependencies or ()))
 
     def was_sensitive(self, node: Node) -> bool:
@@ -341,66 +303,10 @@ def _plain(value: object) -> object:
     return None if value == "" else value
 
 
-def _refresh_results(stored: _Blocks, fresh: _Blocks) -> list[_RefreshResult]:
+def _refresh_results(stored: Blocks, fresh: Blocks) -> list[_RefreshResult]:
     results = []
     for node, instances in stored.items():
         if node.kind != "data":
             for key, instance in instances.items():
                 results.append(_RefreshResult(node, instance, key in fresh.get(node, ())))
     return results
-
-
-def _as_planned(pulled: Pulled, shown: dict[str, Any]) -> _Blocks:
-    """Return the stored objects with their new addresses and providers, as a plan file has them."""
-    stored = _blocks(pulled.document or _NO_STATE)
-    moves = {}
-    for resource in shown.get("resource_changes", []) + shown.get("resource_drift", []):
-        if previous := resource.get("previous_address"):
-            deposed = resource.get("deposed", "")
-            moves[_node_and_key(previous, deposed)] = _node_and_key(resource["address"], deposed)
-
-    texts = {instance.provider for block in stored.values() for instance in block.values()}
-    parsed = {text: ProviderAddress.parse(text) for text in texts}
-    # An address such as aws.by["eu"] is left out: the plan does not show the new key.
-    spelled = {
-        address: text
-        for text, address in parsed.items()
-        if address and text.endswith(address.alias)
-    }
-    found: _Blocks = {}
-    for old_node, instances in stored.items():
-        for old_key, instance in instances.items():
-            node, key = moves.get((old_node, old_key), (old_node, old_key))
-            if (provider := pulled.providers.get(node)) and provider != parsed[instance.provider]:
-                instance.provider = spelled.get(provider, str(provider))
-            found.setdefault(node, {})[key] = instance
-    return found
-
-
-def _node_and_key(address: str, deposed: str) -> tuple[Node, str]:
-    return node_of(address), _key(*split_instance(address), deposed)
-
-
-def _key(module: str, index: int | str | None, deposed: str) -> str:
-    """Identify an object within its block."""
-    return repr((module, index, deposed))
-
-
-def _blocks(document: bytes) -> _Blocks:
-    """Group the objects of a state document by their block."""
-    found: _Blocks = {}
-    for resource in msgspec.json.decode(document, type=_StateDocument).resources:
-        prefix = "" if resource.mode == "managed" else f"{resource.mode}."
-        node = Node(
-            resource.module and node_of(resource.module).module,
-            f"{prefix}{resource.type}.{resource.name}",
-        )
-        for instance in resource.instances:
-            key = _key(resource.module, instance.index_key, instance.deposed)
-            instance.provider = instance.provider or resource.provider
-            if prefix:
-                index = msgspec.json.encode([instance.index_key]).decode()
-                address = f"{resource.module}.{node.key}{'' if index == '[null]' else index}"
-                instance.address = address.removeprefix(".")
-            found.setdefault(node, {})[key] = instance
-    return found

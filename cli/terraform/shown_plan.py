@@ -17,7 +17,8 @@ from cli.configuration.addresses import Node, child, node_of
 from cli.configuration.graph import ALL
 from cli.configuration.provider_graph import ProviderAddress, without_default_host
 from cli.terraform.plan import Json, Plan, PlannedChange, differing_attributes
-from cli.terraform.prior_state import PriorState, Pulled
+from cli.terraform.prior_state import PriorState
+from cli.terraform.state_blocks import Pulled
 
 # A value that is known only after the apply, as a plan file encodes it.
 _UNKNOWN: Final = msgpack.ExtType(0, b"\0")

@@ -8,7 +8,7 @@ import pytest
 
 from cli.configuration.graph import ALL
 from cli.terraform.plan_file import read_plan
-from cli.terraform.prior_state import Pulled, find_pulled_state
+from cli.terraform.state_blocks import Pulled, find_pulled_state
 from tests.support.documents import instance, resource, state
 from tests.support.scoped_plans import install_providers
 from tests.support.terraform import programs
