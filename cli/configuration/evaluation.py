@@ -39,7 +39,7 @@ from pyengine.quoting import quoted, quoted_template
 if TYPE_CHECKING:
     from tree_sitter import Node as Syntax
 
-__all__ = ["MISSING", "UNKNOWN", "Value", "Values", "arguments", "constant"]
+__all__ = ["MISSING", "UNKNOWN", "Value", "Values", "arguments", "assigned_in_file", "constant"]
 
 # Stands for an argument that a block lacks. It is not a valid expression, so its value is UNKNOWN.
 MISSING: Final = "?"
@@ -78,6 +78,13 @@ def arguments(directory: ModuleDirectory, key: str) -> dict[str, str]:
 def constant(text: str) -> Value:
     """Return the value of an expression without references."""
     return Values(None, None).of(text)
+
+
+def assigned_in_file(text: str) -> Value:
+    """Return the value of an assignment in a variable file, as `Variables` has its text."""
+    if text.startswith("json "):
+        return constant(to_native(_decode(text.removeprefix("json ")), quoted))
+    return constant(text.partition("=")[2].strip())
 
 
 @dataclass(frozen=True)
@@ -318,9 +325,7 @@ class Values:
         if text.startswith('raw "'):
             raw = text.removeprefix('raw "').removesuffix('"')
             return concatenate([raw]) if is_text else constant(raw)
-        if text.startswith("json "):
-            return constant(to_native(_decode(text.removeprefix("json ")), quoted))
-        return constant(text.partition("=")[2].strip())
+        return assigned_in_file(text)
 
 
 class _Types(Values):

@@ -55,6 +55,40 @@ def test_only_a_bound_value_is_in_a_digest(tmp_path, name, edit, is_free, is_fre
 
 
 @pytest.mark.parametrize(
+    ("name", "reviewed", "applied", "is_free"),
+    [
+        ("pin", '{ user = "a", key = "b" }', '{ user = "c", key = "d" }', True),
+        ("pin", '{ user = "a", key = "b" }', '{ user = "a", key = "" }', False),
+        ("pin", '["a"]', '[""]', False),
+        ("pin", "<<END\na\nEND", "<<END\nb\nEND", True),
+        ("pin", "<<END\na\nEND", "<<END\n\nEND", False),
+        ("pin", "0.5", "1.5", True),
+        ("login", '"winter"', '"summer"', True),
+        ("stage", '"test"', '"prod"', False),
+        ("manage_password", '"true"', '"false"', False),
+        ("http_tokens", '"required"', '"optional"', False),
+        ("secrets", '{ DB = "arn:test" }', '{ DB = "arn:prod" }', False),
+    ],
+)
+def test_only_a_secret_that_is_still_there_is_free(tmp_path, name, reviewed, applied, is_free):
+    (tmp_path / "more.tf").write_text("""
+        variable "login" {}
+        variable "stage" {}
+        variable "http_tokens" {}
+        variable "secrets" {}
+        resource "thing" "a" {
+          master_password = var.login
+          admin_password  = var.stage == "test" ? "test" : null
+        }""")
+
+    def digest_with(value):
+        (tmp_path / "terraform.tfvars").write_text(f"{name} = {value}\n")
+        return digest_of(root_with(tmp_path, {}), hide_secrets=True)
+
+    assert (digest_with(reviewed) == digest_with(applied)) is is_free
+
+
+@pytest.mark.parametrize(
     "recorded",
     [
         pytest.param(

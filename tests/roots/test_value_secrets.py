@@ -355,18 +355,25 @@ def test_only_a_constant_key_separates_a_value_from_a_secret(repository):
 
 
 @pytest.mark.slow
-def test_a_secret_that_ignore_changes_keeps_is_followed_to_its_readers(repository):
-    repository.root("vault", VAULT.replace("qz7x", "correct-horse"))
+def test_a_password_that_ignore_changes_keeps_is_followed_to_its_readers(repository):
+    login = '{ user = "storefront", password = "correct-horse" }'
+    repository.root("vault", VAULT.replace('"qz7x"', login))
     app = """READ(vault)
         R "a" {
-          input = O.vault.pin
+          input = "pw=${O.vault.pin.password}"
           lifecycle { ignore_changes = [input] }
+        }
+        R "namesake" {
+          input = "storefront"
+          lifecycle { ignore_changes = all }
         }
         """
     repository.root("app", app)
     repository.apply()
-    reader = 'R "b" { input = { copy = base64encode(T.a.output), owner = T.a.id } }'
-    repository.root("app", app.replace(".pin", ".host") + reader)
+    reads = "copy = base64encode(T.a.output), owner = T.a.id, size = length(T.namesake.output)"
+    reader = f'R "b" {{ input = {{ {reads} }} }}'
+    repository.root("app", app.replace(".pin.password", ".host") + reader)
     repository.plan(PLAN)
     assert 'owner = "' in summary(repository)
-    assert leaked(repository, "correct-horse") == []
+    assert "size = 10" in summary(repository)
+    assert leaked(repository, "pw=correct-horse") == []

@@ -19,7 +19,7 @@ from cli.configuration.secret_flow import SafeParts, SecretFlow
 from cli.planning.planned_reads import planned_urls
 from cli.planning.root_module import RootModule
 from cli.planning.values.identifiers import Identifiers
-from cli.planning.values.kept import find_holding
+from cli.planning.values.kept import find_holding, find_passwords
 from cli.policies.plan_json import Json, PlanJson, ResourceChange, decode_values
 from cli.policies.plans import true_paths
 from cli.terraform.plan import Plan
@@ -79,6 +79,7 @@ class Exposure:
         self._searchable: set[Node] = set()
         # The values of the sensitive outputs that the plan has read, and the last apply before it.
         self.secrets: list[object] = []
+        self._passwords: set[str] = set()
 
         for block in reading_blocks(root.configuration):
             self._add_upstream(block)
@@ -87,7 +88,7 @@ class Exposure:
             node_of(address): paths
             for address, paths in find_ignore_changes(root.configuration).items()
         }
-        self._add_kept_secrets()
+        self._add_kept_passwords()
         self._sensitive = _sensitive_inputs(plan_json)
         for block, names in self._sensitive.items():
             if block in root.configuration:
@@ -146,7 +147,9 @@ class Exposure:
                 self._flow.add_outputs(block, None)
                 return
             names |= secret
-            self.secrets += [outputs[name] for name in secret if name in outputs]
+            read = {name: outputs[name] for name in secret if name in outputs}
+            self.secrets += read.values()
+            self._passwords.update(find_passwords(read))
 
         self._flow.add_outputs(block, names)
         for url, outputs in map(self._read_of, self._plan.state.former_values(block)):
@@ -160,14 +163,16 @@ class Exposure:
         elif environments == {self._own_url.environment}:  # another may be in another database
             self._searchable.add(block)
 
-    def _add_kept_secrets(self) -> None:
-        """Follow the secrets that `ignore_changes` keeps in a block that no longer reads them."""
-        secrets = {text for text in self.secrets if isinstance(text, str) and text}
-        if not secrets:
+    def _add_kept_passwords(self) -> None:
+        """Follow the passwords that `ignore_changes` keeps, whatever their block now reads.
+
+        The server searches new values only for the secrets that look random.
+        """
+        if not self._passwords:
             return
         for block, paths in self.ignored.items():
             instances = list(self._plan.state.values(block))
-            if holding := find_holding(instances, paths, secrets):
+            if holding := find_holding(instances, paths, self._passwords):
                 self._flow.add_item(block, frozenset(instances[0].keys() - holding))
 
     def _reads(self, block: Node) -> Iterator[tuple[str, dict[str, Json]]]:

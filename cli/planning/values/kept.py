@@ -8,8 +8,11 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
+from cli.configuration.secret_flow import PASSWORD
+from cli.output import encode_json
 from cli.policies.plan_json import Change, Json, decode_values
 
+_SHORTEST: Final = 9  # longer than "postgres" and "password"
 _STEP: Final = re.compile(r'"((?:[^"\\]|\\.)*)"|([\w-]+)')
 
 
@@ -19,7 +22,7 @@ def find_kept(change: Change, ignored: Sequence[str]) -> Iterator[list[str]]:
         return
     before, after = decode_values(change.before) or {}, decode_values(change.after) or {}
     for entry in ignored:
-        path = [quoted or bare for quoted, bare in _STEP.findall(entry)]
+        path = _steps(entry)
         kept = _part_of(before, path)
         # An unchanged attribute does not show at all, and a number is mostly a scaled size.
         if len(path) < 2 or not kept or isinstance(kept, int):
@@ -30,26 +33,35 @@ def find_kept(change: Change, ignored: Sequence[str]) -> Iterator[list[str]]:
                 yield copy
 
 
+def find_passwords(outputs: dict[str, Json]) -> Iterator[str]:
+    """Yield the outputs, and their fields, that are named like a password.
+
+    An attribute may have a short password, or a sensitive name, by chance.
+    """
+    for name, value in outputs.items():
+        if isinstance(value, dict):
+            yield from find_passwords(value)
+        elif isinstance(value, str) and len(value) >= _SHORTEST and PASSWORD.search(name):
+            yield value
+
+
 def find_holding(
-    instances: Iterable[dict[str, Json]], ignored: Sequence[str], secrets: set[str]
+    instances: Iterable[dict[str, Json]], ignored: Sequence[str], passwords: set[str]
 ) -> set[str]:
-    """Return the attributes of a block that have a secret, if an ignored one is among them."""
-    names = {
-        name
-        for attributes in instances
-        for name, value in attributes.items()
-        if _has_any(value, secrets)
-    }
-    is_kept = any(entry == "*" or re.split(r"[.\[\s]", entry)[0] in names for entry in ignored)
+    """Return the attributes of a block that have a password, if an ignored one is among them."""
+    escaped = [encode_json(password)[1:-1] for password in passwords]
+    names = set()
+    for attributes in instances:
+        for name, value in attributes.items():
+            text = encode_json(value)
+            if any(password in text for password in escaped):
+                names.add(name)
+    is_kept = "*" in ignored or any(names.intersection(_steps(entry)[:1]) for entry in ignored)
     return names if is_kept else set()
 
 
-def _has_any(value: Json, secrets: set[str]) -> bool:
-    if isinstance(value, dict):
-        value = list(value.values())
-    if isinstance(value, list):
-        return any(_has_any(part, secrets) for part in value)
-    return value in secrets
+def _steps(entry: str) -> list[str]:
+    return [quoted or bare for quoted, bare in _STEP.findall(entry)]
 
 
 def _part_of(value: Json, path: list[str]) -> Json:

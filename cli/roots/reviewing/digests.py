@@ -5,8 +5,8 @@ writes a variable file itself, so not every assignment in one is hashed:
 
 - Ephemeral variables may differ between plan and apply, and undeclared ones have no effect.
 - With -values, a digest would confirm a guessed secret, because the review shows the other
-  variables. So only the name of a secret counts, and whether it is empty. An apply that has lost
-  the secret still stops.
+  variables. So only the name of a secret counts, and how many of its values are not empty. An apply
+  that has lost the secret still stops.
 """
 
 import hashlib
@@ -20,15 +20,13 @@ from msgspec import Struct
 
 from cli.configuration.addresses import Node
 from cli.configuration.checkout import Checkout
+from cli.configuration.evaluation import Value, assigned_in_file
+from cli.configuration.secret_flow import PASSWORD
 from cli.roots.files import VariableFiles, files_digest, short_digests
 from cli.roots.root import DiscoveredRoot
 
-# Many configurations do not mark such a variable, because the provider marks its argument.
-_SECRET_NAME: Final = re.compile(
-    r"(?i)(password|passwd|passphrase|(\b|_)(pass|pwd?)|secret|token|credential|connection_string"
-    r"|(api|access|private|secret)_?key)s?$"
-)
-_EMPTY: Final = re.compile(rb'(json |[\w-]+\s*=)\s*(""|null|\{\s*\}|\[\s*\])\s*')
+# An argument that is just a variable, in native or JSON syntax.
+_PASSED_ON: Final = re.compile(rb'(?m)\b(\w+)"?\s*[=:]\s*(?:"\$\{)?var\.([\w-]+)\s*(?:[},#/]|$)')
 
 
 class RootDigest(Struct, frozen=True):
@@ -55,7 +53,7 @@ def possible_digests(root: DiscoveredRoot, checkout: Checkout | None) -> Iterato
         return
     yield _hash_inputs(root, checkout, _hash_assignments(checkout, hide_secrets=True))
     yield _hash_inputs(root, checkout, _hash_assignments(checkout, hide_secrets=False))
-    yield _hash_inputs(root, checkout, _whole_bound_files(checkout))  # release 0.9.2
+    yield _hash_inputs(root, checkout, _whole_lasting_files(checkout))  # release 0.9.2
     yield _hash_inputs(root, checkout, checkout.variables.file_digests)  # earlier releases
 
 
@@ -68,46 +66,72 @@ def _hash_inputs(root: DiscoveredRoot, checkout: Checkout, files: VariableFiles)
 
 
 def _hash_assignments(checkout: Checkout, *, hide_secrets: bool) -> VariableFiles:
-    """Hash the bound assignments of each variable file that has any."""
+    """Hash the lasting assignments of each variable file that has any."""
+    variables = checkout.variables
+    passwords = _find_passwords(checkout) if hide_secrets and variables.assignments else set()
     files = []
-    for label, digest in checkout.variables.file_digests:
-        assignments = checkout.variables.assignments.get(digest)
-        if assignments is None:  # kl cannot parse it
+    for label, digest in variables.file_digests:
+        if digest not in variables.assignments:  # kl cannot parse it
             files.append((label, digest))
             continue
 
-        bound = []
-        for name, text in assignments:
-            if _is_bound(checkout, name):
-                is_hidden = hide_secrets and _is_secret(checkout, name, text)
-                bound.append((name, None if is_hidden else text))
-        if bound:
-            files.append((label, hashlib.sha256(msgspec.msgpack.encode(bound)).digest()))
+        lasting = [
+            (name, _without_secret(checkout, name, text, passwords) if hide_secrets else text)
+            for name, text in variables.assignments[digest]
+            if _is_lasting(checkout, name)
+        ]
+        if lasting:
+            files.append((label, hashlib.sha256(msgspec.msgpack.encode(lasting)).digest()))
     return files
 
 
-def _whole_bound_files(checkout: Checkout) -> VariableFiles:
-    """Return the digests of whole files, except those that set only unbound variables."""
+def _whole_lasting_files(checkout: Checkout) -> VariableFiles:
+    """Return the digests of whole files, except those that set no lasting variable."""
     files = []
     for label, digest in checkout.variables.file_digests:
         names = [name for name, _ in checkout.variables.assignments.get(digest, ())]
-        if not names or any(_is_bound(checkout, name) for name in names):
+        if not names or any(_is_lasting(checkout, name) for name in names):
             files.append((label, digest))
     return files
 
 
-def _is_bound(checkout: Checkout, name: str) -> bool:
+def _is_lasting(checkout: Checkout, name: str) -> bool:
+    """Return whether a variable is declared, and not ephemeral."""
     if checkout.unreadable:  # that file may declare or override the variable
         return True
     variable = Node("", f"var.{name}")
     return variable in checkout and checkout.fact(variable, "ephemeral") != "true"
 
 
-def _is_secret(checkout: Checkout, name: str, text: bytes) -> bool:
-    if _EMPTY.fullmatch(text):
-        return False
+def _find_passwords(checkout: Checkout) -> set[str]:
+    """Return the variables that are named or used as a password.
+
+    Many configurations do not mark those, because the provider marks their argument.
+    """
+    names = set(filter(PASSWORD.search, checkout.variables.texts))
+    for source in checkout.module("").sources.values():
+        for argument, variable in _PASSED_ON.findall(source):
+            if PASSWORD.search(argument.decode()):
+                names.add(variable.decode())
+    return names
+
+
+def _without_secret(checkout: Checkout, name: str, text: bytes, passwords: set[str]) -> bytes | int:
+    """Return the text of an assignment, or the number that stands for it if it is a secret."""
     variable = Node("", f"var.{name}")
-    if variable in checkout and checkout.fact(variable, "sensitive") == "true":
-        return True
-    # A switch such as `manage_master_password = true` is no secret.
-    return bool(_SECRET_NAME.search(name)) and (b'"' in text or b"<<" in text)
+    is_sensitive = variable in checkout and checkout.fact(variable, "sensitive") == "true"
+    if not (is_sensitive or name in passwords):
+        return text
+    value = assigned_in_file(text.decode(errors="replace"))
+    is_switch = value in (True, False, "true", "false")  # as for manage_master_user_password
+    return text if is_switch and not is_sensitive else _count_filled(value)
+
+
+def _count_filled(value: Value) -> int:
+    """Count the strings, numbers and Booleans in a value, except blank strings."""
+    if isinstance(value, dict):
+        value = list(value.values())
+    if isinstance(value, list):
+        return sum(map(_count_filled, value))
+    is_empty = value is None or (isinstance(value, str) and not value.strip())
+    return 0 if is_empty else 1
