@@ -91,6 +91,12 @@ def test_only_a_secret_that_is_still_there_is_free(tmp_path, name, reviewed, app
     assert (digest_with(reviewed) == digest_with(applied)) is is_free
 
 
+def test_the_order_of_assignments_does_not_count(tmp_path):
+    reviewed = digest_of(root_with(tmp_path, REVIEWED), hide_secrets=True)
+    reordered = root_with(tmp_path, dict(reversed(REVIEWED.items())))
+    assert digest_of(reordered, hide_secrets=True) == reviewed
+
+
 @pytest.mark.parametrize(
     "recorded",
     [

@@ -79,7 +79,7 @@ def _hash_assignments(checkout: Checkout, *, hide_secrets: bool) -> VariableFile
 
         lasting = [
             (name, _without_secret(checkout, name, text, passwords) if hide_secrets else text)
-            for name, text in variables.assignments[digest]
+            for name, text in sorted(variables.assignments[digest])
             if _is_lasting(checkout, name)
         ]
         if lasting:
