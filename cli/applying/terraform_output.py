@@ -15,12 +15,11 @@ from contextlib import ExitStack, suppress
 from typing import BinaryIO, Final, TextIO
 
 from cli.planning.runs import Run
+from cli.terraform.errors import STALE_PLAN_EVENT
 
 # With -json, the plans and the apply are one stream. It must have only one "version" event, and
 # no error about a stale plan that kl then replaces by a new one.
-_REDUNDANT: Final = re.compile(
-    rb'(?m)^\{(?:.*"type":"version"|"@level":"error","@message":"Error: Saved plan is stale").*\n'
-)
+_REDUNDANT: Final = re.compile(rb'(?m)^\{(?:.*"type":"version"|%s).*\n' % STALE_PLAN_EVENT)
 
 
 def run_reading(

@@ -23,6 +23,8 @@ from typing import Final
 import msgspec
 
 _STALE: Final = ("Saved plan is stale", "Saved plan does not match the given state")
+# The first fields of that error with -json.
+STALE_PLAN_EVENT: Final = b'"@level":"error","@message":"Error: Saved plan is stale"'
 _LOCKED: Final = "Error acquiring the state lock"
 
 _COLOR: Final = re.compile(r"\x1b\[[0-9;]*m")
