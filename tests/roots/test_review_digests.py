@@ -67,10 +67,7 @@ def test_only_a_bound_value_is_in_a_digest(tmp_path, name, edit, is_free, is_fre
         ("stage", '"test"', '"prod"', False),
         ("manage_password", '"true"', '"false"', False),
         ("http_tokens", '"required"', '"optional"', False),
-        ("secrets", '{ DB_PASSWORD = "arn:test" }', '{ DB_PASSWORD = "arn:prod" }', False),
-        ("secrets", '{ user = "a", password = "b" }', '{ user = "a", password = "c" }', True),
-        ("secrets", '{ user = "a", password = "b" }', '{ user = "c", password = "b" }', False),
-        ("secrets", '{ user = "a", password = "b" }', '{ user = "a", password = "" }', False),
+        ("secrets", '{ DB_PASSWORD = "test-db" }', '{ DB_PASSWORD = "prod-db" }', False),
     ],
 )
 def test_only_a_secret_that_is_still_there_is_free(tmp_path, name, reviewed, applied, is_free):

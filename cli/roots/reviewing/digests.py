@@ -27,8 +27,6 @@ from cli.roots.root import DiscoveredRoot
 
 # An argument that is just a variable, in native or JSON syntax.
 _PASSED_ON: Final = re.compile(rb'(?m)\b(\w+)"?\s*[=:]\s*(?:"\$\{)?var\.([\w-]+)\s*(?:[},#/]|$)')
-# A field of an object. A string with a colon or a slash mostly says where a secret is stored.
-_FIELD: Final = re.compile(rb'\b(\w+)"?\s*[=:]\s*"(?!true"|false")[^"\\:/\n]+"')
 
 
 class RootDigest(Struct, frozen=True):
@@ -123,15 +121,10 @@ def _without_secret(checkout: Checkout, name: str, text: bytes, passwords: set[s
     variable = Node("", f"var.{name}")
     is_sensitive = variable in checkout and checkout.fact(variable, "sensitive") == "true"
     if not (is_sensitive or name in passwords):
-        return _FIELD.sub(_without_password, text)
+        return text
     value = assigned_in_file(text.decode(errors="replace"))
     is_switch = value in (True, False, "true", "false")  # as for manage_master_user_password
     return text if is_switch and not is_sensitive else _count_filled(value)
-
-
-def _without_password(field: re.Match[bytes]) -> bytes:
-    name = field[1]
-    return name if PASSWORD.search(name.decode()) else field[0]
 
 
 def _count_filled(value: Value) -> int:
