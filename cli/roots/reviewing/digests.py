@@ -66,7 +66,7 @@ def _hash_inputs(root: DiscoveredRoot, checkout: Checkout, files: VariableFiles)
 
 
 def _hash_assignments(checkout: Checkout, *, hide_secrets: bool) -> VariableFiles:
-    """Hash the lasting assignments of each variable file that has any."""
+    """Hash the lasting assignments of each variable file. A file of only others is left out."""
     variables = checkout.variables
     passwords = _find_passwords(checkout) if hide_secrets and variables.assignments else set()
     files = []
@@ -80,7 +80,7 @@ def _hash_assignments(checkout: Checkout, *, hide_secrets: bool) -> VariableFile
             for name, text in sorted(variables.assignments[digest])
             if _is_lasting(checkout, name)
         ]
-        if lasting:
+        if lasting or not variables.assignments[digest]:
             files.append((label, hashlib.sha256(msgspec.msgpack.encode(lasting)).digest()))
     return files
 
