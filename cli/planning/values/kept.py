@@ -36,7 +36,7 @@ def find_kept(change: Change, ignored: Sequence[str]) -> Iterator[list[str]]:
 def find_passwords(outputs: dict[str, Json]) -> Iterator[str]:
     """Yield the outputs, and their fields, that are named like a password.
 
-    An attribute may have a short password, or a sensitive name, by chance.
+    Short passwords and other secrets are left out, because an attribute may have those by chance.
     """
     for name, value in outputs.items():
         if isinstance(value, dict):

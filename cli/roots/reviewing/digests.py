@@ -66,9 +66,9 @@ def _hash_inputs(root: DiscoveredRoot, checkout: Checkout, files: VariableFiles)
 
 
 def _hash_assignments(checkout: Checkout, *, hide_secrets: bool) -> VariableFiles:
-    """Hash the lasting assignments of each variable file. A file of only others is left out."""
+    """Hash each variable file, unless it sets only ephemeral or undeclared variables."""
     variables = checkout.variables
-    passwords = _find_passwords(checkout) if hide_secrets and variables.assignments else set()
+    passwords = _password_variables(checkout) if hide_secrets and variables.assignments else set()
     files = []
     for label, digest in variables.file_digests:
         if digest not in variables.assignments:  # kl cannot parse it
@@ -103,7 +103,7 @@ def _is_lasting(checkout: Checkout, name: str) -> bool:
     return variable in checkout and checkout.fact(variable, "ephemeral") != "true"
 
 
-def _find_passwords(checkout: Checkout) -> set[str]:
+def _password_variables(checkout: Checkout) -> set[str]:
     """Return the variables that are named or used as a password.
 
     Many configurations do not mark those, because the provider marks their argument.
