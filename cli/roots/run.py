@@ -5,6 +5,7 @@ all root modules, and writes the reports. running/decisions.py follows a single 
 """
 
 import sys
+import uuid
 from collections.abc import Callable
 from dataclasses import replace
 
@@ -23,10 +24,11 @@ from cli.roots.outcome import Outcomes
 from cli.roots.recording import record_unfinished
 from cli.roots.reviewing import plan_json, report
 from cli.roots.reviewing.conclusion import Conclusion
-from cli.roots.reviewing.digests import digest_of
+from cli.roots.reviewing.digests import RootDigest, keyed_digest, plain_digest
 from cli.roots.reviewing.policies import check_run, find_policies
 from cli.roots.reviewing.review_file import Review, find_missing, review_of
 from cli.roots.reviewing.shared_objects import add_warnings
+from cli.roots.root import DiscoveredRoot
 from cli.roots.running.decisions import Decisions
 from cli.roots.running.jobs import Jobs
 from cli.roots.running.scheduler import run_roots
@@ -50,12 +52,12 @@ def run_repository(
     request = _with_reviewed_overrides(request, options.review)
     if options.plan_json:
         plan_json.create_directory(options.plan_json)
+    if options.review and options.review.is_keyed:
+        keys = repository.servers.review_keys(repository.heads, str(options.review.id))
+        options = replace(options, review_keys=keys)
     # The files are hashed first, so that an edit during the plan does not count as reviewed.
-    digests = {
-        root: digest_of(root, hide_secrets=request.with_values)
-        for root in repository.roots
-        if options.out
-    }
+    new_review_id = str(uuid.uuid4())
+    digests = _hash_roots(repository, request, new_review_id) if options.out else {}
 
     decisions = Decisions(repository, request, options)
     jobs = Jobs(options.confirm or (lambda: False), sys.stdout.buffer)
@@ -82,7 +84,8 @@ def run_repository(
         refusal = judge(Entrance.PLAN, {Guard.POLICY: lambda: policies.refusal}).refusal
 
     if options.out:
-        review_of(repository, outcomes, digests, request, policies).write(options.out)
+        review = review_of(new_review_id, repository, outcomes, digests, request, policies)
+        review.write(options.out)
     if options.plan_json:
         plan_json.write_index(
             options.plan_json, outcomes, changed=not request.full, refresh=request.refreshes
@@ -95,6 +98,16 @@ def run_repository(
         return EXIT_FAILED
     named = {root.name: outcome for root, outcome in outcomes.items()}
     return report.exit_code(request.command, named, has_review=bool(options.out))
+
+
+def _hash_roots(
+    repository: Repository, request: Request, review_id: str
+) -> dict[DiscoveredRoot, RootDigest]:
+    """Return the digests of each selected root for a new review."""
+    if not request.with_values:
+        return {root: plain_digest(root, root.checkout) for root in repository.roots}
+    keys = repository.servers.review_keys(repository.heads, review_id)
+    return {root: keyed_digest(root, root.checkout, keys.get(root)) for root in repository.roots}
 
 
 def _add_unfinished_runs(repository: Repository, outcomes: Outcomes) -> None:

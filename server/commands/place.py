@@ -44,6 +44,8 @@ _CLOSE: Final = "select kl_internal.close_environment(%s)"
 _LOCK_THERE: Final = "select pg_try_advisory_lock(kl_internal.environment_key(%s))"
 _IS_GUEST: Final = "select from kl_internal.environments where id = %s and is_guest"
 _SWITCH: Final = "update kl_internal.environments set database = %s where id = %s"
+_GET_FOR_REVIEWS: Final = "select review_secret from kl_internal.environments where id = %s"
+_SET_FOR_REVIEWS: Final = "update kl_internal.environments set review_secret = %s where id = %s"
 _SCHEMAS: Final = """
     select p.source, p.hash, p.provider::text, (
         select json_object_agg(r.type, r.schema)::text
@@ -169,6 +171,9 @@ async def _move_back(main: str, environment: str) -> str:
             async with here.transaction():
                 moved = await _copy(there, here, found.id)
                 await here.execute(_SWITCH, (None, found.id))
+                # Pending reviews need this. An upgrade gives each database its own.
+                secret = await db.fetch_value(there, _GET_FOR_REVIEWS, (found.id,))
+                await here.execute(_SET_FOR_REVIEWS, (secret, found.id))
                 # This fails if the session has ended, and with it the lock.
                 await there.execute("begin")
                 await there.execute("select kl_internal.delete_states(%s)", (found.id,))

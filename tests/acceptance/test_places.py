@@ -123,6 +123,22 @@ def test_terraform_goes_on(
         assert server.call("verify_state", state="s") == []
 
 
+def test_the_keys_of_reviews_move_too(newest_cluster, other_cluster):
+    with (
+        newest_cluster.clone() as main,
+        other_cluster.empty_database() as away,
+        running_server(main) as server,
+    ):
+        keys = partial(server.call, "review_keys", review_id="r", states=["s"])
+        before = keys()
+        assert "states moved" in move_environment(main, "default/default", away)
+        # The two databases differ like this after an upgrade.
+        server.rows("update kl_internal.environments set review_secret = default returning id")
+        assert keys() == before
+        assert "states moved" in move_environment(main, "default/default", None)
+        assert keys() == before
+
+
 def test_a_move_stops_nobody_who_writes(newest_cluster: Cluster, other_cluster: Cluster) -> None:
     with ExitStack() as stack:
         main = stack.enter_context(newest_cluster.clone())

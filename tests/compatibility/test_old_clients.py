@@ -20,6 +20,7 @@ from pyengine.settings import load
 from tests.support import releases
 from tests.support.documents import lock_info, state
 from tests.support.equality import canonical
+from tests.support.monorepo import Monorepo
 from tests.support.releases import (
     FORMAT_1,
     FORMAT_2,
@@ -30,7 +31,7 @@ from tests.support.releases import (
     record,
 )
 from tests.support.service import running_server, serving
-from tests.support.terraform import Folders, programs
+from tests.support.terraform import Folders, Terraform, programs
 
 pytestmark = pytest.mark.slow
 
@@ -87,6 +88,25 @@ def test_a_plan_saved_before_the_upgrade_applies_after_it(newest_cluster, checko
             old_kl("plan", "-out=all.plan")
             new_kl("apply", "all.plan")
             assert terraform("state", "list").split() == [f"terraform_data.{n}" for n in "abcd"]
+
+
+def test_a_review_with_values_across_the_upgrade(newest_cluster, checkouts, tmp_path):
+    old = checkouts["a753d16"]  # the last release without kl.review_keys
+    terraform = Terraform(tmp_path / "work", next(iter(programs().values())))
+    old_kl, new_kl = (replace(terraform, program=(*kl, "-chdir=repository")) for kl in (old.kl, KL))
+    plan = ("plan", "-recursive", "-values", "-out")
+    with newest_cluster.empty_database() as database:
+        url = {"KL_DATABASE_URL": database.conninfo("postgres")}
+        old.run("kld migrate", tmp_path, **url)
+        with old.serving(database) as server:
+            Monorepo(terraform, server, "s").root("app", 'R "a" { input = 1 }')
+            old_kl(*plan, "old.json")
+            assert "server_too_old" in new_kl.attempt(*plan, "new.json").err
+            assert not list(tmp_path.rglob("new.json"))
+        with serving("--listen", server.removeprefix("http://"), **url):
+            new_kl(*plan, "new.json")
+            assert "newer release" in old_kl.attempt("apply", "-recursive", "new.json").err
+            assert "1 root: 1 applied" in new_kl("apply", "-recursive", "old.json")
 
 
 def test_an_environment_in_its_own_database_upgrades(

@@ -5,9 +5,9 @@ import json
 import pytest
 
 from cli.configuration.checkout import Checkout
-from cli.roots.reviewing.digests import digest_of, possible_digests
+from cli.roots.reviewing.digests import keyed_digest, plain_digest, unkeyed_digests
 from cli.roots.root import DiscoveredRoot
-from tests.support.reviewed_values import APPLY, PLAN
+from tests.support.reviewed_values import APPLY, PLAN, review
 
 DECLARATIONS = """
 variable "tag" { default = "latest" }
@@ -32,6 +32,17 @@ def root_with(directory, values, name="ci.auto.tfvars"):
     return DiscoveredRoot("app", directory, checkout=Checkout(directory))
 
 
+def with_values(root, key=b"key"):
+    return keyed_digest(root, root.checkout, key)
+
+
+def test_every_digest_of_a_review_with_values_needs_its_key(tmp_path):
+    root = root_with(tmp_path, REVIEWED)
+    one, other = with_values(root), with_values(root, b"other")
+    assert {one.whole, *one.files.values()}.isdisjoint({other.whole, *other.files.values()})
+    assert with_values(root, None).files == {}
+
+
 @pytest.mark.parametrize("name", ["ci.auto.tfvars", "ci.auto.tfvars.json"])
 @pytest.mark.parametrize(
     ("edit", "is_free", "is_free_with_values"),
@@ -47,11 +58,11 @@ def root_with(directory, values, name="ci.auto.tfvars"):
     ],
 )
 def test_only_a_bound_value_is_in_a_digest(tmp_path, name, edit, is_free, is_free_with_values):
-    for hide_secrets, expected in ((False, is_free), (True, is_free_with_values)):
-        reviewed = digest_of(root_with(tmp_path, REVIEWED, name), hide_secrets=hide_secrets)
-        edited = root_with(tmp_path, REVIEWED | edit, name)
-        assert (digest_of(edited, hide_secrets=hide_secrets) == reviewed) is expected
-        assert (reviewed in possible_digests(edited, edited.checkout)) is expected
+    reviewed = root_with(tmp_path, REVIEWED, name)
+    plain, keyed = plain_digest(reviewed, reviewed.checkout), with_values(reviewed)
+    edited = root_with(tmp_path, REVIEWED | edit, name)
+    assert (plain in unkeyed_digests(edited, edited.checkout)) is is_free
+    assert (keyed == with_values(edited)) is is_free_with_values
 
 
 @pytest.mark.parametrize(
@@ -83,15 +94,15 @@ def test_only_a_secret_that_is_still_there_is_free(tmp_path, name, reviewed, app
 
     def digest_with(value):
         (tmp_path / "terraform.tfvars").write_text(f"{name} = {value}\n")
-        return digest_of(root_with(tmp_path, {}), hide_secrets=True)
+        return with_values(root_with(tmp_path, {}))
 
     assert (digest_with(reviewed) == digest_with(applied)) is is_free
 
 
 def test_the_order_of_assignments_does_not_count(tmp_path):
-    reviewed = digest_of(root_with(tmp_path, REVIEWED), hide_secrets=True)
+    reviewed = with_values(root_with(tmp_path, REVIEWED))
     reordered = root_with(tmp_path, dict(reversed(REVIEWED.items())))
-    assert digest_of(reordered, hide_secrets=True) == reviewed
+    assert with_values(reordered) == reviewed
 
 
 @pytest.mark.parametrize(
@@ -103,16 +114,19 @@ def test_the_order_of_assignments_does_not_count(tmp_path):
         pytest.param(
             "2114510ca46b26e3ac3bc47975e318f4d1bbb01d428bce58eb1cf56532b7939c", id="0.9.2"
         ),
+        pytest.param(
+            "fee580dcbae160c94e820b81529e7f6f84762a2eb9b9c49c0783d4cb681c1c37", id="0.9.3"
+        ),
     ],
 )
 def test_the_digest_of_an_earlier_release_still_binds(tmp_path, recorded):
     def matches(values):
         root = root_with(tmp_path, values)
-        return recorded in [digest.whole for digest in possible_digests(root, root.checkout)]
+        return recorded in [digest.whole for digest in unkeyed_digests(root, root.checkout)]
 
     (tmp_path / "job.auto.tfvars").write_text('session = "a"\n')
     assert matches(REVIEWED)
-    assert not matches(REVIEWED | {"pin": "0815"})
+    assert not matches(REVIEWED | {"pin": ""})
 
 
 @pytest.mark.slow
@@ -129,3 +143,28 @@ def test_an_apply_may_have_another_secret_but_must_have_one(repository):
     assert "ones: secrets.auto.tfvars;" in repository.kl(APPLY, 1).table["app"][1]
     repository.write("app/secrets.auto.tfvars", 'pin = "0815"')
     assert repository.kl(APPLY).results == {"app": "applied"}
+
+
+@pytest.mark.slow
+def test_a_review_confirms_no_guess_of_an_unmarked_secret(repository):
+    repository.root("app", 'variable "db" {}\nR "a" { input = sensitive(var.db.login) }')
+    repository.write("app/terraform.tfvars", 'db = { login = "winter" }')
+
+    def planned_digests():
+        repository.plan(PLAN)
+        (root,) = json.loads(review(repository))["roots"]
+        return {root["digest"], *root["files"].values()}
+
+    assert planned_digests().isdisjoint(planned_digests())
+    repository.edit("app/terraform.tfvars", "winter", "summer")
+    assert "ones: terraform.tfvars;" in repository.kl(APPLY, 1).table["app"][1]
+    repository.edit("app/terraform.tfvars", "summer", "winter")
+    assert repository.kl(APPLY).results == {"app": "applied"}
+
+
+@pytest.mark.slow
+def test_another_key_is_not_reported_as_an_edit(repository, service):
+    repository.root("app", 'R "a" {}')
+    repository.plan(PLAN)
+    service.rows("update kl_internal.environments set review_secret = default returning id")
+    assert "reviewed with another database" in repository.kl(APPLY, 1).table["app"][1]

@@ -146,7 +146,7 @@ def test_scrapes_share_one_connection(service, backend):
 
 def test_every_read_only_function_is_a_report_or_needed_by_writers(service):
     needed = """
-        apply_has_saved match_root_receipts recorded_reads sibling_roots state_heads
+        apply_has_saved match_root_receipts recorded_reads review_keys sibling_roots state_heads
         address_path apply_run_status capabilities checked_caller expand_scope fetch_slice
         last_applies list_apply_runs list_slices migration_status name_state provider_configs
         provider_schema read_outputs refresh_page require_access require_admin require_not_deleted

@@ -162,6 +162,20 @@ class Servers:
         rows = self._call_batched("unfinished_runs", wanted, {"slices": slices})
         return [[] if isinstance(row, KilolockError) else row["runs"] for row in rows]
 
+    def review_keys(
+        self, roots: Iterable[DiscoveredRoot], review_id: str
+    ) -> dict[DiscoveredRoot, bytes]:
+        """Return the key of each root for the digests of one review. Raises KilolockError."""
+        wanted = own_states(roots)
+        slices = [address.slice for _, address in wanted]
+        rows = self._call_batched("review_keys", wanted, {"slices": slices}, review_id=review_id)
+        keys = {}
+        for (root, _), row in zip(wanted, rows, strict=True):
+            if isinstance(row, KilolockError):
+                raise row
+            keys[root] = bytes.fromhex(row["key"])
+        return keys
+
     def siblings(self, roots: Iterable[DiscoveredRoot]) -> tuple[str, dict[StateUrl, str]]:
         """Return the repository's ID, and the recorded directory of each state with resources.
 
@@ -195,7 +209,7 @@ class Servers:
         function: str,
         wanted: Sequence[Wanted],
         arrays: dict[str, list[str]],
-        **common: bool | None,
+        **common: str | bool | None,
     ) -> list[Any]:
         """Call a SQL function, and return one result or error for each state in `wanted`.
 

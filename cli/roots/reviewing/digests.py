@@ -4,12 +4,15 @@ The inputs are its configuration, local modules, variable files and [[root]] tab
 writes a variable file itself, so not every assignment in one is hashed:
 
 - Ephemeral variables may differ between plan and apply, and undeclared ones have no effect.
-- With -values, a digest would confirm a guessed secret, because the review shows the other
-  variables. So only the name of a secret counts, and how many of its values are not empty. An apply
-  that has lost the secret still stops.
+- With -values, a secret may differ, too. Only its name counts, and how many of its values are not
+  empty, so an apply that has lost the secret still stops.
+
+Any other value may be a secret as well, and a plain digest would confirm a guess of it. So a review
+with values has only HMACs, with a key from the server (sql/functions/reviews/review_keys.sql).
 """
 
 import hashlib
+import hmac
 import os
 import re
 from collections.abc import Iterator
@@ -36,25 +39,43 @@ class RootDigest(Struct, frozen=True):
     whole: str
     # A short digest of each file, only to name the files that differ.
     files: dict[str, str]
+    # Identifies the key of these digests, if any, to tell another key from edited files.
+    key_id: str = ""
 
 
-def digest_of(root: DiscoveredRoot, *, hide_secrets: bool) -> RootDigest:
-    """Return the digests for a new review."""
-    if root.checkout is None:
-        return RootDigest("", {})
-    files = _hash_assignments(root.checkout, hide_secrets=hide_secrets)
-    return _hash_inputs(root, root.checkout, files)
+# For a root whose files or key cannot be read. Its plan fails.
+NO_DIGEST: Final = RootDigest("", {})
 
 
-def possible_digests(root: DiscoveredRoot, checkout: Checkout | None) -> Iterator[RootDigest]:
-    """Yield what a review of this checkout would have: with -values, without, or by an older kl."""
+def plain_digest(root: DiscoveredRoot, checkout: Checkout | None) -> RootDigest:
+    """Return the digests for a review without values."""
     if checkout is None:
-        yield RootDigest("", {})
+        return NO_DIGEST
+    return _hash_inputs(root, checkout, _hash_assignments(checkout, hide_secrets=False))
+
+
+def keyed_digest(root: DiscoveredRoot, checkout: Checkout | None, key: bytes | None) -> RootDigest:
+    """Return the digests for a review with values."""
+    if checkout is None or key is None:
+        return NO_DIGEST
+    plain = _hash_inputs(root, checkout, _hash_assignments(checkout, hide_secrets=True))
+    # With its name in the HMAC, a file does not reveal that it equals another.
+    files = {name: _hmac(key, "file", name, digest)[:8] for name, digest in plain.files.items()}
+    return RootDigest(_hmac(key, "root", plain.whole), files, key_id=_hmac(key, "key")[:8])
+
+
+def unkeyed_digests(root: DiscoveredRoot, checkout: Checkout | None) -> Iterator[RootDigest]:
+    """Yield what a review of this checkout would have without -values, or from an older kl."""
+    yield plain_digest(root, checkout)
+    if checkout is None:
         return
-    yield _hash_inputs(root, checkout, _hash_assignments(checkout, hide_secrets=True))
-    yield _hash_inputs(root, checkout, _hash_assignments(checkout, hide_secrets=False))
-    yield _hash_inputs(root, checkout, _whole_lasting_files(checkout))  # release 0.9.2
+    yield _hash_inputs(root, checkout, _hash_assignments(checkout, hide_secrets=True))  # 0.9.3
+    yield _hash_inputs(root, checkout, _whole_lasting_files(checkout))  # 0.9.2
     yield _hash_inputs(root, checkout, checkout.variables.file_digests)  # earlier releases
+
+
+def _hmac(key: bytes, *parts: str) -> str:
+    return hmac.digest(key, msgspec.msgpack.encode(parts), "sha256").hex()
 
 
 def _hash_inputs(root: DiscoveredRoot, checkout: Checkout, files: VariableFiles) -> RootDigest:

@@ -17,7 +17,7 @@ from cli.planning.rounds import Round, Workplace
 from cli.planning.summary import ChangeRecord, records_of
 from cli.roots.outcome import Status
 from cli.roots.reviewing.bound_values import name_other_values
-from cli.roots.reviewing.digests import possible_digests
+from cli.roots.reviewing.digests import keyed_digest, unkeyed_digests
 from cli.roots.reviewing.given_variables import name_forgotten
 from cli.roots.reviewing.later_changes import name_later_changes
 from cli.roots.reviewing.review_file import Review, ReviewedRoot, url_of
@@ -36,7 +36,8 @@ def check_review(task: RootTask, module: RootModule, last: Round) -> str | None:
         return name_other_values(task, module, last.plan, show, review.by_name.get(root.name))
     # An upstream apply, or anyone else, may have written a file since the run began.
     checkout = task.repository.read_again(root)
-    if difference := find_difference(root, checkout, review, has_changes=last.has_changes):
+    key = task.options.review_keys.get(root)
+    if difference := find_difference(root, checkout, review, key, has_changes=last.has_changes):
         return difference
 
     changes = records_of(last.plan)
@@ -50,7 +51,12 @@ def check_review(task: RootTask, module: RootModule, last: Round) -> str | None:
 
 
 def find_difference(
-    root: DiscoveredRoot, checkout: Checkout | None, review: Review, *, has_changes: bool = False
+    root: DiscoveredRoot,
+    checkout: Checkout | None,
+    review: Review,
+    key: bytes | None,
+    *,
+    has_changes: bool = False,
 ) -> str | None:
     """Say how a root differs from the one that was reviewed.
 
@@ -63,15 +69,24 @@ def find_difference(
         return "its state address differs from the reviewed one; review again"
     if reviewed.variables and (forgotten := name_forgotten(root, reviewed.variables)):
         return forgotten
+    if not reviewed.digest:
+        return "its plan failed in the review; review again"
 
-    if any(reviewed.digest == current.whole for current in possible_digests(root, checkout)):
-        return None
+    digests = (
+        [keyed_digest(root, checkout, key)] if review.is_keyed else unkeyed_digests(root, checkout)
+    )
+    candidates = []
+    for current in digests:
+        if current.whole == reviewed.digest:
+            return None
+        if review.is_keyed and current.key_id != reviewed.key_id:
+            return "it was reviewed with another database, whose key kl lacks; review again"
+        candidates.append(current.files)
     if reviewed.files is UNSET:  # an older review file has no digests of single files
         return "its files differ from the reviewed ones; review again"
 
     # The review's own way of hashing shows the fewest differences.
     differing = partial(_name_differing, reviewed.files)
-    candidates = [current.files for current in possible_digests(root, checkout)]
     files = min(candidates, key=lambda candidate: len(differing(candidate)))
     is_idle = not (has_changes or reviewed.changes)
     if is_idle and _lacks_only_variables(reviewed.files, files):

@@ -12,7 +12,6 @@ encoded, so that the checksums of those files still hold.
 """
 
 import hashlib
-import uuid
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from decimal import Decimal
@@ -41,6 +40,8 @@ FORMAT: Final = "kilolock-review"
 _VERSION: Final = 1
 # For a file with a bound that releases before 0.9.0 do not check, so that they refuse it.
 _STRICTER_VERSION: Final = 2
+# For a file with values. Its digests need keys, which releases before 0.9.4 do not fetch.
+_KEYED_VERSION: Final = 3
 _CREATE_FIRST: Final = ("create", "delete")
 _REPLACEMENTS: Final = (("delete", "create"), _CREATE_FIRST)
 
@@ -63,6 +64,8 @@ class ReviewedRoot(Struct, frozen=True):
     version_id: str | UnsetType | None = UNSET
     # A short digest of each file, by its path from the root. Files before 0.7.0 have none.
     files: dict[str, str] | UnsetType = UNSET
+    # With -values: identifies the key of `digest` and `files`.
+    key_id: str | UnsetType = UNSET
     # The names of the variables that the apply must set again (given_variables.py), if any.
     variables: list[str] | UnsetType = UNSET
     # With -values: the masked values of its changes, and the attributes that they do not bind.
@@ -126,6 +129,11 @@ class Review(Struct, frozen=True, kw_only=True, dict=True):
         """Return whether its apply destroys the roots."""
         return self.destroy is True
 
+    @property
+    def is_keyed(self) -> bool:
+        """Return whether its digests need keys from the server."""
+        return self.version == _KEYED_VERSION
+
     @cached_property
     def by_name(self) -> dict[str, ReviewedRoot]:
         """Return the roots by name."""
@@ -144,6 +152,7 @@ class Review(Struct, frozen=True, kw_only=True, dict=True):
 
 
 def review_of(
+    review_id: str,
     repository: Repository,
     outcomes: Outcomes,
     digests: Mapping[DiscoveredRoot, RootDigest],
@@ -162,16 +171,21 @@ def review_of(
             notices=outcome.notices,
             version_id=outcome.version_id,
             files=digests[root].files,
+            key_id=digests[root].key_id or UNSET,
             values=outcome.values or UNSET,
             unbound_attributes=outcome.unbound_attributes or UNSET,
             variables=(find_given(root) or UNSET) if outcome.changes else UNSET,
         )
         for root, outcome in outcomes.items()
     ]
-    is_stricter = request.with_values or any(root.variables for root in roots)
+    version = _VERSION
+    if request.with_values:
+        version = _KEYED_VERSION
+    elif any(root.variables for root in roots):
+        version = _STRICTER_VERSION
     return Review(
-        version=_STRICTER_VERSION if is_stricter else _VERSION,
-        id=str(uuid.uuid4()),
+        version=version,
+        id=review_id,
         changed=not request.full,
         refresh=request.refreshes,
         ignored_policies=sorted(set(request.ignored_policies)) or UNSET,
@@ -212,7 +226,7 @@ def read_review(path: Path) -> Review:
         document = msgspec.json.Decoder(float_hook=Decimal).decode(textfile.read_text(path))
         if not isinstance(document, dict) or document.get("format") != FORMAT:
             problem = "is not a review file"
-        elif document.get("version") not in (_VERSION, _STRICTER_VERSION):
+        elif document.get("version") not in (_VERSION, _STRICTER_VERSION, _KEYED_VERSION):
             problem = "is from a newer release of kl"
         else:
             review = msgspec.convert(document, Review)

@@ -135,7 +135,8 @@ class Decisions:
         """Return the outcome of a root that must not be applied, or has nothing to destroy."""
         checks: dict[Guard, Check] = {}
         if review := self._options.review:
-            checks[Guard.OTHER_INPUTS] = partial(find_difference, root, root.checkout, review)
+            key = self._options.review_keys.get(root)
+            checks[Guard.OTHER_INPUTS] = partial(find_difference, root, root.checkout, review, key)
         empty = skip_if_empty(root, self.repository) if self._request.is_destroy else None
         if self._request.is_destroy and not empty:
             checks[Guard.STILL_READ] = partial(self._name_readers, root)

@@ -7,7 +7,7 @@ the run's data, so the main process learns nothing but the returned `RootOutcome
 
 from collections.abc import Callable, Mapping
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from cli.client import call_server
@@ -64,6 +64,8 @@ class RunOptions:
     # How many roots may run at a time.
     most_jobs: int
     fail_fast: bool
+    # Each root's key for the digests in `review`, if that has values.
+    review_keys: Mapping[DiscoveredRoot, bytes] = field(default_factory=dict, repr=False)
 
 
 @dataclass(frozen=True)

@@ -257,7 +257,7 @@ as $$
     group by n.no;
 $$;
 
--- Inlined. Hashes never leave the database, so a prefix key is enough.
+-- Inlined. A prefix key is enough, because half a SHA-256 hash allows no length extension.
 create or replace function kl_internal.keyed_hash(p_key bytea, p_text text)
 returns bytea
 language sql stable parallel safe
