@@ -171,7 +171,8 @@ async def _move_back(main: str, environment: str) -> str:
             async with here.transaction():
                 moved = await _copy(there, here, found.id)
                 await here.execute(_SWITCH, (None, found.id))
-                # Pending reviews need this. An upgrade gives each database its own.
+                # Pending reviews have keys from the other database's secret. That differs from
+                # the main one's if the environment moved before the upgrade that added it.
                 secret = await db.fetch_value(there, _GET_FOR_REVIEWS, (found.id,))
                 await here.execute(_SET_FOR_REVIEWS, (secret, found.id))
                 # This fails if the session has ended, and with it the lock.

@@ -7,7 +7,7 @@ import pytest
 from cli.configuration.checkout import Checkout
 from cli.roots.reviewing.digests import keyed_digest, plain_digest, unkeyed_digests
 from cli.roots.root import DiscoveredRoot
-from tests.support.reviewed_values import APPLY, PLAN, review
+from tests.support.reviewed_values import APPLY, PLAN, leaked, review, summary
 
 DECLARATIONS = """
 variable "tag" { default = "latest" }
@@ -146,18 +146,26 @@ def test_an_apply_may_have_another_secret_but_must_have_one(repository):
 
 
 @pytest.mark.slow
-def test_a_review_confirms_no_guess_of_an_unmarked_secret(repository):
+def test_a_review_confirms_no_guess_of_an_unmarked_secret(repository, service):
     repository.root("app", 'variable "db" {}\nR "a" { input = sensitive(var.db.login) }')
     repository.write("app/terraform.tfvars", 'db = { login = "winter" }')
+    done = repository.plan(PLAN)
 
-    def planned_digests():
-        repository.plan(PLAN)
-        (root,) = json.loads(review(repository))["roots"]
-        return {root["digest"], *root["files"].values()}
+    document = json.loads(review(repository))
+    states = [f"{repository.prefix}/app"]
+    (row,) = service.call("review_keys", review_id=document["id"], states=states)
+    directory = repository.top / "app"
+    root = DiscoveredRoot("app", directory, checkout=Checkout(directory))
+    expected = with_values(root, bytes.fromhex(row["key"]))
+    assert document["roots"][0]["digest"] == expected.whole
+    assert document["roots"][0]["files"] == expected.files
+    assert row["key"] not in review(repository) + summary(repository) + done.out + done.err
+    assert leaked(repository, "winter") == []
 
-    assert planned_digests().isdisjoint(planned_digests())
     repository.edit("app/terraform.tfvars", "winter", "summer")
-    assert "ones: terraform.tfvars;" in repository.kl(APPLY, 1).table["app"][1]
+    _, reason = repository.kl(APPLY, 1).table["app"]
+    assert "ones: terraform.tfvars;" in reason
+    assert "declare its variable sensitive" in reason
     repository.edit("app/terraform.tfvars", "summer", "winter")
     assert repository.kl(APPLY).results == {"app": "applied"}
 
@@ -168,3 +176,11 @@ def test_another_key_is_not_reported_as_an_edit(repository, service):
     repository.plan(PLAN)
     service.rows("update kl_internal.environments set review_secret = default returning id")
     assert "reviewed with another database" in repository.kl(APPLY, 1).table["app"][1]
+
+
+@pytest.mark.slow
+def test_a_root_that_the_review_could_not_read_stops(repository):
+    repository.root("app", 'R "a" {}')
+    repository.plan(PLAN, 1, KL_STATE_URL=repository.url.replace("http", "https"))
+    assert json.loads(review(repository))["roots"][0]["files"] == {}
+    assert "its plan failed in the review" in repository.kl(APPLY, 1).table["app"][1]

@@ -6,6 +6,7 @@ Before the new plan is applied, `check_review` checks that the root has the revi
 (bound_values.py). Each returns the reason to stop, or None.
 """
 
+from collections.abc import Iterable
 from functools import partial
 
 from msgspec import UNSET
@@ -17,7 +18,7 @@ from cli.planning.rounds import Round, Workplace
 from cli.planning.summary import ChangeRecord, records_of
 from cli.roots.outcome import Status
 from cli.roots.reviewing.bound_values import name_other_values
-from cli.roots.reviewing.digests import keyed_digest, unkeyed_digests
+from cli.roots.reviewing.digests import RootDigest, keyed_digest, unkeyed_digests
 from cli.roots.reviewing.given_variables import name_forgotten
 from cli.roots.reviewing.later_changes import name_later_changes
 from cli.roots.reviewing.review_file import Review, ReviewedRoot, url_of
@@ -72,16 +73,27 @@ def find_difference(
     if not reviewed.digest:
         return "its plan failed in the review; review again"
 
-    digests = (
-        [keyed_digest(root, checkout, key)] if review.is_keyed else unkeyed_digests(root, checkout)
-    )
+    digests: Iterable[RootDigest]
+    if review.is_keyed:
+        keyed = keyed_digest(root, checkout, key)
+        if keyed.key_id != reviewed.key_id:
+            return "it was reviewed with another database, whose key kl lacks; review again"
+        digests = [keyed]
+    else:
+        digests = unkeyed_digests(root, checkout)
+
     candidates = []
     for current in digests:
         if current.whole == reviewed.digest:
             return None
-        if review.is_keyed and current.key_id != reviewed.key_id:
-            return "it was reviewed with another database, whose key kl lacks; review again"
         candidates.append(current.files)
+    return _explain_files(reviewed, candidates, has_changes=has_changes)
+
+
+def _explain_files(
+    reviewed: ReviewedRoot, candidates: list[dict[str, str]], *, has_changes: bool
+) -> str | None:
+    """Name the files that differ, given their digests in each possible way of hashing."""
     if reviewed.files is UNSET:  # an older review file has no digests of single files
         return "its files differ from the reviewed ones; review again"
 
@@ -93,7 +105,11 @@ def find_difference(
         return None
     names = differing(files)
     where = shorten(names, 5) or "its [[root]] table in .kl.toml, or the order of -var-file"
-    return f"its files differ from the reviewed ones: {where}; review again"
+    reason = f"its files differ from the reviewed ones: {where}; review again"
+    has_new_secret = any(values.changes_secret for values in reviewed.values or ())
+    if has_new_secret and any(name.endswith((".tfvars", ".tfvars.json")) for name in names):
+        reason += "; if a secret differs in every job, first declare its variable sensitive"
+    return reason
 
 
 def _lacks_only_variables(reviewed: dict[str, str], current: dict[str, str]) -> bool:

@@ -132,7 +132,7 @@ class Review(Struct, frozen=True, kw_only=True, dict=True):
     @property
     def is_keyed(self) -> bool:
         """Return whether its digests need keys from the server."""
-        return self.version == _KEYED_VERSION
+        return self.version >= _KEYED_VERSION
 
     @cached_property
     def by_name(self) -> dict[str, ReviewedRoot]:
