@@ -184,3 +184,14 @@ def test_a_root_that_the_review_could_not_read_stops(repository):
     repository.plan(PLAN, 1, KL_STATE_URL=repository.url.replace("http", "https"))
     assert json.loads(review(repository))["roots"][0]["files"] == {}
     assert "its plan failed in the review" in repository.kl(APPLY, 1).table["app"][1]
+
+
+@pytest.mark.slow
+def test_an_unmarked_checksum_binds_a_masked_content(repository):
+    repository.root(
+        "app",
+        DECLARATIONS
+        + 'R "content" { input = sensitive(var.tag) }\nR "etag" { input = md5(var.tag) }',
+    )
+    repository.plan(PLAN, TF_VAR_tag="v2")
+    assert "terraform_data.etag has input" in repository.kl(APPLY, 1).table["app"][1]
