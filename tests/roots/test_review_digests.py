@@ -106,20 +106,20 @@ def test_the_order_of_assignments_does_not_count(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "recorded",
+    ("recorded", "frees_secrets"),
     [
         pytest.param(
-            "b20216a378d8e9cab5e5203a6b312ce803e21596cae843995628a897df9ba4b3", id="0.9.1"
+            "b20216a378d8e9cab5e5203a6b312ce803e21596cae843995628a897df9ba4b3", False, id="0.9.1"
         ),
         pytest.param(
-            "2114510ca46b26e3ac3bc47975e318f4d1bbb01d428bce58eb1cf56532b7939c", id="0.9.2"
+            "2114510ca46b26e3ac3bc47975e318f4d1bbb01d428bce58eb1cf56532b7939c", False, id="0.9.2"
         ),
         pytest.param(
-            "fee580dcbae160c94e820b81529e7f6f84762a2eb9b9c49c0783d4cb681c1c37", id="0.9.3"
+            "fee580dcbae160c94e820b81529e7f6f84762a2eb9b9c49c0783d4cb681c1c37", True, id="0.9.3"
         ),
     ],
 )
-def test_the_digest_of_an_earlier_release_still_binds(tmp_path, recorded):
+def test_the_digest_of_an_earlier_release_still_binds(tmp_path, recorded, frees_secrets):
     def matches(values):
         root = root_with(tmp_path, values)
         return recorded in [digest.whole for digest in unkeyed_digests(root, root.checkout)]
@@ -127,6 +127,7 @@ def test_the_digest_of_an_earlier_release_still_binds(tmp_path, recorded):
     (tmp_path / "job.auto.tfvars").write_text('session = "a"\n')
     assert matches(REVIEWED)
     assert not matches(REVIEWED | {"pin": ""})
+    assert matches(REVIEWED | {"pin": "0815"}) is frees_secrets
 
 
 @pytest.mark.slow
