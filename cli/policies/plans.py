@@ -120,6 +120,7 @@ def encode_plan(
         outputs=_raw(outputs),
         upstream_outputs=_raw(upstream_outputs),
         read_secrets=_raw(read_secrets),
+        with_secret_outputs=True,
     )
     # Values keep their text, so indentation would count against the size limit.
     return msgspec.json.format(encode_json(encoded), indent=-1)

@@ -35,6 +35,8 @@ class EncodedPlan(Struct, frozen=True):
     read_secrets: Raw = Raw(b"[]")
     # The plan has been applied, so the stored values stand in for the planned ones.
     is_applied: bool = False
+    # Only for /v1/plan-values: also name the outputs that have a copy or checksum of a secret.
+    with_secret_outputs: bool = False
 
 
 class CheckRequest(Struct, frozen=True, forbid_unknown_fields=True):

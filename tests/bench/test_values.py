@@ -1,10 +1,12 @@
 """What -values adds to a review and its apply."""
 
+import hashlib
 import resource
 
 import pytest
 
 from tests.bench.table import SizeTable
+from tests.support import documents
 from tests.support.costs import cpu_seconds, postmaster
 from tests.support.measuring import process_of
 from tests.support.monorepo import Monorepo
@@ -51,5 +53,33 @@ def test_values(server, tmp_path, capsys):
         plan_values, apply_values = merge(repository, "-values", "v2")
         assert '"v1" -> "v2"' in (terraform.folder / "plan.md").read_text()
         table.add(size, {"plan": plan_values / plan, "apply": apply_values / apply})
+    with capsys.disabled():
+        table.show()
+
+
+def test_stored_secrets(server, capsys):
+    """One object changes in a state in which every tenth object has a secret."""
+    processes = [process_of(server), postmaster(server.superuser)]
+
+    def cost(path, body):
+        start = sum(map(cpu_seconds, processes))
+        response = server.client.post(path, json=body, timeout=600).raise_for_status()
+        return sum(map(cpu_seconds, processes)) - start, response.text
+
+    def block(number):
+        attributes = {"name": f"n{number}", "type": "SecureString", "value": f"secret-{number}"}
+        kind = "aws_sqs_queue" if number % 10 else "aws_ssm_parameter"
+        return documents.resource(f"r{number}", {"attributes": attributes}, type=kind)
+
+    after = {"sum": hashlib.sha256(b"secret-0").hexdigest()}
+    change = {"address": "thing.a", "type": "thing", "actions": ["create"], "after": after}
+    table = SizeTable("masking one change against the state's first upload, CPU time; objects")
+    for size in (10_000, 100_000):
+        name = f"secrets-{size}"
+        upload, _ = cost(f"/v1/states/{name}", documents.state(1, *map(block, range(size))))
+        plan = {"state": name, "terraform_version": "1.15.0", "objects": [change]}
+        masking, text = cost("/v1/plan-values", plan)
+        assert "(new sensitive part)" in text
+        table.add(size, {"masking": masking / upload})
     with capsys.disabled():
         table.show()

@@ -188,11 +188,23 @@ def test_a_root_that_the_review_could_not_read_stops(repository):
 
 
 @pytest.mark.slow
-def test_an_unmarked_checksum_binds_a_masked_content(repository):
-    repository.root(
-        "app",
-        DECLARATIONS
-        + 'R "content" { input = sensitive(var.tag) }\nR "etag" { input = md5(var.tag) }',
-    )
-    repository.plan(PLAN, TF_VAR_tag="v2")
-    assert "terraform_data.etag has input" in repository.kl(APPLY, 1).table["app"][1]
+def test_a_review_has_no_checksum_of_a_masked_value(repository):
+    blocks = """
+        locals { login = { user = "<shop>", password = var.db_password } }
+        R "secret" { input = sensitive(local.login) }
+        R "web" { input = "${var.tag} ${sha1(var.db_password)} ${md5(jsonencode(local.login))}" }
+        output "sum" { value = sha256(var.db_password) }"""
+    repository.root("app", DECLARATIONS + blocks)
+    repository.root("reader", 'READ(app)\nR "a" { input = O.app.sum }')
+    repository.plan(PLAN, TF_VAR_tag="v1", TF_VAR_db_password="winter")
+    assert '"v1 (new sensitive part) (new sensitive part)"' in summary(repository)
+    assert leaked(repository, "winter") == []
+
+    _, reason = repository.kl(APPLY, 1, TF_VAR_db_password="winter").table["app"]
+    assert 'has input = "latest (sensitive part) (sensitive part)" instead of "v1 ' in reason
+    done = repository.kl(APPLY, TF_VAR_tag="v1", TF_VAR_db_password="summer")
+    assert done.results == {"app": "applied", "reader": "applied"}
+
+    repository.plan(PLAN, TF_VAR_tag="v2", TF_VAR_db_password="summer")
+    assert '-> "v2 (sensitive part) (sensitive part)"' in summary(repository)
+    assert leaked(repository, "summer") == []

@@ -24,6 +24,8 @@ UNKNOWN: Final = "(known after apply)"
 UNKNOWN_BLOCKS: Final = "(blocks known after apply)"
 _MASK: Final = "(sensitive value)"
 _CHANGED_MASK: Final = "(new sensitive value)"
+# Inside a string, this stands for a checksum or a copy of a masked value.
+_CHANGED_PART: Final = b"(new sensitive part)"
 _PLACEHOLDERS: Final = (UNKNOWN, UNKNOWN_BLOCKS, _MASK, _CHANGED_MASK)
 _LONG: Final = 120  # characters of a value on one line
 _CONTEXT_CHARACTERS: Final = 30
@@ -48,7 +50,8 @@ class ChangeValues(Struct, frozen=True, omit_defaults=True):
     def changes_secret(self) -> bool:
         """Return whether a masked value changes, or is added."""
         before, after, mask = _encode(self.before), _encode(self.after), _encode(_MASK)
-        return _encode(_CHANGED_MASK) in after or after.count(mask) > before.count(mask)
+        has_new_label = _encode(_CHANGED_MASK) in after or _CHANGED_PART in after
+        return has_new_label or after.count(mask) > before.count(mask)
 
 
 class _Line(NamedTuple):

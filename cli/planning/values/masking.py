@@ -47,10 +47,11 @@ class Unreviewed(Struct, frozen=True):
 
 
 class _Masked(Struct, frozen=True):
-    """An element of the result of kl.plan_values."""
+    """An element of the result of kl.plan_values: an object, or the name of a secret output."""
 
-    values: ChangeValues
-    unreviewed: list[Unreviewed]
+    values: ChangeValues | None = None
+    unreviewed: list[Unreviewed] = []
+    secret_output: str = ""
 
 
 @dataclass(frozen=True)
@@ -107,13 +108,15 @@ def read_values(
         _with_sha1(exposure.secrets + exposure.secret_arguments),
     )
     response = client.use_server(root.settings, lambda server: server.plan_values(body))
-    masked = msgspec.convert(decode_values(response), list[_Masked])
-    return PlanValues(
-        [entry.values for entry in masked],
-        {entry.values.address: entry.unreviewed for entry in masked if entry.unreviewed},
-        exposure.outputs,
-        exposure.secrets,
-    )
+    result = PlanValues(secret_outputs=exposure.outputs, secrets=exposure.secrets)
+    for entry in msgspec.convert(decode_values(response), list[_Masked]):
+        if entry.values is None:
+            result.secret_outputs.add(entry.secret_output)
+            continue
+        result.changes.append(entry.values)
+        if entry.unreviewed:
+            result.unreviewed[entry.values.address] = entry.unreviewed
+    return result
 
 
 def _find_omission(root: RootModule) -> str | None:
@@ -129,7 +132,7 @@ def _find_omission(root: RootModule) -> str | None:
 
 
 def _with_sha1(secrets: list[object]) -> list[object]:
-    """Add the one digest that Terraform can compute, and PostgreSQL cannot."""
+    """Add the one digest that the server's search for traces does not compute."""
     texts = [secret.encode() for secret in secrets if isinstance(secret, str)]
     return [*secrets, *(hashlib.sha1(text, usedforsecurity=False).hexdigest() for text in texts)]
 

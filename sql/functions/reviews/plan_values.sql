@@ -4,8 +4,10 @@
 -- 2. Mask the attributes that may depend on a secret. Only the client has the configuration, so it
 --    names the other parts in shown_before and shown_after. Null stands for all.
 -- 3. Mask the old values that may come from a secret (old_values.sql).
--- 4. Label the masked values that change, and keep only the attributes that a reviewer needs.
--- 5. For an apply, compare the real values with the reviewed ones (unreviewed_values.sql).
+-- 4. Label the masked values that change.
+-- 5. Mask the checksums and copies of the state's own secrets (sensitive_parts.sql).
+-- 6. Keep only the attributes that a reviewer needs.
+-- 7. For an apply, compare the real values with the reviewed ones (unreviewed_values.sql).
 --
 -- An unknown value arrives as the string "(known after apply)".
 create or replace function kl.plan_values(p_plan text)
@@ -21,12 +23,17 @@ declare
     v_state_id uuid;
     v_secrets  record;
     v_found    text[];  -- null if there are no secrets to search for
+    v_parts    text[];
 begin
     perform kl_internal.require_permission('state:read', p_any_slice => true);
     v_plan := kl_internal.whole_jsonb(p_plan::json);
     -- This checks the caller's permission for the state.
     v_masked := kl.mask_plans(jsonb_build_array(v_plan || '{"is_review": true}')::text);
-    v_state_id := v_masked #>> '{0,state_id}';
+    select state.id into v_state_id
+    from kl_internal.find_place(v_plan ->> 'state', 'state:read', v_plan ->> 'slice') as place
+    join kl_internal.states as state
+        on state.environment_id = place.environment_id and state.name = place.name
+    where state.deleted_at is null;
     v_secrets := kl_internal.secrets_to_search(v_state_id, v_plan);
     if v_secrets.strings || v_secrets.held <> '{}' then
         -- Few secrets are anywhere in a plan, and only those are worth a search of each object.
@@ -37,51 +44,24 @@ begin
             select unnest(v_secrets.credentials) intersect select unnest(v_found)
         );
     end if;
+    v_parts := kl_internal.sensitive_parts_of_plan(v_state_id, v_plan, v_masked);
 
-    return (
-        with shown as materialized (
-            select clear.*, sides.shown_old as old, sides.shown_new as new
-            from jsonb_array_elements(v_plan -> 'objects') as object
-            cross join jsonb_to_record(object.value) as clear (
-                address text, deposed_key text, type text, actions text[], is_import boolean,
-                before jsonb, after jsonb, reviewed jsonb
-            )
-            join jsonb_to_recordset(v_masked)
-                as masked (address text, deposed_key text, before jsonb, after jsonb)
-                on masked.address = clear.address
-                and concat(masked.deposed_key) = concat(clear.deposed_key)
-            cross join kl_internal.mask_change(
-                object.value, masked.before, masked.after,
-                v_found, v_secrets.credentials, v_secrets.held
-            ) as sides
-        )
-        select coalesce(json_agg(json_build_object(
-            'values', json_build_object(
-                'address', shown.address,
-                'deposed', concat(shown.deposed_key),
-                'before', shown.old - unchanged.names,
-                'after', shown.new - unchanged.names
-            ),
-            'unreviewed', kl_internal.unreviewed_values(
-                shown.type, shown.reviewed,
-                -- Nothing of the old object carries over to a new one, and an import chooses an ID.
-                case
-                    when 'create' = any (shown.actions) then null
-                    when shown.is_import then shown.before - 'id'
-                    else shown.before
-                end,
-                shown.after, shown.new
-            )
-        ) order by shown.address, shown.deposed_key), '[]')::text
-        from shown
-        cross join lateral (
-            select coalesce(array_agg(attribute.key), '{}')
-            from jsonb_each(shown.before) as attribute
-            where attribute.value = shown.after -> attribute.key
-                and 'create' <> all (shown.actions)
-                and not (shown.is_import and attribute.key = 'id')
-        ) as unchanged (names)
-    );
+    return coalesce(json_agg(entry.value order by entry.address, entry.deposed_key), '[]')::text
+    from (
+        select
+            change.object ->> 'address', change.object ->> 'deposed_key',
+            kl_internal.review_change(change.object, sides.shown_old, sides.shown_new, v_parts)
+        from kl_internal.masked_changes(v_plan, v_masked) as change
+        cross join kl_internal.mask_change(
+            change.object, change.old, change.new, v_found, v_secrets.credentials, v_secrets.held
+        ) as sides
+        union all
+        -- A preview reads these outputs before kl.secret_outputs can know them.
+        select null, output.name, json_build_object('secret_output', output.name)
+        from jsonb_to_recordset(v_plan -> 'outputs') as output (name text, value jsonb)
+        where v_plan @> '{"with_secret_outputs": true}'
+            and kl_internal.parts_present(output.value, v_parts) <> '{}'
+    ) as entry (address, deposed_key, value);
 exception
     when data_exception or program_limit_exceeded then  -- PostgreSQL would log the value
         raise exception using
@@ -94,6 +74,19 @@ comment on function kl.plan_values(text) is
 'Return the masked values of a plan, and their differences from a review, as JSON. For servers.
 
 Nothing is stored. Raises: KL001, KL101, KL102, KL206, KL310.';
+
+-- Each object of a plan, with its values from kl.mask_plans. Inlined.
+create or replace function kl_internal.masked_changes(p_plan jsonb, p_masked jsonb)
+returns table (object jsonb, old jsonb, new jsonb)
+language sql stable
+as $$
+    select clear.value, masked.before, masked.after
+    from jsonb_array_elements(p_plan -> 'objects') as clear
+    join jsonb_to_recordset(p_masked)
+        as masked (address text, deposed_key text, before jsonb, after jsonb)
+        on masked.address = clear.value ->> 'address'
+        and concat(masked.deposed_key) = concat(clear.value ->> 'deposed_key');
+$$;
 
 -- Steps 1 to 4 for one object. p_old and p_new are masked as for a policy. The last three arguments
 -- come from secrets_to_search, and p_strings is null if that has found nothing.
@@ -151,6 +144,59 @@ begin
     from jsonb_each(shown_new) as attribute
     where v_before -> attribute.key = v_after -> attribute.key;
     shown_new := kl_internal.label_masks(shown_new, v_before, v_after);
+end;
+$$;
+
+-- Steps 5 to 7 for one object. p_old and p_new are from mask_change.
+create or replace function kl_internal.review_change(
+    p_object jsonb,
+    p_old    jsonb,
+    p_new    jsonb,
+    p_parts  text[]
+)
+returns json
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_before     constant jsonb := nullif(p_object -> 'before', 'null');
+    v_after      constant jsonb := nullif(p_object -> 'after', 'null');
+    v_parts      constant text[] :=
+        kl_internal.parts_present(jsonb_build_array(v_before, v_after), p_parts);
+    -- Nothing of the old object carries over to a new one, and an import chooses an ID.
+    v_carried    constant jsonb := case
+        when p_object -> 'actions' ? 'create' then null
+        when p_object @> '{"is_import": true}' then v_before - 'id'
+        else v_before
+    end;
+    v_unchanged  constant text[] := array(
+        select attribute.key
+        from jsonb_each(v_carried) as attribute
+        where attribute.value = v_after -> attribute.key
+    );
+    v_sides      record;
+    v_unreviewed jsonb := '[]';
+begin
+    v_sides := kl_internal.mask_sensitive_parts(v_parts, v_before, v_after, p_old, p_new);
+    if p_object -> 'reviewed' <> 'null' then
+        v_unreviewed := kl_internal.unreviewed_values(
+            p_object ->> 'type',
+            kl_internal.comparable(p_object -> 'reviewed', v_parts),
+            kl_internal.comparable(v_carried, v_parts),
+            kl_internal.comparable(v_after, v_parts),
+            kl_internal.comparable(p_new, v_parts)
+        );
+    end if;
+    return json_build_object(
+        'values', json_build_object(
+            'address', p_object ->> 'address',
+            'deposed', concat(p_object ->> 'deposed_key'),
+            'before', v_sides.shown_old - v_unchanged,
+            'after', v_sides.shown_new - v_unchanged
+        ),
+        'unreviewed', v_unreviewed
+    );
 end;
 $$;
 

@@ -252,15 +252,7 @@ as $$
         offset 0  -- parse no other objects
     ) as object
     cross join lateral kl_internal.content_of(p_state_id, object.id) as content
-    cross join lateral (
-        -- Views mask a dynamic value as a whole. Here, only its marked part counts.
-        select jsonb_object_agg(attribute.key, case
-            when kl_internal.is_dynamic(attribute.value) then attribute.value -> 'value'
-            else attribute.value
-        end)
-        from kl_internal.members(content.document -> 'attributes') as attribute
-        where attribute.key is not null
-    ) as attributes (clear)
+    cross join kl_internal.untyped_attributes(content.document) as attributes (clear)
     cross join lateral (
         select kl_internal.hidden_values(attributes.clear, kl_internal.masked_attributes(
             jsonb_build_object('attributes', attributes.clear),
@@ -275,6 +267,20 @@ as $$
     ) as hidden (value)
     cross join lateral kl_internal.long_strings('', to_jsonb(hidden.value #>> '{}')) as string
     where string.is_secret;
+$$;
+
+-- The attributes of an object without the types of its dynamic values. Views mask such a value as a
+-- whole, but in a search for secrets only its marked part counts. Inlined.
+create or replace function kl_internal.untyped_attributes(p_document jsonb)
+returns setof jsonb
+language sql stable
+as $$
+    select jsonb_object_agg(attribute.key, case
+        when kl_internal.is_dynamic(attribute.value) then attribute.value -> 'value'
+        else attribute.value
+    end)
+    from kl_internal.members(p_document -> 'attributes') as attribute
+    where attribute.key is not null;
 $$;
 
 -- Whether a path leads to a tag, to an identifier, or into a list of identifiers. As a secret, a

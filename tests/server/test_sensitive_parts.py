@@ -1,0 +1,140 @@
+"""A review masks the checksums and copies of a state's own secrets, and binds the text around."""
+
+import base64
+import hashlib
+import json
+
+import pytest
+
+from tests.support.documents import output, resource, state
+
+PART, NEW_PART = "(sensitive part)", "(new sensitive part)"
+
+
+def md5(text):
+    return hashlib.md5(text.encode(), usedforsecurity=False).hexdigest()
+
+
+def encoded(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+def parameter(value, name="/shop/pin", kind="SecureString"):
+    return {"name": name, "type": kind, "value": value}
+
+
+def review(backend, before, after, holder=(), slice_name="", **more):
+    """Return the result for an object, beside the old and new form of a parameter."""
+    change = {"address": "thing.a", "type": "thing", "actions": ["update"]}
+    objects = [change | {"before": {"a": before}, "after": {"a": after}, **more}]
+    if holder:
+        names = {"address": "aws_ssm_parameter.a", "type": "aws_ssm_parameter"}
+        objects.append(change | names | dict(zip(("before", "after"), holder, strict=True)))
+    plan = {"state": backend.name, "slice": slice_name, "terraform_version": "1.15.0"}
+    response = backend.server.client.post("/v1/plan-values", json=plan | {"objects": objects})
+    assert response.status_code == 200, response.text
+    return response.json()[-1]
+
+
+def shown(backend, value, holder):
+    return review(backend, None, value, (None, holder))["values"]["after"]["a"]
+
+
+def store(backend, secret, **top):
+    holder = resource("a", {"attributes": parameter(secret)}, type="aws_ssm_parameter")
+    backend.post(state(1, holder, resource("other"), **top)).raise_for_status()
+
+
+@pytest.mark.parametrize("algorithm", ["md5", "sha1", "sha256", "sha512"])
+def test_each_checksum_is_masked(backend, algorithm):
+    secrets = ["ä\n", *("x" * length for length in (1, 55, 56, 63, 64, 119, 120, 1024))]
+    forms = []
+    for secret in secrets:
+        digest = hashlib.new(algorithm, secret.encode()).digest()
+        forms += [digest.hex(), digest.hex()[:8].upper(), base64.b64encode(digest).decode()]
+    found = shown(backend, [f"db{form}-v2" for form in forms], parameter(json.dumps(secrets)))
+    assert found == [f"db{NEW_PART}-v2"] * len(forms)
+
+
+@pytest.mark.parametrize(
+    ("holder", "value", "expected"),
+    [
+        (parameter("winter-time", "/db/password"), "u:winter-time@db", f"u:{NEW_PART}@db"),
+        (parameter('{"password": "winter & 1ä"}'), "winter+%26+1%C3%A4", NEW_PART),
+        (parameter("pg://u:winter-time@db"), "winter-time", NEW_PART),
+        (parameter("k3Jd8Xq2Lm9Zr4Tb"), "Bearer k3Jd8Xq2Lm9Zr4Tb", f"Bearer {NEW_PART}"),
+        (parameter("4711"), encoded(f"v2 {md5('4711')}"), encoded(f"v2 {NEW_PART}")),
+    ],
+)
+def test_a_credential_is_masked_in_place(backend, holder, value, expected):
+    assert shown(backend, value, holder) == expected
+
+
+@pytest.mark.parametrize(
+    ("holder", "value"),
+    [
+        (parameter("v2", kind="String"), md5("v2")),
+        (parameter("4711"), md5("0815")),
+        (parameter(""), md5("")),
+        (parameter("production"), "production"),
+        (parameter("postgres", "/db/password"), "postgres:16"),
+        (parameter("(known after apply)", "/db/password"), "(known after apply)"),
+        (parameter('{"clientId": "k3Jd8Xq2Lm9Zr4Tb"}'), "k3Jd8Xq2Lm9Zr4Tb"),
+        (parameter("arn:aws:iam::1:role/k3Jd8Xq2Lm9Z"), "arn:aws:iam::1:role/k3Jd8Xq2Lm9Z"),
+    ],
+)
+def test_other_values_show(backend, holder, value):
+    assert shown(backend, value, holder) == value
+
+
+@pytest.mark.parametrize("wrap", [str, encoded, str.split, lambda text: json.dumps([text])])
+@pytest.mark.parametrize(
+    ("stored", "planned", "stops"),
+    [
+        (f"v1 {md5('old')}", f"v2 {md5('other')}", False),
+        (f"v2 {md5('other')}", f"v2 {md5('other')}", False),
+        (f"v1 {md5('old')}", f"latest {md5('other')}", True),
+        (f"v1 {md5('old')}", f"v1 {md5('old')}", True),
+        (f"v1 {md5('old')}", f"{md5('other')} v2", True),
+        (f"v1 {md5('old')}", f"v2 {md5('no secret')}", True),
+    ],
+)
+def test_only_the_part_is_free(backend, wrap, stored, planned, stops):
+    old, new, other = map(parameter, ("old", "new", "other"))
+    values = review(backend, wrap(f"v1 {md5('old')}"), wrap(f"v2 {md5('new')}"), (old, new))
+    assert values["values"]["before"] != values["values"]["after"]
+    found = review(backend, wrap(stored), wrap(planned), (old, other), reviewed=values["values"])
+    assert bool(found["unreviewed"]) is stops
+    assert md5("other") not in json.dumps(found)
+
+
+@pytest.mark.parametrize(("secret", "stops"), [("new", False), ("other", True)])
+def test_an_older_review_still_binds_its_checksum(backend, secret, stops):
+    reviewed = {"after": {"a": md5("new")}}
+    found = review(backend, None, md5(secret), (None, parameter(secret)), reviewed=reviewed)
+    assert bool(found["unreviewed"]) is stops
+
+
+def test_swapped_parts_show_as_a_change(backend):
+    holder = parameter('["a", "b"]')
+    values = review(backend, [md5("a"), md5("b")], [md5("b"), md5("a")], (holder, holder))["values"]
+    assert values["before"]["a"] == [PART, PART]
+    assert values["after"]["a"] == [NEW_PART, NEW_PART]
+
+
+@pytest.mark.parametrize("version", ["1.5.7", "1.15.0"])
+def test_a_secret_outside_the_plan_counts(backend, version):
+    outputs = {"sum": output(md5("4711")), "other": output(md5("0815"))}
+    store(backend, "4711", terraform_version=version, outputs=outputs)
+    values = review(backend, f"v1 {md5('4711')}", f"v2 {md5('4711')}")["values"]
+    assert values["before"]["a"] == f"v1 {PART}"
+    assert values["after"]["a"] == f"v2 {PART}"
+    assert backend.server.call("secret_outputs", state=backend.name) == ["sum"]
+
+
+@pytest.mark.parametrize(("name", "expected"), [("holder", NEW_PART), ("other", md5("4711"))])
+def test_a_slice_cannot_test_a_guess_of_another(backend, name, expected):
+    store(backend, "4711")
+    backend.slice("holder", "aws_ssm_parameter.a")
+    backend.slice("other", "terraform_data.other")
+    assert review(backend, None, md5("4711"), slice_name=name)["values"]["after"]["a"] == expected
