@@ -81,6 +81,8 @@ class RootOutcome:
     values: list[ChangeValues] = field(default_factory=list)
     unbound_attributes: list[str] = field(default_factory=list)
     secret_outputs: set[str] = field(default_factory=set)
+    # The checksums and copies of secrets in its planned outputs.
+    output_parts: list[str] = field(default_factory=list, repr=False)
     # For each address with a secret key, the form that a summary shows.
     masked_addresses: dict[str, str] = field(default_factory=dict)
     notices: list[str] = field(default_factory=list)

@@ -6,9 +6,11 @@ import json
 
 import pytest
 
-from tests.support.documents import output, resource, state
+from tests.support.documents import output, remote_state, resource, state
 
 PART, NEW_PART = "(sensitive part)", "(new sensitive part)"
+TOKEN = "k8d3m2x9q7w1z5v4"
+PRIVATE_KEY = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"
 
 
 def md5(text):
@@ -40,9 +42,9 @@ def shown(backend, value, holder):
     return review(backend, None, value, (None, holder))["values"]["after"]["a"]
 
 
-def store(backend, secret, **top):
+def store(backend, secret, serial=1, **top):
     holder = resource("a", {"attributes": parameter(secret)}, type="aws_ssm_parameter")
-    backend.post(state(1, holder, resource("other"), **top)).raise_for_status()
+    backend.post(state(serial, holder, resource("other"), **top)).raise_for_status()
 
 
 @pytest.mark.parametrize("algorithm", ["md5", "sha1", "sha256", "sha512"])
@@ -62,7 +64,11 @@ def test_each_checksum_is_masked(backend, algorithm):
         (parameter("winter-time", "/db/password"), "u:winter-time@db", f"u:{NEW_PART}@db"),
         (parameter('{"password": "winter & 1ä"}'), "winter+%26+1%C3%A4", NEW_PART),
         (parameter("pg://u:winter-time@db"), "winter-time", NEW_PART),
-        (parameter("k3Jd8Xq2Lm9Zr4Tb"), "Bearer k3Jd8Xq2Lm9Zr4Tb", f"Bearer {NEW_PART}"),
+        (parameter(TOKEN, "api-token"), f"Bearer {TOKEN}", f"Bearer {NEW_PART}"),
+        (parameter("winter-time\n", "DB_PASS"), "winter-time", NEW_PART),
+        (parameter("Server=db;Password=winter-time;"), "db winter-time", f"db {NEW_PART}"),
+        (parameter(f"https://hooks/{TOKEN}", "webhook_url"), f"https://hooks/{TOKEN}", NEW_PART),
+        (parameter(PRIVATE_KEY), PRIVATE_KEY, NEW_PART),
         (parameter("4711"), encoded(f"v2 {md5('4711')}"), encoded(f"v2 {NEW_PART}")),
     ],
 )
@@ -77,7 +83,9 @@ def test_a_credential_is_masked_in_place(backend, holder, value, expected):
         (parameter("4711"), md5("0815")),
         (parameter(""), md5("")),
         (parameter("production"), "production"),
-        (parameter("postgres", "/db/password"), "postgres:16"),
+        (parameter("wordpress", "/db/password"), "wordpress:6"),
+        (parameter(md5("zone")), md5("zone")),
+        (parameter("wildcard-2026-production", "tls_secret"), "wildcard-2026-production"),
         (parameter("(known after apply)", "/db/password"), "(known after apply)"),
         (parameter('{"clientId": "k3Jd8Xq2Lm9Zr4Tb"}'), "k3Jd8Xq2Lm9Zr4Tb"),
         (parameter("arn:aws:iam::1:role/k3Jd8Xq2Lm9Z"), "arn:aws:iam::1:role/k3Jd8Xq2Lm9Z"),
@@ -96,7 +104,7 @@ def test_other_values_show(backend, holder, value):
         (f"v1 {md5('old')}", f"latest {md5('other')}", True),
         (f"v1 {md5('old')}", f"v1 {md5('old')}", True),
         (f"v1 {md5('old')}", f"{md5('other')} v2", True),
-        (f"v1 {md5('old')}", f"v2 {md5('no secret')}", True),
+        (f"v1 {md5('old')}", f"v2 {md5('other')} --force", True),
     ],
 )
 def test_only_the_part_is_free(backend, wrap, stored, planned, stops):
@@ -111,7 +119,8 @@ def test_only_the_part_is_free(backend, wrap, stored, planned, stops):
 @pytest.mark.parametrize(("secret", "stops"), [("new", False), ("other", True)])
 def test_an_older_review_still_binds_its_checksum(backend, secret, stops):
     reviewed = {"after": {"a": md5("new")}}
-    found = review(backend, None, md5(secret), (None, parameter(secret)), reviewed=reviewed)
+    holder = parameter("new"), parameter(secret)
+    found = review(backend, md5("new"), md5(secret), holder, reviewed=reviewed)
     assert bool(found["unreviewed"]) is stops
 
 
@@ -124,12 +133,42 @@ def test_swapped_parts_show_as_a_change(backend):
 
 @pytest.mark.parametrize("version", ["1.5.7", "1.15.0"])
 def test_a_secret_outside_the_plan_counts(backend, version):
-    outputs = {"sum": output(md5("4711")), "other": output(md5("0815"))}
-    store(backend, "4711", terraform_version=version, outputs=outputs)
+    store(backend, "4711", terraform_version=version)
     values = review(backend, f"v1 {md5('4711')}", f"v2 {md5('4711')}")["values"]
     assert values["before"]["a"] == f"v1 {PART}"
     assert values["after"]["a"] == f"v2 {PART}"
-    assert backend.server.call("secret_outputs", state=backend.name) == ["sum"]
+
+
+def test_the_secret_before_a_rotation_counts(backend):
+    store(backend, "4711")
+    store(backend, "0815", serial=2)
+    assert review(backend, md5("4711"), md5("0815"))["values"]["before"]["a"] == PART
+
+
+def test_a_reader_finds_only_the_parts_in_the_outputs(backend):
+    store(backend, '["4711", "0815"]', outputs={"sum": output(md5("4711"))})
+    reader = backend.server.backend(f"{backend.name}-reader")
+    reader.post(state(1, remote_state(backend.name))).raise_for_status()
+    values = review(reader, None, f"{md5('4711')} {md5('0815')}")["values"]
+    assert values["after"]["a"] == f"{NEW_PART} {md5('0815')}"
+
+
+@pytest.mark.parametrize("wrap", [dict, json.dumps])
+def test_a_part_is_new_although_another_field_had_it(backend, wrap):
+    holder = parameter('["reader", "admin"]')
+    before = {"tag": "v1", "web": md5("reader"), "job": md5("admin")}
+    after = before | {"tag": "v2", "web": md5("admin")}
+    new = review(backend, wrap(before), wrap(after), (holder, holder))["values"]["after"]["a"]
+    assert (new if wrap is dict else json.loads(new))["web"] == NEW_PART
+
+
+@pytest.mark.parametrize(
+    ("planned", "stops"), [("[v.2] qz7x", False), ("[v-2] qz7x", True), ("[v.2] qz7x -f", True)]
+)
+def test_a_part_stays_free_and_hidden_if_the_apply_cannot_recognize_it(backend, planned, stops):
+    found = review(backend, None, planned, reviewed={"after": {"a": f"[v.2] {NEW_PART}"}})
+    assert bool(found["unreviewed"]) is stops
+    assert "qz7x" not in json.dumps(found["unreviewed"])
 
 
 @pytest.mark.parametrize(("name", "expected"), [("holder", NEW_PART), ("other", md5("4711"))])

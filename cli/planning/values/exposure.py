@@ -45,6 +45,8 @@ class Previewed:
     secrets: tuple[object, ...] = field(default=(), repr=False)
     # A provider block may read an output that is still unknown.
     has_unknown_provider: bool = False
+    # The checksums and copies of secrets in those outputs.
+    parts: tuple[str, ...] = field(default=(), repr=False)
 
 
 class Shown(NamedTuple):

@@ -20,6 +20,7 @@ from cli.planning.values.diff import Attributes, ChangeValues
 from cli.planning.values.exposure import Exposure, MoreSecrets, Previewed
 from cli.planning.values.kept import find_kept
 from cli.planning.values.unknown import planned_attributes
+from cli.planning.values.variables import find_unmarked_secrets
 from cli.policies.plan_json import Change, Json, PlanJson, ResourceChange, decode_values, parse_plan
 from cli.policies.plans import encode_plan, identify, is_change
 from cli.terraform.plan import Plan
@@ -47,11 +48,11 @@ class Unreviewed(Struct, frozen=True):
 
 
 class _Masked(Struct, frozen=True):
-    """An element of the result of kl.plan_values: an object, or the name of a secret output."""
+    """An element of the result of kl.plan_values: an object, or the last one for the outputs."""
 
     values: ChangeValues | None = None
     unreviewed: list[Unreviewed] = []
-    secret_output: str = ""
+    output_parts: list[str] = []
 
 
 @dataclass(frozen=True)
@@ -63,6 +64,8 @@ class PlanValues:
     unreviewed: dict[str, list[Unreviewed]] = field(default_factory=dict)
     # The root module's outputs that may pass on a secret.
     secret_outputs: set[str] = field(default_factory=set)
+    # The checksums and copies of secrets in its changed outputs.
+    output_parts: list[str] = field(default_factory=list, repr=False)
     # The sensitive outputs that the plan has read, which an instance key must not show.
     secrets: list[object] = field(default_factory=list, repr=False)
     # Why the plan has no values, if so.
@@ -106,12 +109,14 @@ def read_values(
         root.state.slice_name,
         previewed.secrets,
         _with_sha1(exposure.secrets + exposure.secret_arguments),
+        unmarked_secrets=find_unmarked_secrets(root.dependents, plan_json),
+        previewed_parts=previewed.parts,
     )
     response = client.use_server(root.settings, lambda server: server.plan_values(body))
     result = PlanValues(secret_outputs=exposure.outputs, secrets=exposure.secrets)
     for entry in msgspec.convert(decode_values(response), list[_Masked]):
         if entry.values is None:
-            result.secret_outputs.add(entry.secret_output)
+            result.output_parts.extend(entry.output_parts)
             continue
         result.changes.append(entry.values)
         if entry.unreviewed:

@@ -175,6 +175,7 @@ class RootPlan:
             used_urls,
             tuple(self._secrets()),
             any(state.unknown for state in states.values()) and self._reaches_provider(),
+            tuple(part for writer in writers for part in task.outcomes[writer].output_parts),
         )
         return self._conclude_preview(last, names, previewed, lambda: plan_json_texts[-1])
 
@@ -334,6 +335,7 @@ class RootPlan:
                 self.module, last.plan, show, previewed=previewed, more_secrets=upstream.of
             )
             outcome.values, outcome.secret_outputs = values.changes, values.secret_outputs
+            outcome.output_parts = values.output_parts
             notices += values.notices
             secrets += values.secrets
 

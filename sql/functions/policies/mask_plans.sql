@@ -229,18 +229,27 @@ as $$
         select s.value from kl_internal.upstream_secrets as s where s.reader_id = p_state_id
         union
         select k.value
-        from jsonb_array_elements(p_plan -> 'reads') as r (attributes)
-        cross join kl_internal.read_state_url(r.attributes #>> '{config,address}') as u (name)
-        cross join kl_internal.read_location(
-            jsonb_build_object('attributes', r.attributes), p_origin
-        ) as l (origin)
-        join kl_internal.states as s on s.name = kl.unqualified_name(u.name) or s.id in (
-            select known.state_id
-            from kl_internal.state_locations as known
-            where known.location = l.origin
-        )
+        from kl_internal.states_read_by_plan(p_origin, p_plan) as s (id)
         join kl_internal.output_secrets as k on k.state_id = s.id and k.is_secret
     ) || kl_internal.planned_secrets(null, p_plan -> 'upstream_outputs');
+$$;
+
+-- The states that the terraform_remote_state blocks of a plan read. Inlined.
+create or replace function kl_internal.states_read_by_plan(p_origin text, p_plan jsonb)
+returns setof uuid
+language sql stable
+as $$
+    select state.id
+    from jsonb_array_elements(p_plan -> 'reads') as remote (attributes)
+    cross join kl_internal.read_state_url(remote.attributes #>> '{config,address}') as url (name)
+    cross join kl_internal.read_location(
+        jsonb_build_object('attributes', remote.attributes), p_origin
+    ) as location (origin)
+    join kl_internal.states as state on state.name = kl.unqualified_name(url.name) or state.id in (
+        select known.state_id
+        from kl_internal.state_locations as known
+        where known.location = location.origin
+    );
 $$;
 
 -- The long strings of planned outputs that are or were sensitive. Only the apply shows which

@@ -1,10 +1,10 @@
--- Find the checksums and copies of a state's own masked values. Terraform does not mark those if
--- the secret comes from an unmarked variable or a file, and only a provider marks it:
+-- The secrets whose checksums and copies a review masks. Terraform does not mark those if the
+-- secret comes from an unmarked variable or a file, and only a provider marks it:
 --
 --     password = var.password            (masked)
 --     triggers = sha256(var.password)    (would confirm a guess)
 --
--- Each match is a *sensitive part* of its string. sensitive_parts.sql masks them.
+-- Each secret has the form {"name": value}. find_parts.sql searches for them.
 
 -- The sensitive parts in the objects and outputs of a plan. p_masked is from kl.mask_plans.
 create or replace function kl_internal.sensitive_parts_of_plan(
@@ -30,137 +30,68 @@ as $$
             select kl_internal.secrets_of(side.type, side.clear, side.shown) from sides as side
             union
             select kl_internal.stored_secrets(p_state_id, concat(p_plan ->> 'slice'))
+            union
+            select variable.pair
+            from jsonb_array_elements(p_plan -> 'unmarked_secrets') as variable (pair)
+            cross join jsonb_each_text(variable.pair) as field
+            where kl_internal.is_password_name(field.key)
+                or kl_internal.is_credential(field.key, field.value)
+            union
+            select jsonb_build_object('(sensitive part)', part.text)
+            from kl_internal.upstream_parts(p_state_id, p_plan) as part (text)
         )
     );
 $$;
 
--- The sensitive parts that a value has, longest first. p_secrets is from secrets_of.
-create or replace function kl_internal.sensitive_parts_in(p_value jsonb, p_secrets jsonb[])
-returns text[]
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    with recursive fields (name, value) as (
-        select secret.key, secret.value
-        from unnest(p_secrets) as given (pair)
-        cross join jsonb_each(given.pair) as secret
-        union
-        select coalesce(child.key, field.name), child.value
-        from fields as field
-        cross join kl_internal.decoded(field.value) as document (value)
-        cross join lateral (
-            select member.key, member.value from kl_internal.members(document.value) as member
-            union all
-            select 'password', to_jsonb(substring(field.value #>> '{}', '://[^:/\s]*:([^@/\s]+)@'))
-            where jsonb_typeof(field.value) = 'string' and strpos(field.value #>> '{}', '@') > 0
-        ) as child
-    ),
-    secrets (name, text) as materialized (
-        select field.name, field.value #>> '{}'
-        from fields as field
-        where jsonb_typeof(field.value) in ('string', 'number')
-            and field.value #>> '{}' <> all (kl_internal.placeholders() || '{""}')
-        union
-        select field.name, kl_internal.jsonencode(field.value)
-        from fields as field
-        where jsonb_typeof(field.value) in ('object', 'array') and field.value not in ('{}', '[]')
-    ),
-    searched (text) as materialized (
-        select kl_internal.text_of(p_value)
-    ),
-    parts (text) as (
-        select kl_internal.checksums_in(
-            (table searched), array(select distinct secret.text from secrets as secret)
-        )
-        union
-        select form.text
-        from secrets as secret
-        cross join unnest(
-            kl_internal.secret_forms(secret.text) || kl_internal.urlencode(secret.text)
-        ) as form (text)
-        where case when strpos((table searched), form.text) > 0
-            then kl_internal.is_credential(secret.name, secret.text)
-        end
-    )
-    select array(
-        select part.text
-        from parts as part
-        where p_secrets <> '{}'
-        order by length(part.text) desc, part.text
-    );
-$$;
-
--- The checksums of these secrets in a text: whole, or their first 8 or more characters.
-create or replace function kl_internal.checksums_in(p_text text, p_secrets text[])
+-- The sensitive parts in the outputs that a plan may have read, directly or through other states.
+create or replace function kl_internal.upstream_parts(p_state_id uuid, p_plan jsonb)
 returns setof text
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_words    constant text := (
-        select string_agg(distinct word.match[1], ' ')
-        from regexp_matches(p_text, '[A-Za-z0-9+/]{8,}=*', 'g') as word (match)
-    );
-    v_has_hex  constant boolean := v_words ~* '[0-9a-f]{8}';
-    v_checksum text;
-    v_rest     text;
-begin
-    for v_checksum in
-        select form.text
-        from unnest(p_secrets) as secret (text)
-        cross join convert_to(secret.text, 'UTF8') as plain (bytes)
-        cross join unnest(array[
-            decode(md5(plain.bytes), 'hex'), sha256(plain.bytes), sha512(plain.bytes),
-            -- SHA-1 is slow, and most long secrets are private keys, which resist guessing.
-            case
-                when v_has_hex and length(plain.bytes) <= 1024 then kl_internal.sha1(plain.bytes)
-            end
-        ]) as digest (bytes)
-        cross join unnest(array[
-            encode(digest.bytes, 'hex'), upper(encode(digest.bytes, 'hex')),
-            kl_internal.base64encode(digest.bytes)
-        ]) as form (text)
-        where strpos(v_words, left(form.text, 8)) > 0
-    loop
-        foreach v_rest in array (string_to_array(v_words, left(v_checksum, 8)))[2:] loop
-            return next left(v_checksum, 8 + max(more.count))
-            from generate_series(0, length(v_checksum) - 8) as more (count)
-            where v_rest ^@ substr(v_checksum, 9, more.count);
-        end loop;
-    end loop;
-end;
-$$;
-
--- Whether a copy of a masked string is a secret. Secret stores also hold regions, host names and
--- image tags, and a mask would leave their copies unreviewed.
-create or replace function kl_internal.is_credential(p_name text, p_text text)
-returns boolean
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select case
-        when kl_internal.is_setting_or_reference(p_text) then false
-        -- It must be longer than "postgres" and "password".
-        when p_name ~* '(password|passwd|passphrase|pwd)$' then length(p_text) >= 9
-        when kl_internal.is_identifier_name(p_name) then false
-        else kl_internal.looks_random(p_text) and p_text in (
-            select credential.value from kl_internal.credentials_in(p_text, true) as credential
+    with direct (id) as (
+        select reader.upstream_id
+        from kl_internal.readers as reader
+        where reader.reader_id = p_state_id
+        union
+        select kl_internal.states_read_by_plan(
+            (select state.origin from kl_internal.states as state where state.id = p_state_id),
+            p_plan
         )
-    end;
+    ),
+    upstreams (id, since) as materialized (
+        select chain.id, kl_internal.recent_since(chain.id)
+        from (select distinct unnest(kl_internal.with_upstreams(direct.id)) from direct)
+            as chain (id)
+    )
+    select unnest(kl_internal.sensitive_parts_in(
+        (
+            select jsonb_agg(kl_internal.projected(object.body) -> 'value')
+            from kl_internal.blocks as block
+            cross join kl_internal.instances_of(upstream.id, block.config_path, upstream.since)
+                as output
+            cross join kl_internal.object_of(upstream.id, output.id) as object
+            where block.state_id = upstream.id and block.type = ''
+        ),
+        array(select kl_internal.stored_secrets(upstream.id, ''))
+    ))
+    from upstreams as upstream
+    union
+    select jsonb_array_elements_text(nullif(p_plan -> 'previewed_parts', 'null'));
 $$;
 
--- Like names_identifier, also for names such as "CLIENT_ID", "clientId" and "/shop/client-id".
-create or replace function kl_internal.is_identifier_name(p_name text)
-returns boolean
+-- After a failed rotation, other objects still have the old secret. So recent versions count, too.
+create or replace function kl_internal.recent_since(p_state_id uuid)
+returns bigint
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select kl_internal.names_identifier(jsonb_build_array(
-        lower(regexp_replace(p_name, '\W|(?<=[a-z])(?=[A-Z])', '_', 'g'))
-    ));
+    select max(version.version_no) - 20
+    from kl_internal.state_versions as version
+    where version.state_id = p_state_id;
 $$;
 
--- The masked values of the current resources, which a scoped plan may lack. A slice gets only its
+-- The masked values of the stored resources, which a scoped plan may lack. A slice gets only its
 -- own: a mask would confirm its guess of another slice's secret.
 create or replace function kl_internal.stored_secrets(p_state_id uuid, p_slice text)
 returns setof jsonb
@@ -174,7 +105,7 @@ as $$
     ),
     -- Parse no other objects. Terraform before 1.8 stores no marks of a schema.
     marked as materialized (
-        select block.config_path
+        select block.config_path, (select kl_internal.recent_since(p_state_id)) as since
         from blocks as block
         where kl_internal.known_secrets() ? block.type
             or block.config_path in (
@@ -190,13 +121,13 @@ as $$
         jsonb_build_object('attributes', attributes.clear), content.type, content.marks, false
     ))
     from marked as block
-    cross join lateral kl_internal.instances_of(p_state_id, block.config_path) as instance
+    cross join kl_internal.instances_of(p_state_id, block.config_path, block.since) as instance
     cross join lateral kl_internal.content_of(p_state_id, instance.id) as content
     cross join kl_internal.untyped_attributes(content.document) as attributes (clear)
     where instance.path <@ (select (kl_internal.find_slice(p_state_id, p_slice)).writes);
 $$;
 
--- The masked values of one object, each as {"name": value}.
+-- The masked values of one object.
 create or replace function kl_internal.secrets_of(p_type text, p_clear jsonb, p_shown jsonb)
 returns setof jsonb
 language plpgsql stable
@@ -223,7 +154,12 @@ begin
         return query
             select kl_internal.named_secrets(
                 -- A parameter or an environment variable has its name beside its value.
-                coalesce(nullif(field.key, 'value'), p_clear ->> 'name', p_name),
+                case
+                    when field.key in ('value', 'plaintext_value') then coalesce(
+                        p_clear ->> 'name', p_clear ->> 'secret_name', p_clear ->> 'key', p_name
+                    )
+                    else field.key
+                end,
                 p_clear -> field.key, field.value
             )
             from jsonb_each(p_shown) as field

@@ -5,7 +5,7 @@
 --    names the other parts in shown_before and shown_after. Null stands for all.
 -- 3. Mask the old values that may come from a secret (old_values.sql).
 -- 4. Label the masked values that change.
--- 5. Mask the checksums and copies of the state's own secrets (sensitive_parts.sql).
+-- 5. Mask the checksums and copies of secrets (sensitive_parts.sql).
 -- 6. Keep only the attributes that a reviewer needs.
 -- 7. For an apply, compare the real values with the reviewed ones (unreviewed_values.sql).
 --
@@ -56,11 +56,11 @@ begin
             change.object, change.old, change.new, v_found, v_secrets.credentials, v_secrets.held
         ) as sides
         union all
-        -- A preview reads these outputs before kl.secret_outputs can know them.
-        select null, output.name, json_build_object('secret_output', output.name)
-        from jsonb_to_recordset(v_plan -> 'outputs') as output (name text, value jsonb)
-        where v_plan @> '{"with_secret_outputs": true}'
-            and kl_internal.parts_present(output.value, v_parts) <> '{}'
+        -- For the previews that read these outputs. An older client expects only objects.
+        select null, null, json_build_object('output_parts', kl_internal.parts_present(
+            jsonb_path_query_array(v_plan, '$.outputs[*].value'), v_parts
+        ))
+        where jsonb_typeof(v_plan -> 'previewed_parts') = 'array'
     ) as entry (address, deposed_key, value);
 exception
     when data_exception or program_limit_exceeded then  -- PostgreSQL would log the value
@@ -175,25 +175,32 @@ declare
         from jsonb_each(v_carried) as attribute
         where attribute.value = v_after -> attribute.key
     );
-    v_sides      record;
+    v_free       text[];
     v_unreviewed jsonb := '[]';
 begin
-    v_sides := kl_internal.mask_sensitive_parts(v_parts, v_before, v_after, p_old, p_new);
     if p_object -> 'reviewed' <> 'null' then
+        -- A part that the review has shown is bound.
+        v_free := array(
+            select part.text
+            from unnest(v_parts) as part (text)
+            where part.text not in (
+                select unnest(kl_internal.parts_present(p_object #> '{reviewed,after}', v_parts))
+            )
+        );
         v_unreviewed := kl_internal.unreviewed_values(
             p_object ->> 'type',
-            kl_internal.comparable(p_object -> 'reviewed', v_parts),
-            kl_internal.comparable(v_carried, v_parts),
-            kl_internal.comparable(v_after, v_parts),
-            kl_internal.comparable(p_new, v_parts)
+            kl_internal.mask_parts(p_object -> 'reviewed', v_free),
+            kl_internal.mask_parts(v_carried, v_free),
+            kl_internal.mask_parts(v_after, v_free),
+            kl_internal.mask_parts(p_new, v_free)
         );
     end if;
     return json_build_object(
         'values', json_build_object(
             'address', p_object ->> 'address',
             'deposed', concat(p_object ->> 'deposed_key'),
-            'before', v_sides.shown_old - v_unchanged,
-            'after', v_sides.shown_new - v_unchanged
+            'before', kl_internal.mask_parts(p_old - v_unchanged, v_parts),
+            'after', kl_internal.mask_new_parts(p_new - v_unchanged, p_old, v_parts)
         ),
         'unreviewed', v_unreviewed
     );

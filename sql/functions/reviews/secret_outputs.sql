@@ -10,9 +10,6 @@ declare
     v_state   constant kl_internal.states := kl_internal.find_state(
         p_state, 'outputs:read', p_slice
     );
-    v_parts   constant text[] := kl_internal.sensitive_parts_in(
-        v_outputs, array(select kl_internal.stored_secrets(v_state.id, p_slice))
-    );
     v_strings text[];
     v_secrets text[];
     v_held    text[];
@@ -51,7 +48,6 @@ begin
         from jsonb_each(v_outputs) as output
         cross join kl_internal.unwrapped(output.value -> 'value') as layers (value)
         where output.value -> 'sensitive' = 'true'
-            or kl_internal.parts_present(output.value -> 'value', v_parts) <> '{}'
             or (v_secrets <> '{}' and kl_internal.is_unsearchable(layers.value))
             or kl_internal.has_trace(layers.value, v_secrets)
             or kl_internal.has_fragment(kl_internal.without_words(layers.value), null, v_held)
@@ -70,7 +66,7 @@ end;
 $$;
 
 comment on function kl.secret_outputs(text, text) is
-'Name the outputs of a state that are or were sensitive, or pass on a secret or its checksum.
+'Name the outputs of a state that are or were sensitive, or pass on a secret of another state.
 
 kl plan -values masks the attributes that depend on them. The permission outputs:read is enough.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL205, KL206.';

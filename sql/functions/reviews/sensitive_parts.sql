@@ -1,66 +1,111 @@
--- Mask the sensitive parts (own_secrets.sql) of a change, and nothing around them:
+-- Mask the sensitive parts (find_parts.sql) of a change, and nothing around them:
 --
 --     "shop:v2 --config=5e884898"  becomes  "shop:v2 --config=(sensitive part)"
 --
 -- An apply masks its own plan in the same way before it compares that with the review. So the rest
--- of the string stays bound, and only another sensitive part can take the place of this one.
+-- of the string stays bound.
 
--- Mask p_old and p_new, whose real values are p_before and p_after. Label the parts that change.
-create or replace function kl_internal.mask_sensitive_parts(
-    p_parts       text[],
-    p_before      jsonb,
-    p_after       jsonb,
-    p_old         jsonb,
-    p_new         jsonb,
-    out shown_old jsonb,
-    out shown_new jsonb
-)
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_name   text;
-    v_value  jsonb;
-    v_masked jsonb;
-begin
-    shown_old := p_old;
-    shown_new := p_new;
-    if p_parts = '{}' then
-        return;
-    end if;
-    shown_old := kl_internal.replace_parts(p_old, p_parts);
-    for v_name, v_value in select field.key, field.value from jsonb_each(p_new) as field loop
-        continue when kl_internal.parts_present(v_value, p_parts) = '{}';
-        v_masked := kl_internal.replace_parts(
-            v_value, p_parts, p_old => kl_internal.parts_present(p_before -> v_name, p_parts)
-        );
-        if v_masked = shown_old -> v_name and p_before -> v_name <> p_after -> v_name then
-            -- The same parts have changed places.
-            v_masked := kl_internal.replace_parts(v_value, p_parts, p_old => '{}');
-        end if;
-        shown_new := jsonb_set(shown_new, array[v_name], v_masked);
-    end loop;
-end;
-$$;
-
--- A value as an apply compares it: with one label for all sensitive parts, whether old or new.
-create or replace function kl_internal.comparable(p_value jsonb, p_parts text[])
+-- A value with one label for all sensitive parts: an old value, or one that an apply compares.
+create or replace function kl_internal.mask_parts(p_value jsonb, p_parts text[])
 returns jsonb
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select case p_parts
         when '{}' then p_value
-        else kl_internal.replace_parts(p_value, p_parts || '{(new sensitive part)}')
+        else kl_internal.replace_parts(
+            p_value, p_parts || '{(new sensitive part)}',
+            array_fill('(sensitive part)'::text, array[cardinality(p_parts) + 1])
+        )
     end;
 $$;
 
--- Replace these parts in all strings of a value. With p_old, the others are labelled as new.
-create or replace function kl_internal.replace_parts(
-    p_value jsonb,
-    p_parts text[],
-    p_old   text[] default null
-)
+-- A new value. Two masks look alike, so a part is labelled as new unless p_old has it in its place.
+create or replace function kl_internal.mask_new_parts(p_new jsonb, p_old jsonb, p_parts text[])
+returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_old integer[];
+    v_new integer[];
+begin
+    if kl_internal.parts_present(p_new, p_parts) = '{}' then
+        return p_new;
+    elsif jsonb_typeof(p_new) = 'object' then
+        return jsonb_object_agg(
+            field.key, kl_internal.mask_new_parts(field.value, p_old -> field.key, p_parts)
+        )
+        from jsonb_each(p_new) as field;
+    end if;
+    v_old := kl_internal.order_of_parts(p_old, p_parts);
+    v_new := kl_internal.order_of_parts(p_new, p_parts);
+    return kl_internal.replace_parts(p_new, p_parts, array(
+        select case
+            when array_positions(v_new, part.no) <@ array_positions(v_old, part.no)
+                then '(sensitive part)'
+            else '(new sensitive part)'
+        end
+        from generate_subscripts(p_parts, 1) as part (no)
+    ));
+end;
+$$;
+
+-- The index in p_parts of each part that a value has, from its start to its end.
+create or replace function kl_internal.order_of_parts(p_value jsonb, p_parts text[])
+returns integer[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_numbered constant jsonb := kl_internal.replace_parts(p_value, p_parts, array(
+        select format('(sensitive part %s)', generate_subscripts(p_parts, 1))
+    ));
+begin
+    return array(
+        select label.match[1]::integer
+        from regexp_matches(
+            kl_internal.unwrapped(v_numbered)::text, '\(sensitive part (\d{1,9})\)', 'g'
+        ) as label (match)
+    );
+end;
+$$;
+
+-- Whether a planned string has a word in the place of a part that only the review has recognized.
+-- The apply may have another kind of secret, or no longer have the object that marked it.
+create or replace function kl_internal.fills_parts(p_reviewed text, p_planned text)
+returns boolean
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_label constant text := '\((?:new )?sensitive part\)';
+begin
+    -- PostgreSQL cannot compile a much longer pattern.
+    if not kl_internal.has_more_parts(p_reviewed, p_planned) or length(p_reviewed) > 16384 then
+        return false;
+    end if;
+    return p_planned ~ format('^%s$', array_to_string(
+        array(
+            select regexp_replace(between_parts.text, '[][\\^$.|?*+(){}]', '\\\&', 'g')
+            from regexp_split_to_table(p_reviewed, v_label) as between_parts (text)
+        ),
+        format('(?:%s|[^\s"]+)', v_label)
+    ));
+end;
+$$;
+
+-- Inlined.
+create or replace function kl_internal.has_more_parts(p_text text, p_other text)
+returns boolean
+language sql immutable
+as $$
+    select regexp_count(p_text, 'sensitive part\)') > regexp_count(p_other, 'sensitive part\)');
+$$;
+
+-- Replace each part by its label, in all strings of a value.
+create or replace function kl_internal.replace_parts(p_value jsonb, p_parts text[], p_labels text[])
 returns jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -68,13 +113,15 @@ set plan_cache_mode = force_generic_plan  -- planning would take longer than the
 as $$
 begin
     if jsonb_typeof(p_value) = 'string' then
-        return to_jsonb(kl_internal.replace_parts_of_text(p_value #>> '{}', p_parts, p_old));
+        return to_jsonb(kl_internal.replace_parts_of_text(p_value #>> '{}', p_parts, p_labels));
     elsif jsonb_typeof(p_value) = 'object' and p_value <> '{}' then
-        return jsonb_object_agg(field.key, kl_internal.replace_parts(field.value, p_parts, p_old))
+        return jsonb_object_agg(
+            field.key, kl_internal.replace_parts(field.value, p_parts, p_labels)
+        )
         from jsonb_each(p_value) as field;
     elsif jsonb_typeof(p_value) = 'array' and p_value <> '[]' then
         return jsonb_agg(
-            kl_internal.replace_parts(element.value, p_parts, p_old) order by element.no
+            kl_internal.replace_parts(element.value, p_parts, p_labels) order by element.no
         )
         from jsonb_array_elements(p_value) with ordinality as element (value, no);
     end if;
@@ -84,32 +131,28 @@ $$;
 
 -- The same for one string. A text in base64 is masked and encoded again, so its rest stays bound.
 create or replace function kl_internal.replace_parts_of_text(
-    p_text  text,
-    p_parts text[],
-    p_old   text[]
+    p_text   text,
+    p_parts  text[],
+    p_labels text[]
 )
 returns text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_part    text;
     v_encoded text;
     v_decoded text;
     v_masked  text;
 begin
-    foreach v_part in array p_parts loop
-        p_text := replace(p_text, v_part, case
-            when v_part <> all (p_old) then '(new sensitive part)'
-            else '(sensitive part)'
-        end);
+    for v_no in 1 .. cardinality(p_parts) loop
+        p_text := replace(p_text, p_parts[v_no], p_labels[v_no]);
     end loop;
     for v_encoded in
         select (regexp_matches(p_text, '\\+[nrt]|([A-Za-z0-9+/]{11,}=*)', 'g'))[1]
     loop
         v_decoded := kl_internal.from_base64(v_encoded);
         continue when v_decoded is null;
-        v_masked := kl_internal.replace_parts_of_text(v_decoded, p_parts, p_old);
+        v_masked := kl_internal.replace_parts_of_text(v_decoded, p_parts, p_labels);
         if v_masked <> v_decoded then
             p_text := replace(
                 p_text, v_encoded, kl_internal.base64encode(convert_to(v_masked, 'UTF8'))
@@ -129,7 +172,7 @@ as $$
 declare
     v_text text;
 begin
-    if p_parts = '{}' or jsonb_typeof(p_value) in ('null', 'boolean', 'number') then
+    if p_parts = '{}' or length(p_value #>> '{}') < 8 or p_value = 'null' then
         return '{}';
     end if;
     v_text := kl_internal.text_of(p_value);

@@ -89,6 +89,7 @@ begin
         or (v_is_kept and v_must_leave is not true)
         -- A preview's unknown output has no type, so it converts no other element of its map.
         or (v_kind in ('number', 'boolean') and p_after = to_jsonb(p_reviewed::text))
+        or (v_kind = 'string' and kl_internal.fills_parts(p_reviewed #>> '{}', p_after #>> '{}'))
     then
         return;
     end if;
@@ -141,6 +142,12 @@ begin
     if v_inner = '{}' or (v_inner is not null and jsonb_typeof(p_shown) = v_kind) then
         return query select unnest(v_inner);
     else
+        -- It may have a secret that only the review has recognized.
+        if p_shown is not null and p_shown <> 'null' and kl_internal.has_more_parts(
+            kl_internal.unwrapped(p_reviewed)::text, kl_internal.unwrapped(p_shown)::text
+        ) then
+            p_shown := '"(sensitive value)"';
+        end if;
         return next jsonb_build_object('path', p_path, 'reviewed', p_reviewed, 'planned', p_shown);
     end if;
 end;
