@@ -122,8 +122,6 @@ class PlanJson(Struct):
     format_version: str
     terraform_version: str = ""
     errored: bool = False
-    # Undecoded, because a tool may have redacted them in the file of a check.
-    variables: Raw = Raw(b"{}")
     resource_changes: list[ResourceChange] = []
     resource_drift: list[ResourceChange] = []
     deferred_changes: list[Raw] = []

@@ -104,7 +104,6 @@ def encode_plan(
     secrets: Iterable[object],
     read_secrets: Iterable[object] = (),
     *,
-    unmarked_secrets: Iterable[object] = (),
     previewed_parts: Iterable[str] = (),
 ) -> bytes:
     """Return an EncodedPlan with these objects, and with all that the server needs to mask them."""
@@ -123,7 +122,6 @@ def encode_plan(
         outputs=_raw(outputs),
         upstream_outputs=_raw(upstream_outputs),
         read_secrets=_raw(read_secrets),
-        unmarked_secrets=_raw(unmarked_secrets),
         previewed_parts=_raw(previewed_parts),
     )
     # Values keep their text, so indentation would count against the size limit.

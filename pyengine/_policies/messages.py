@@ -35,10 +35,8 @@ class EncodedPlan(Struct, frozen=True):
     read_secrets: Raw = Raw(b"[]")
     # The plan has been applied, so the stored values stand in for the planned ones.
     is_applied: bool = False
-    # Only for /v1/plan-values: the input variables that may be secrets, each as {name: value}.
-    unmarked_secrets: Raw = Raw(b"[]")
-    # Likewise, the checksums and copies of secrets in the planned outputs that a preview has read.
-    # With this list, the response ends with those in the plan's own outputs.
+    # Only for /v1/plan-values: the checksums and copies of secrets in the planned outputs that a
+    # preview has read. With this list, the response ends with those in the plan's own outputs.
     previewed_parts: Raw = Raw(b"null")
 
 

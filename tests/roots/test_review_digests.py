@@ -5,9 +5,6 @@ import json
 import pytest
 
 from cli.configuration.checkout import Checkout
-from cli.configuration.reverse_graph import Dependents
-from cli.planning.values.variables import find_unmarked_secrets
-from cli.policies.plan_json import PlanJson
 from cli.roots.reviewing.digests import keyed_digest, plain_digest, unkeyed_digests
 from cli.roots.root import DiscoveredRoot
 from tests.support.reviewed_values import APPLY, PLAN, leaked, review, summary
@@ -212,25 +209,3 @@ def test_a_review_has_no_checksum_of_a_masked_value(repository):
     repository.plan(PLAN, TF_VAR_tag="v2", TF_VAR_db_password="summer")
     assert '-> "v2 (sensitive part) (sensitive part)"' in summary(repository)
     assert leaked(repository, "summer") == []
-
-
-@pytest.mark.slow
-def test_a_password_variable_is_masked_although_no_argument_marks_it(repository):
-    blocks = 'R "a" { input = { login = var.db_password, sum = md5(var.db_password) } }'
-    repository.root("app", DECLARATIONS + blocks)
-    for password in ("winter-time", "summer-time"):
-        repository.plan(PLAN, TF_VAR_db_password=password)
-        assert leaked(repository, "winter-time") + leaked(repository, "summer-time") == []
-        assert repository.kl(APPLY, TF_VAR_db_password=password).results == {"app": "applied"}
-
-
-def test_the_server_gets_no_credential_of_a_provider(tmp_path):
-    (tmp_path / "main.tf").write_text("""
-        variable "cloud_token" {}
-        variable "app_token" {}
-        provider "cloud" { token = var.cloud_token }
-        resource "cloud_app" "a" { token = var.app_token }""")
-    variables = {"cloud_token": {"value": "one"}, "app_token": {"value": "two"}}
-    plan = PlanJson("1.2", variables=json.dumps(variables).encode())
-    found = find_unmarked_secrets(Dependents(Checkout(tmp_path)), plan)
-    assert list(found) == [{"app_token": "two"}]

@@ -6,11 +6,12 @@ import json
 
 import pytest
 
+from cli.planning.values.diff import ChangeValues
 from tests.support.documents import output, remote_state, resource, state
 
 PART, NEW_PART = "(sensitive part)", "(new sensitive part)"
 TOKEN = "k8d3m2x9q7w1z5v4"
-PRIVATE_KEY = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"
+PRIVATE_KEY = f"-----BEGIN PRIVATE KEY-----\n{TOKEN}\n-----END PRIVATE KEY-----\n"
 
 
 def md5(text):
@@ -69,6 +70,9 @@ def test_each_checksum_is_masked(backend, algorithm):
         (parameter("Server=db;Password=winter-time;"), "db winter-time", f"db {NEW_PART}"),
         (parameter(f"https://hooks/{TOKEN}", "webhook_url"), f"https://hooks/{TOKEN}", NEW_PART),
         (parameter(PRIVATE_KEY), PRIVATE_KEY, NEW_PART),
+        (parameter(PRIVATE_KEY), f"PRIVATE KEY\n  {TOKEN}", f"PRIVATE KEY\n  {NEW_PART}"),
+        (parameter("Wint3r-Sun_24!", "/passwords/orders"), "Wint3r-Sun_24!", NEW_PART),
+        (parameter(TOKEN, "stripe_key"), TOKEN, NEW_PART),
         (parameter("4711"), encoded(f"v2 {md5('4711')}"), encoded(f"v2 {NEW_PART}")),
     ],
 )
@@ -85,6 +89,9 @@ def test_a_credential_is_masked_in_place(backend, holder, value, expected):
         (parameter("production"), "production"),
         (parameter("wordpress", "/db/password"), "wordpress:6"),
         (parameter(md5("zone")), md5("zone")),
+        (parameter(TOKEN, "kms_key"), TOKEN),
+        (parameter("staging/db/password", "DB_PASSWORD"), "staging/db/password"),
+        (parameter("db.c9akciq32xyz.example.com", "secret"), "db.c9akciq32xyz.example.com"),
         (parameter("wildcard-2026-production", "tls_secret"), "wildcard-2026-production"),
         (parameter("(known after apply)", "/db/password"), "(known after apply)"),
         (parameter('{"clientId": "k3Jd8Xq2Lm9Zr4Tb"}'), "k3Jd8Xq2Lm9Zr4Tb"),
@@ -124,11 +131,38 @@ def test_an_older_review_still_binds_its_checksum(backend, secret, stops):
     assert bool(found["unreviewed"]) is stops
 
 
-def test_swapped_parts_show_as_a_change(backend):
-    holder = parameter('["a", "b"]')
-    values = review(backend, [md5("a"), md5("b")], [md5("b"), md5("a")], (holder, holder))["values"]
-    assert values["before"]["a"] == [PART, PART]
-    assert values["after"]["a"] == [NEW_PART, NEW_PART]
+@pytest.mark.parametrize(
+    ("old", "new", "labels", "wrap"),
+    [
+        ("ab", "ba", [NEW_PART, NEW_PART], str),
+        ("ab", "bc", [NEW_PART, NEW_PART], str),
+        ("a", "ba", [NEW_PART, PART], str),
+        ("ab", "b", [PART], str),
+        ("aba", "abb", [NEW_PART] * 3, encoded),
+    ],
+)
+def test_which_parts_are_labelled_as_new(backend, old, new, labels, wrap):
+    holder = parameter('["a", "b", "c"]')
+    before, after = ([wrap(md5(secret)) for secret in side] for side in (old, new))
+    values = review(backend, before, after, (holder, holder))["values"]
+    assert values["after"]["a"] == list(map(wrap, labels))
+
+
+@pytest.mark.parametrize("start", ["", "a", "ab"])
+def test_a_new_part_in_base64_gets_the_notice(start):
+    assert ChangeValues("thing.a", after={"a": encoded(start + NEW_PART)}).changes_secret
+    assert not ChangeValues("thing.a", after={"a": encoded(start + PART)}).changes_secret
+
+
+@pytest.mark.parametrize(("tag", "stops"), [("v1", False), ("v2", True)])
+def test_the_rerun_of_a_rotation_allows_the_defaults_of_a_provider(backend, tag, stops):
+    store(backend, "new")
+    old = {"image": "v1", "sum": PART, "essential": True}
+    new = {"image": tag, "sum": NEW_PART}
+    reviewed = {"before": {"a": json.dumps(old)}, "after": {"a": json.dumps(new)}}
+    stored = json.dumps(old | {"sum": md5("new")})
+    found = review(backend, stored, stored, reviewed=reviewed, actions=["no-op"])
+    assert bool(found["unreviewed"]) is stops
 
 
 @pytest.mark.parametrize("version", ["1.5.7", "1.15.0"])
@@ -149,7 +183,7 @@ def test_a_reader_finds_only_the_parts_in_the_outputs(backend):
     store(backend, '["4711", "0815"]', outputs={"sum": output(md5("4711"))})
     reader = backend.server.backend(f"{backend.name}-reader")
     reader.post(state(1, remote_state(backend.name))).raise_for_status()
-    values = review(reader, None, f"{md5('4711')} {md5('0815')}")["values"]
+    values = review(reader, None, f"{md5('4711')[:12]} {md5('0815')}")["values"]
     assert values["after"]["a"] == f"{NEW_PART} {md5('0815')}"
 
 
@@ -165,10 +199,12 @@ def test_a_part_is_new_although_another_field_had_it(backend, wrap):
 @pytest.mark.parametrize(
     ("planned", "stops"), [("[v.2] qz7x", False), ("[v-2] qz7x", True), ("[v.2] qz7x -f", True)]
 )
-def test_a_part_stays_free_and_hidden_if_the_apply_cannot_recognize_it(backend, planned, stops):
-    found = review(backend, None, planned, reviewed={"after": {"a": f"[v.2] {NEW_PART}"}})
+@pytest.mark.parametrize("wrap", [str, encoded])
+def test_a_part_that_the_apply_cannot_recognize_stays_free(backend, wrap, planned, stops):
+    reviewed = {"after": {"a": wrap(f"[v.2] {NEW_PART}")}}
+    found = review(backend, None, wrap(planned), reviewed=reviewed)
     assert bool(found["unreviewed"]) is stops
-    assert "qz7x" not in json.dumps(found["unreviewed"])
+    assert wrap(planned) not in json.dumps(found["unreviewed"])
 
 
 @pytest.mark.parametrize(("name", "expected"), [("holder", NEW_PART), ("other", md5("4711"))])

@@ -5,6 +5,7 @@ indented and escaped, so none can end that block or control a terminal.
 """
 
 import re
+from base64 import b64encode
 from collections.abc import Collection, Iterable, Iterator
 from decimal import Decimal
 from difflib import SequenceMatcher
@@ -26,6 +27,11 @@ _MASK: Final = "(sensitive value)"
 _CHANGED_MASK: Final = "(new sensitive value)"
 # Inside a string, this stands for a checksum or a copy of a masked value.
 _CHANGED_PART: Final = b"(new sensitive part)"
+# That label as it is, and at each of the three alignments of base64.
+_CHANGED_PART_FORMS: Final = (
+    _CHANGED_PART,
+    *(b64encode(_CHANGED_PART[start : start + 18]) for start in range(3)),
+)
 _PLACEHOLDERS: Final = (UNKNOWN, UNKNOWN_BLOCKS, _MASK, _CHANGED_MASK)
 _LONG: Final = 120  # characters of a value on one line
 _CONTEXT_CHARACTERS: Final = 30
@@ -50,7 +56,9 @@ class ChangeValues(Struct, frozen=True, omit_defaults=True):
     def changes_secret(self) -> bool:
         """Return whether a masked value changes, or is added."""
         before, after, mask = _encode(self.before), _encode(self.after), _encode(_MASK)
-        has_new_label = _encode(_CHANGED_MASK) in after or _CHANGED_PART in after
+        has_new_label = any(
+            label in after for label in (_encode(_CHANGED_MASK), *_CHANGED_PART_FORMS)
+        )
         return has_new_label or after.count(mask) > before.count(mask)
 
 

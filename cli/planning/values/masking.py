@@ -20,7 +20,6 @@ from cli.planning.values.diff import Attributes, ChangeValues
 from cli.planning.values.exposure import Exposure, MoreSecrets, Previewed
 from cli.planning.values.kept import find_kept
 from cli.planning.values.unknown import planned_attributes
-from cli.planning.values.variables import find_unmarked_secrets
 from cli.policies.plan_json import Change, Json, PlanJson, ResourceChange, decode_values, parse_plan
 from cli.policies.plans import encode_plan, identify, is_change
 from cli.terraform.plan import Plan
@@ -109,7 +108,6 @@ def read_values(
         root.state.slice_name,
         previewed.secrets,
         _with_sha1(exposure.secrets + exposure.secret_arguments),
-        unmarked_secrets=find_unmarked_secrets(root.dependents, plan_json),
         previewed_parts=previewed.parts,
     )
     response = client.use_server(root.settings, lambda server: server.plan_values(body))

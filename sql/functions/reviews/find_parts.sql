@@ -24,10 +24,22 @@ begin
             )
             from secrets as secret
             where kl_internal.is_credential(secret.name, secret.text)
+            union
+            -- YAML indents each line of a key.
+            select (regexp_matches(secret.text, '(?n)^[A-Za-z0-9+/]{16,}=*', 'g'))[1]
+            from secrets as secret
+            where strpos(v_text, 'PRIVATE KEY') > 0
+                and secret.text ~ '^-----BEGIN [A-Z ]*PRIVATE KEY'
         ),
         parts (text) as (
             select kl_internal.checksums_in(
-                v_text, array(select distinct secret.text from secrets as secret)
+                v_text,
+                array(select distinct secret.text from secrets as secret),
+                array(
+                    select secret.text
+                    from secrets as secret
+                    where secret.name = '(sensitive part)' and secret.text ~ '^[0-9a-f]+$'
+                )
             )
             union
             select copy.text from copies as copy where strpos(v_text, copy.text) > 0
@@ -92,8 +104,13 @@ begin
 end;
 $$;
 
--- The checksums of these secrets in a text: whole, or their first 8 or more characters.
-create or replace function kl_internal.checksums_in(p_text text, p_secrets text[])
+-- The checksums of these secrets in a text: whole, or their first 8 or more characters. p_upstream
+-- has further checksums, which other states have computed.
+create or replace function kl_internal.checksums_in(
+    p_text     text,
+    p_secrets  text[],
+    p_upstream text[]
+)
 returns setof text
 language sql stable
 set search_path = pg_catalog, pg_temp
@@ -124,6 +141,8 @@ as $$
                 then kl_internal.sha1(plain.bytes)
             end
         ]) as digest (bytes)
+        union all
+        select unnest(p_upstream)
     )
     select left(checksum.text, (
         select max(common.length)
@@ -142,28 +161,27 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_token_name constant text := '(token|secret|secret_(string|data|key_base)|dsn|webhook(.?url)?'
-        '|(access|account|api|app|encryption|license|master|private|secret|shared|signing).?key)$';
+    v_password_name constant text := '(password|passwd|passphrase|pwd|[_/.-]pass)$';
+    v_secret_name   constant text := 'passw|token|secret|key$|dsn$|webhook(.?url)?$';
+    v_public_name   constant text := '(id|name|arn|tag|version|digest|host)s?$|public|kms';
+    -- A word such as "wordpress" is also the name of an image. The others say where a secret is.
+    v_plain_value   constant text := '^[a-z]+$|^arn:|^[a-z-]+(/[a-z_-]+\d?)+$|^\$\{';
 begin
     if p_name = '(sensitive part)' or p_text ~ '^-----BEGIN [A-Z ]*PRIVATE KEY' then
         return true;
-    elsif kl_internal.is_password_name(p_name) then
-        -- A word such as "wordpress" is also the name of an image.
-        return length(p_text) >= 9 and p_text !~ '^[a-z]+$|^\$\{'
-            and not kl_internal.is_setting_or_reference(p_text);
+    elsif length(p_text) < 9 or p_text ~ v_plain_value
+        or kl_internal.is_setting_or_reference(p_text)
+    then
+        return false;
+    elsif p_name ~* v_password_name then
+        return true;
+    elsif p_name !~* v_secret_name or p_name ~* v_public_name or p_text ~ '^[[{]"|\s' then
+        return false;
     end if;
-    -- Unlike the name of a secret, a token has a long run of letters and digits.
-    return p_name ~* v_token_name and length(p_text) >= 16
-        and p_text ~ '(?=[A-Za-z]*(\d|[a-z][A-Z]{2}))[A-Za-z0-9]{12}'
-        and p_text !~ '^arn:|^[[{]|\s'
-        and not kl_internal.is_setting_or_reference(p_text);
+    -- Unlike a name, a token mixes both cases with digits, or has a long run with a digit.
+    return (p_text ~ '[a-z]' and p_text ~ '[A-Z]' and p_text ~ '\d')
+        or (length(p_text) >= 16 and p_text ~ '(?=[A-Za-z]*\d)[A-Za-z0-9]{12}' and (
+            p_text !~ '^[a-z0-9-]+(\.[a-z0-9-]+)*\.[a-z]{2,8}($|[:/])'  -- a host or an image
+        ));
 end;
-$$;
-
--- Inlined.
-create or replace function kl_internal.is_password_name(p_name text)
-returns boolean
-language sql immutable
-as $$
-    select p_name ~* '(password|passwd|passphrase|pwd|(?<!proxy)[_/.-]pass|^pass)$';
 $$;

@@ -4,7 +4,8 @@
 --     password = var.password            (masked)
 --     triggers = sha256(var.password)    (would confirm a guess)
 --
--- Each secret has the form {"name": value}. find_parts.sql searches for them.
+-- Each secret has the form {"name": value}. find_parts.sql searches for them. Only a masked value
+-- counts: by its name alone, a variable may as well have an image tag or the path of a secret.
 
 -- The sensitive parts in the objects and outputs of a plan. p_masked is from kl.mask_plans.
 create or replace function kl_internal.sensitive_parts_of_plan(
@@ -31,12 +32,7 @@ as $$
             union
             select kl_internal.stored_secrets(p_state_id, concat(p_plan ->> 'slice'))
             union
-            select variable.pair
-            from jsonb_array_elements(p_plan -> 'unmarked_secrets') as variable (pair)
-            cross join jsonb_each_text(variable.pair) as field
-            where kl_internal.is_password_name(field.key)
-                or kl_internal.is_credential(field.key, field.value)
-            union
+            -- With this name, a secret counts whatever it looks like.
             select jsonb_build_object('(sensitive part)', part.text)
             from kl_internal.upstream_parts(p_state_id, p_plan) as part (text)
         )

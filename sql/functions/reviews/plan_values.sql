@@ -194,6 +194,7 @@ begin
             kl_internal.mask_parts(v_after, v_free),
             kl_internal.mask_parts(p_new, v_free)
         );
+        v_unreviewed := kl_internal.without_added_defaults(v_unreviewed, p_object);
     end if;
     return json_build_object(
         'values', json_build_object(

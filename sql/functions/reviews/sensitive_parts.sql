@@ -41,10 +41,20 @@ begin
     end if;
     v_old := kl_internal.order_of_parts(p_old, p_parts);
     v_new := kl_internal.order_of_parts(p_new, p_parts);
+    if cardinality(v_old) <> cardinality(v_new) then  -- an added or removed part shifts the others
+        v_old := array(select old.no from unnest(v_old) as old (no) where old.no = any (v_new));
+        v_new := array(select new.no from unnest(v_new) as new (no) where new.no = any (v_old));
+    end if;
+    if v_old = v_new and p_old <> p_new
+        and kl_internal.mask_parts(p_old, p_parts) = kl_internal.mask_parts(p_new, p_parts)
+    then  -- repeated base64 texts count only once, but no change may disappear
+        v_old := '{}';
+    end if;
     return kl_internal.replace_parts(p_new, p_parts, array(
         select case
-            when array_positions(v_new, part.no) <@ array_positions(v_old, part.no)
-                then '(sensitive part)'
+            when part.no = any (v_old)
+                and array_positions(v_new, part.no) <@ array_positions(v_old, part.no)
+            then '(sensitive part)'
             else '(new sensitive part)'
         end
         from generate_subscripts(p_parts, 1) as part (no)
@@ -72,6 +82,29 @@ begin
 end;
 $$;
 
+-- Drop the differences that a rerun has only because of the masks. After a rotation, a stored JSON
+-- document looks like the review's old one. So the fields that its provider adds, such as
+-- "essential" in a container definition, would count as a missing update.
+create or replace function kl_internal.without_added_defaults(p_differences jsonb, p_object jsonb)
+returns jsonb
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce(jsonb_agg(difference.value order by difference.no), '[]')
+    from jsonb_array_elements(p_differences) with ordinality as difference (value, no)
+    cross join split_part(difference.value ->> 'path', '.', 1) as attribute (name)
+    cross join jsonb_extract_path(p_object, 'reviewed', 'after', attribute.name) as reviewed (value)
+    where (
+        p_object -> 'actions' = '["no-op"]'
+        and jsonb_typeof(reviewed.value) = 'string'
+        and strpos(reviewed.value::text, '(new sensitive part)') > 0
+        and (
+            difference.value -> 'reviewed' = 'null'
+            or (difference.value -> 'reviewed' = '[]' and difference.value -> 'planned' = 'null')
+        )
+    ) is not true;
+$$;
+
 -- Whether a planned string has a word in the place of a part that only the review has recognized.
 -- The apply may have another kind of secret, or no longer have the object that marked it.
 create or replace function kl_internal.fills_parts(p_reviewed text, p_planned text)
@@ -82,6 +115,11 @@ as $$
 declare
     v_label constant text := '\((?:new )?sensitive part\)';
 begin
+    if kl_internal.from_base64(p_reviewed) <> '' and kl_internal.from_base64(p_planned) <> '' then
+        return kl_internal.fills_parts(
+            kl_internal.from_base64(p_reviewed), kl_internal.from_base64(p_planned)
+        );
+    end if;
     -- PostgreSQL cannot compile a much longer pattern.
     if not kl_internal.has_more_parts(p_reviewed, p_planned) or length(p_reviewed) > 16384 then
         return false;
@@ -91,12 +129,12 @@ begin
             select regexp_replace(between_parts.text, '[][\\^$.|?*+(){}]', '\\\&', 'g')
             from regexp_split_to_table(p_reviewed, v_label) as between_parts (text)
         ),
-        format('(?:%s|[^\s"]+)', v_label)
+        format('(?:%s|[^\s";]+)', v_label)
     ));
 end;
 $$;
 
--- Inlined.
+-- Whether a masked text has more labels than another. Inlined.
 create or replace function kl_internal.has_more_parts(p_text text, p_other text)
 returns boolean
 language sql immutable
