@@ -5,25 +5,22 @@ outside Terraform as drift. This module chooses between three modes:
 
 - `_refresh_one` refreshes one state. In that state's root module, it also uses the provider blocks.
 - With -recursive, `_refresh_roots` does so for each root module below the current directory.
-- With -all, refresh_all.py needs no root modules: it uses the provider configurations that
+- With -all, `_refresh_all` needs no root modules: it uses the provider configurations that
   `kl provider configure` has stored.
 """
 
 import asyncio
 import os
-import sys
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 import msgspec
 
-from cli.client import ServerClient, use, use_server
+from cli.client import ServerClient, use, use_delegated
 from cli.commands.env import root_option
 from cli.commands.recursive import is_recursive, opened_repository, selection_options
-from cli.commands.refresh_report import print_report, progress_bar
 from cli.commands.terraform_options import (
     SELECTED,
     TerraformCommand,
@@ -34,14 +31,17 @@ from cli.commands.terraform_options import (
 )
 from cli.options import Time, settings_of, shared_options
 from cli.output import print_notice
-from cli.state_options import slice_of, state_argument
+from cli.state_options import slice_of, state_argument, state_or_all
 from pyengine import times
-from pyengine.errors import EXIT_FAILED, KilolockError
+from pyengine.errors import EXIT_FAILED
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.result import Options
 from pyengine.settings import load
 from pyengine.settings.trust import same_server
 from pyengine.state_url import StateUrl
+
+if TYPE_CHECKING:
+    from cli.refreshing.summary import Outcome
 
 
 class _Seconds(click.IntRange):
@@ -174,16 +174,11 @@ def refresh(
     if has_root_option and (every or is_named):
         raise click.UsageError("-root takes no state and no -all", ctx)
     if every:
-        from cli.commands.refresh_all import refresh_all
-
         if is_named:
             raise click.UsageError("give either -all or the name of a state", ctx)
         if flags_of(ctx):
             raise click.UsageError("-all uses stored configurations, and takes no variables", ctx)
-        # Outside its root module, a local file with a relative path would look deleted.
-        chosen = Options(**options, skip_relative_paths=True)
-        search = SearchPath.from_environment(search_path)
-        return refresh_all(ctx, chosen, search, older_than=older_than, jobs=jobs, webhook=webhook)
+        return _refresh_all(ctx, search_path, Options(**options), older_than, jobs, webhook)
     return _refresh_one(ctx, name, search_path, Options(**options))
 
 
@@ -195,57 +190,61 @@ def _refresh_roots(
     webhook: str | None,
 ) -> int:
     """Refresh each selected root module in a process of its own, and report on all of them."""
-    from cli.commands.refresh_all import RefreshSummary, report, summarize
-    from cli.commands.refresh_mirrored import MirroredRoots
-    from cli.roots.finding.repository import describe_uncovered
-    from cli.roots.running.jobs import Jobs
-    from cli.roots.running.refreshing import find_encrypted, refresh_roots
+    from cli.refreshing.every_root import refresh_every_root, summarize_root
+    from cli.refreshing.mirrored import MirroredRoots
 
     with opened_repository(ctx, flags_of(ctx), with_unswitched=True) as repository:
-        mirrored = MirroredRoots(ctx, repository)
-        encrypted = find_encrypted(repository)
-        uncovered = mirrored.uncovered | {root.name: "its state is encrypted" for root in encrypted}
-        warnings = [*describe_uncovered(uncovered), *repository.warnings]
-        if not repository.roots and not mirrored.states:
-            raise KilolockError(
-                "invalid_request",
-                f"no root module below {repository.top} has a Kilolock backend or a mirrored state;"
-                f" {'; '.join(warnings)}; to import a bucket, run kl mirror",
-            )
-        refreshes = {root: partial(mirrored.refresh, root) for root in mirrored.states}
-        # A refresh never asks for confirmation, and standard output may be JSON.
-        processes = Jobs(lambda: False, sys.stderr.buffer)
-        found = refresh_roots(
-            repository, processes, options, search_path, jobs, refreshes, encrypted
+        mirrored = MirroredRoots(
+            repository,
+            partial(settings_of, ctx),
+            partial(use, ctx, pool=True),
+            partial(use_delegated, ctx),
         )
-    for warning in warnings:
-        print_notice(warning)
+        found = refresh_every_root(repository, mirrored, options, search_path, jobs)
+    outcomes = [summarize_root(repository, mirrored, *item) for item in found.items()]
+    return _report(ctx, outcomes, options, webhook)
 
-    outcomes = []
-    for root, result in found.items():
-        if root in mirrored.states:
-            outcomes.append(mirrored.summarize(root, result))
-            continue
-        # The result is an error message if the refresh could not run.
-        summary = RefreshSummary(root.name, error=str(result))
-        if root.address and root not in repository.errors:
-            # Even after an error, `summarize` queries the drift that earlier refreshes found.
-            settings = repository.servers.settings(root)
-            if isinstance(result, str):  # the server may be unreachable, so do not wait again
-                settings = replace(settings, retry_max=0)
-            state, slice_name = root.address.state, root.address.slice
-            work = partial(summarize, outcome=result, state=state, slice_name=slice_name)
-            summary = use_server(settings, work)
-        summary.state = str(root.address or root.name)
-        outcomes.append(summary)
-    return report(ctx, outcomes, dry_run=options.dry_run, webhook=webhook)
+
+def _refresh_all(
+    ctx: click.Context,
+    search_path: tuple[Path, ...],
+    options: Options,
+    older_than: str,
+    jobs: int,
+    webhook: str | None,
+) -> int:
+    """Refresh all states without their root modules, and report on them."""
+    from cli.refreshing.every_state import refresh_every_state
+
+    # Outside its root module, a local file with a relative path would look deleted.
+    options = msgspec.structs.replace(options, skip_relative_paths=True)
+    search = SearchPath.from_environment(search_path)
+    outcomes = refresh_every_state(
+        partial(use, ctx, pool=True), options, search, older_than=older_than, jobs=jobs
+    )
+    return _report(ctx, outcomes, options, webhook)
+
+
+def _report(
+    ctx: click.Context, outcomes: list["Outcome"], options: Options, webhook: str | None
+) -> int:
+    """Print the outcomes, post what is new to the webhook, and return the exit status."""
+    from cli.commands.refresh_report import print_summaries
+    from cli.refreshing.message import announce
+
+    summaries = [outcome.summary for outcome in outcomes]
+    print_summaries(ctx, summaries, dry_run=options.dry_run)
+    if webhook:
+        announce(webhook, outcomes)
+    return EXIT_FAILED if any(summary.error for summary in summaries) else 0
 
 
 def _refresh_one(
     ctx: click.Context, name: str | None, search_path: tuple[Path, ...], options: Options
 ) -> int:
     """Refresh one state, print the report, and return the exit status."""
-    from cli.commands.refresh_mirrored import find_own_state
+    from cli.commands.refresh_report import print_report, progress_bar
+    from cli.refreshing.mirrored import find_old_backend, find_own_state
     from cli.roots.module_refresh import Work, refresh_mirrored_module, refresh_root_module
     from pyengine.refresh.providers import Session
     from pyengine.refresh.run import refresh as run_refresh
@@ -260,7 +259,10 @@ def _refresh_one(
 
         return use(ctx, reporting_cancellation, pool=True)
 
-    mirrored = find_own_state(ctx, name)
+    checkout = find_old_backend(flags_of(ctx))
+    mirrored = None
+    if checkout is not None:
+        mirrored = find_own_state(partial(use, ctx), checkout, state_or_all(ctx, name))
     state, slice_name = (mirrored.name, "") if mirrored else slice_of(ctx, name)
     with progress_bar() as progress:
         if mirrored:

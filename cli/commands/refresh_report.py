@@ -1,4 +1,4 @@
-"""Print the progress and the result of one state's refresh.
+"""Print the progress and the result of one state's refresh, or a table of many.
 
 Not every change that a refresh finds is drift: ignored and computed values, for example, are only
 counted. An object that its provider does not find may merely be in another account or region. Such
@@ -8,7 +8,7 @@ write replaced it during the refresh.
 
 import sys
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
@@ -16,8 +16,9 @@ import click
 import msgspec
 
 from cli.options import format_of
-from cli.output import cell, print_json, print_list, print_notice, print_pairs
-from pyengine.refresh.result import Message, Progress, Result
+from cli.output import cell, print_json, print_list, print_notice, print_pairs, print_table
+from cli.refreshing.summary import RefreshSummary, merged, one_line
+from pyengine.refresh.result import Progress, Result
 from pyengine.wording import count, listed
 
 
@@ -34,6 +35,32 @@ def print_report(ctx: click.Context, result: Result) -> None:
             f"{count(kept, 'deleted object')} stayed in the state, because nothing confirms"
             " the deletion; check the directory, region and account, then add -accept-deletions"
         )
+
+
+def print_summaries(
+    ctx: click.Context, outcomes: Sequence[RefreshSummary], *, dry_run: bool
+) -> None:
+    """Print a row for each state, with all its open drift."""
+    if format_of(ctx) == "json":
+        print_json(outcomes)
+    else:
+        print_table(
+            ("state", "objects", "drift", "error"),
+            [
+                (
+                    outcome.state,
+                    outcome.checked,
+                    listed(outcome.open_drift, 3) or None,
+                    outcome.error,
+                )
+                for outcome in outcomes
+            ],
+        )
+        if dry_run:
+            click.echo("dry run: nothing is saved")
+    for outcome in outcomes:
+        for warning in outcome.warnings:
+            print_notice(f"{outcome.state}: {warning}")
 
 
 def _as_json(result: Result) -> dict[str, Any]:
@@ -68,7 +95,7 @@ def _print_result(result: Result) -> None:
             ("resources failed", len(result.failures)),
             ("resources superseded", result.resources_superseded),
             ("resources skipped", result.resources_skipped),
-            ("error", result.error_summary and _one_line(result.error_summary)),
+            ("error", result.error_summary and one_line(result.error_summary)),
         )
     )
 
@@ -88,21 +115,6 @@ def _print_result(result: Result) -> None:
         print_notice(f"{provider} crashed. Its last output:")
         for line in output.splitlines():
             click.echo(f"  {cell(line.expandtabs(4))}", err=True)
-
-
-def merged(messages: Iterable[Message]) -> list[str]:
-    """Return one line for each distinct message, with the first object that it concerns."""
-    subjects: dict[str, list[str]] = {}
-    for item in messages:
-        subjects.setdefault(item.message, []).append(item.address or item.provider)
-    return [
-        f"{listed(names, 1)}: {_one_line(message)}" if any(names) else _one_line(message)
-        for message, names in subjects.items()
-    ]
-
-
-def _one_line(text: str) -> str:
-    return " ".join(text.split())
 
 
 def _version(version_no: int | None, serial: int | None) -> str | None:

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from cli.commands.refresh_all import RefreshSummary, _summary
 from cli.output import print_csv
+from cli.refreshing.message import compose
+from cli.refreshing.summary import RefreshSummary
 from pyengine import times
 from tests.support.documents import instance, resource, state
 
@@ -48,7 +49,7 @@ def test_webhook_text_is_escaped_and_bounded():
     drifted = [
         RefreshSummary(f"s{no}", 1, ['a.b["<!channel>\n&"]', "🌍" * 9000]) for no in range(500)
     ]
-    text = _summary([*drifted, RefreshSummary("@all`", error="secret")])
+    text = compose([*drifted, RefreshSummary("@all`", error="secret")])
     first, _, third, *rest, last = text.splitlines()
     assert first.startswith("Could not refresh `@all'`;")
     assert third.startswith('- s0: a.b["&lt;!channel&gt;\\n&amp;"]')

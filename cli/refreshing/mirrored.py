@@ -6,46 +6,43 @@ cli/roots/finding/mirrored.py finds the states there.
 
 import os
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Final
 
-import click
-
-from cli.client import ServerClient, use, use_delegated
-from cli.commands.refresh_all import RefreshSummary, summarize
-from cli.commands.terraform_options import flags_of
+from cli.client import ServerClient
 from cli.configuration.checkout import Checkout
 from cli.migration.mirror import BackendState, read_imports
-from cli.options import settings_of
 from cli.output import print_notice
+from cli.refreshing.summary import Use
 from cli.roots.finding import mirrored
 from cli.roots.finding.discovery import OLD_BACKENDS
 from cli.roots.finding.mirrored import NotCoveredError
 from cli.roots.finding.repository import Repository
 from cli.roots.module_refresh import refresh_mirrored_module
 from cli.roots.root import DiscoveredRoot
-from cli.state_options import state_or_all
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
 from pyengine.refresh.result import Options, Result
+from pyengine.settings import Settings
 
 # With these errors, there is no mirror that the user could mean.
 _NO_MIRROR: Final = ("invalid_configuration", "forbidden")
 
 
-def find_own_state(ctx: click.Context, name: str | None) -> BackendState | None:
-    """Return the mirrored state to refresh with this directory's provider blocks, if any."""
+def find_old_backend(flags: Sequence[str]) -> Checkout | None:
+    """Return this directory's configuration, if its backend is one that kl can mirror."""
     try:
-        checkout = Checkout(Path.cwd(), flags_of(ctx))
+        checkout = Checkout(Path.cwd(), flags)
         kind, _ = checkout.backend() or ("local", {})
     except (OSError, KilolockError):  # a refresh by name works in any directory
         return None
-    if kind not in OLD_BACKENDS:
-        return None
-    named = state_or_all(ctx, name)
+    return checkout if kind in OLD_BACKENDS else None
+
+
+def find_own_state(use: Use, checkout: Checkout, named: str | None) -> BackendState | None:
+    """Return the mirrored state to refresh with this directory's provider blocks, if any."""
     workspace = mirrored.selected_workspace(checkout.directory)
 
     async def find(client: ServerClient) -> BackendState:
@@ -63,27 +60,31 @@ def find_own_state(ctx: click.Context, name: str | None) -> BackendState | None:
         return states[0]
 
     try:
-        return use(ctx, find)
+        found: BackendState = use(find)
     except NotCoveredError as exc:
         problem = f"this root module is not covered ({exc.message})"
         if not named:
             raise NotCoveredError(f"{problem}; see kl mirror, or add -state NAME") from exc
         print_notice(f"{problem}, so its provider blocks are not used")
         return None
+    return found
 
 
 class MirroredRoots:
     """The selected roots of -recursive that have an old backend, one for each workspace."""
 
-    def __init__(self, ctx: click.Context, repository: Repository) -> None:
-        self._ctx, self._repository = ctx, repository
+    def __init__(
+        self, repository: Repository, settings: Callable[[], Settings], use: Use, use_delegated: Use
+    ) -> None:
+        """Find their states. `use_delegated` leaves this process fit to fork."""
+        self._repository, self._settings, self.use = repository, settings, use
         self.states: dict[DiscoveredRoot, BackendState] = {}
         # The reason for each root or workspace that is left out.
         self.uncovered: dict[str, str] = {}
         if not repository.unswitched:
             return
         try:
-            matches, self.uncovered = use_delegated(ctx, self._find)
+            matches, self.uncovered = use_delegated(self._find)
         except KilolockError as exc:
             if exc.code not in _NO_MIRROR:
                 raise
@@ -103,7 +104,7 @@ class MirroredRoots:
 
     def refresh(self, root: DiscoveredRoot, options: Options, paths: Sequence[Path]) -> Result:
         """Refresh one root, in a process of its own."""
-        settings = settings_of(self._ctx)
+        settings = self._settings()
         os.chdir(root.directory)
         return refresh_mirrored_module(
             root.directory,
@@ -112,12 +113,8 @@ class MirroredRoots:
             options,
             settings=settings,
             search_path=paths,
-            use=partial(use, self._ctx, pool=True),
+            use=self.use,
         )
-
-    def summarize(self, root: DiscoveredRoot, result: Result | str) -> RefreshSummary:
-        """Return a root's row of the report."""
-        return use(self._ctx, partial(summarize, outcome=result, state=self.states[root].name))
 
     async def _find(
         self, client: ServerClient
