@@ -9,14 +9,12 @@ from itertools import groupby, islice
 from typing import Any, Final
 
 import click
-import msgspec
 
 from cli.client import call
-from cli.commands.drift_age import LastRefresh, describe_age, describe_unknown, name_empty_result
+from cli.commands.drift_age import read_coverage
 from cli.options import TEXT, Group, exact_option, format_of, shared_options, with_formats
 from cli.output import cell, print_csv, print_json, print_notice, print_table, title
 from cli.state_options import ADDRESS, state_argument, state_of, state_option, state_or_all
-from pyengine.errors import KilolockError
 from pyengine.wording import count
 
 _HEADINGS: Final = ("state", "address", "kind", "changed", "serial", "detected")
@@ -40,8 +38,8 @@ def drift() -> None:
     """List, accept or ignore the changes made outside Terraform.
 
     kl drift is short for kl drift list. It shows the results of earlier refreshes and calls no
-    provider, so run kl refresh first. It says when the last one was, and names the states that were
-    never refreshed.
+    provider, so run kl refresh first. It says when the last one was, and names the states that are
+    not covered.
 
     Examples:
       kl drift                     # this root module's state, or else all states
@@ -67,12 +65,23 @@ def drift() -> None:
     metavar="N",
     help="List at most N objects per state [all].",
 )
+@click.option(
+    "-detailed-exitcode",
+    is_flag=True,
+    help="Exit with 1 if a state is not covered, or else with 2 if there is drift.",
+)
 @exact_option
 @with_formats("table", "json", "csv")
 @click.pass_context
 def list_(
-    ctx: click.Context, name: str | None, limit: int | None, *, with_all: bool, exact: bool
-) -> None:
+    ctx: click.Context,
+    name: str | None,
+    limit: int | None,
+    *,
+    with_all: bool,
+    exact: bool,
+    detailed_exitcode: bool,
+) -> int:
     """List the resources changed or deleted outside Terraform.
 
     STATE defaults to the root module's state, or to all states outside a root module. Secrets are
@@ -80,29 +89,15 @@ def list_(
     """
     state = state_or_all(ctx, name)
     # Read the ages first, so that a refresh in between cannot make the list look newer than it is.
-    if_empty, notices = _describe_age(ctx, state)
+    coverage = read_coverage(ctx, state)
     found = call(ctx, "list_drift", state=state, all=with_all)
     if found or format_of(ctx) in ("json", "csv"):
         _print_drift(ctx, found, limit, exact=exact)
     else:
-        click.echo(if_empty)
-    for notice in notices:
+        click.echo(coverage.if_empty)
+    for notice in coverage.notices:
         print_notice(notice)
-
-
-def _describe_age(ctx: click.Context, state: str | None) -> tuple[str, list[str]]:
-    """Return the line for an empty list, and the notices that follow any list."""
-    try:
-        states = msgspec.convert(call(ctx, "last_refreshes", state=state), list[LastRefresh])
-    except KilolockError as exc:
-        if exc.code != "server_too_old":
-            raise
-        return "none is recorded", ["this server is too old to say when a refresh last ran"]
-    is_named = state is not None
-    notices = describe_unknown(states, is_named=is_named)
-    if format_of(ctx) not in ("json", "csv"):  # programs get only the warnings
-        notices = describe_age(states, is_named=is_named) + notices
-    return name_empty_result(states, is_named=is_named), notices
+    return coverage.exit_status(found) if detailed_exitcode else 0
 
 
 def _print_drift(

@@ -14,7 +14,7 @@ import tempfile
 from contextlib import redirect_stdout, suppress
 from functools import wraps
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 
@@ -26,8 +26,13 @@ from cli.roots import environment
 from cli.terraform.flags import ADDED
 from pyengine.errors import KilolockError
 
+if TYPE_CHECKING:
+    from cli.roots.root import DiscoveredRoot
+
 # In `ctx.meta`, the name of the selected root.
 _NAME_KEY: Final = "kilolock.root"
+# In `ctx.meta`, the root of `kl refresh -root` if it still has its old backend. It is not opened.
+UNSWITCHED: Final = "kilolock.unswitched"
 
 
 def _locate(ctx: click.Context, _: click.Parameter, given: str | None) -> None:
@@ -58,7 +63,10 @@ def root_option(function: F) -> F:
             environment.change(environment.leaving())
         elif _NAME_KEY in ctx.meta:
             environment.change(environment.leaving())
-            environment.change(_open(ctx, flags_of(ctx)))
+            if ctx.command.name == "refresh" and (root := _find_unswitched(ctx)):
+                ctx.meta[UNSWITCHED] = root
+            else:
+                environment.change(_open(ctx, flags_of(ctx)))
         elif os.environ.get(ADDED):
             # An earlier `kl env` has selected a root in the user's shell.
             environment.require_intact()
@@ -137,6 +145,20 @@ def _open(ctx: click.Context, flags: list[str], *, for_shell: bool = False) -> e
         module = ctx.meta[SELECTED] = open_root(root, repository)
         ctx.call_on_close(module.runs.close)
         return environment.entering(root, Path(scratch))
+
+
+def _find_unswitched(ctx: click.Context) -> "DiscoveredRoot | None":
+    """Return the selected root, if its state may be mirrored from a bucket."""
+    from cli.roots.finding.discovery import Discovery
+
+    name, here = ctx.meta[_NAME_KEY], Path.cwd()
+    if name not in _root_names():
+        return None
+    scratch = ctx.with_resource(tempfile.TemporaryDirectory(prefix="kl-"))
+    for root in Discovery(here, flags_of(ctx), Path(scratch)).unswitched:
+        if root.directory == here and (root.table_name or ".") == name:
+            return root
+    return None
 
 
 def _root_names() -> list[str]:

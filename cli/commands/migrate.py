@@ -12,8 +12,6 @@ from cli.client import call, use
 from cli.commands.migrate_options import (
     batch_of,
     import_options,
-    open_source,
-    open_store,
     store_options,
 )
 from cli.commands.migrate_report import print_import, print_totals
@@ -21,6 +19,7 @@ from cli.commands.migrate_switch import switch
 from cli.migration.copies import read_copies
 from cli.migration.exporting import export_states
 from cli.migration.importing import Importer
+from cli.migration.opening import open_source, open_store
 from cli.options import TEXT, Group, shared_options
 from cli.output import print_notice
 

@@ -2,15 +2,19 @@
 
 from collections import defaultdict
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 import click
 
 from cli.client import ServerClient, call, decode, use
-from cli.commands.migrate_options import batch_of, import_options, open_source, server_url
+from cli.commands.migrate_options import batch_of, import_options, server_url
 from cli.commands.migrate_report import print_totals, read_incomplete_notice
+from cli.migration.batch import Batch
+from cli.migration.failures import announce_failure
 from cli.migration.findings import Cause, Finding
 from cli.migration.importing import Importer
+from cli.migration.opening import open_source
 from cli.migration.transfer import TransferResult
 from cli.options import TEXT, Command, format_of, settings_of, shared_options
 from cli.output import escaped, print_notice
@@ -25,6 +29,12 @@ _OF_FILES: Final = (Cause.NOT_IMPORTED, Cause.NOT_LISTED, Cause.NOT_RECOGNIZED, 
 @click.command(cls=Command)
 @click.argument("location", type=TEXT)
 @import_options
+@click.option(
+    "-webhook",
+    metavar="URL",
+    envvar="KL_WEBHOOK",
+    help="Post to this URL when the mirror begins to fail [KL_WEBHOOK].",
+)
 @shared_options
 @click.pass_context
 def mirror(
@@ -34,6 +44,7 @@ def mirror(
     *,
     no_history: bool,
     delete_missing: bool,
+    webhook: str | None,
     **options: Any,  # noqa: ANN401
 ) -> int:
     """Keep a copy of the states in a bucket, to query them.
@@ -49,7 +60,27 @@ def mirror(
       kl mirror https://acme.blob.core.windows.net/states -prefix azure
     """
     hints: list[str] = []
-    batch = batch_of(open_source(location, options, hints.append, is_mirror=True), options)
+    importer = None
+    try:
+        batch = batch_of(open_source(location, options, hints.append, is_mirror=True), options)
+        importer = _create_importer(batch, history=not no_history, delete_missing=delete_missing)
+        results = use(ctx, partial(_run, ctx, importer), create=True, pool=True)
+    except (KilolockError, OSError):
+        if webhook:
+            announce_failure(partial(call, ctx), webhook, importer)
+        raise
+    if importer.is_first:
+        for hint in dict.fromkeys(hints):
+            print_notice(hint)
+    status = _print_report(ctx, importer, results)
+    if status and webhook:
+        failed = [result.state for result in results if result.problems]
+        announce_failure(partial(call, ctx), webhook, importer, failed)
+    return status
+
+
+def _create_importer(batch: Batch, *, history: bool, delete_missing: bool) -> Importer:
+    """Return an importer that prints only the changed states, except in its first run."""
 
     def progress(result: TransferResult, number: int, total: int) -> None:
         if importer.is_first or result.versions or result.outcome == "removed":
@@ -57,22 +88,28 @@ def mirror(
 
     importer = Importer(
         replace(batch, progress=progress),
-        history=not no_history,
+        history=history,
         delete_missing=delete_missing,
         is_mirror=True,
     )
+    return importer
 
-    async def run(client: ServerClient) -> list[TransferResult]:
-        results = await importer.run(client)
-        if settings_of(ctx).transport == "sql" and any(result.versions for result in results):
-            await _fill_cache(client)
-        return results
 
-    results = use(ctx, run, create=True, pool=True)
-    if importer.is_first:
-        for hint in dict.fromkeys(hints):
-            print_notice(hint)
-    return _print_report(ctx, importer, results)
+async def _run(
+    ctx: click.Context, importer: Importer, client: ServerClient
+) -> list[TransferResult]:
+    results = await importer.run(client)
+    if settings_of(ctx).transport == "sql" and any(result.versions for result in results):
+        await _fill_cache(client)
+    has_failed = importer.errors or any(result.problems for result in results)
+    if not has_failed and not importer.batch.dry_run:
+        arguments = {"mirror": importer.source, "is_announced": False}
+        try:
+            await client.call("mark_mirror_failure", arguments)
+        except KilolockError as exc:
+            if exc.code != "server_too_old":
+                raise
+    return results
 
 
 async def _fill_cache(client: ServerClient) -> None:

@@ -19,7 +19,7 @@ import click
 import msgspec
 
 from cli.client import ServerClient, use, use_delegated
-from cli.commands.env import root_option
+from cli.commands.env import UNSWITCHED, root_option
 from cli.commands.recursive import is_recursive, opened_repository, selection_options
 from cli.commands.terraform_options import (
     SELECTED,
@@ -41,6 +41,7 @@ from pyengine.settings.trust import same_server
 from pyengine.state_url import StateUrl
 
 if TYPE_CHECKING:
+    from cli.refreshing.job import Job
     from cli.refreshing.summary import Outcome
 
 
@@ -133,8 +134,7 @@ concurrency_option = click.option(
     "-webhook",
     metavar="URL",
     envvar="KL_WEBHOOK",
-    help="With -all or -recursive: post a summary to this URL if something changed or failed"
-    " [KL_WEBHOOK].",
+    help="Post new drift and new failures to this URL [KL_WEBHOOK].",
 )
 @shared_options
 @click.pass_context
@@ -165,31 +165,35 @@ def refresh(
       kl refresh -recursive                      # all root modules below here
       kl refresh -all -older-than 24h -jobs 4    # all states, on a schedule
     """
+    from cli.refreshing.job import Job
+
     is_named = name is not None or "state" in ctx.ensure_object(dict)
-    if is_recursive(ctx):
-        if every or is_named or older_than != times.parse_interval("0h"):
-            raise click.UsageError("-recursive takes no state, -all or -older-than", ctx)
-        return _refresh_roots(ctx, search_path, Options(**options), jobs, webhook)
-    has_root_option = SELECTED in ctx.meta
+    has_root_option = SELECTED in ctx.meta or UNSWITCHED in ctx.meta
+    if is_recursive(ctx) and (every or is_named or older_than != times.parse_interval("0h")):
+        raise click.UsageError("-recursive takes no state, -all or -older-than", ctx)
     if has_root_option and (every or is_named):
         raise click.UsageError("-root takes no state and no -all", ctx)
-    if every:
-        if is_named:
-            raise click.UsageError("give either -all or the name of a state", ctx)
-        if flags_of(ctx):
-            raise click.UsageError("-all uses stored configurations, and takes no variables", ctx)
-        return _refresh_all(ctx, search_path, Options(**options), older_than, jobs, webhook)
-    return _refresh_one(ctx, name, search_path, Options(**options))
+    if every and is_named:
+        raise click.UsageError("give either -all or the name of a state", ctx)
+    if every and flags_of(ctx):
+        raise click.UsageError("-all uses stored configurations, and takes no variables", ctx)
+
+    # A generated file with a relative path exists only where it was applied. It would look deleted
+    # outside its root module, in a job's checkout, and in Terragrunt's copy of a module.
+    is_elsewhere = every or is_recursive(ctx) or ".terragrunt-cache" in Path.cwd().parts
+    chosen = Options(**options, skip_relative_paths=is_elsewhere)
+    with Job(webhook, dry_run=chosen.dry_run) as job:
+        if is_recursive(ctx):
+            return _report(ctx, job, _refresh_roots(ctx, search_path, chosen, jobs))
+        if every:
+            return _report(ctx, job, _refresh_all(ctx, search_path, chosen, older_than, jobs))
+        return _refresh_one(ctx, job, name, search_path, chosen)
 
 
 def _refresh_roots(
-    ctx: click.Context,
-    search_path: tuple[Path, ...],
-    options: Options,
-    jobs: int,
-    webhook: str | None,
-) -> int:
-    """Refresh each selected root module in a process of its own, and report on all of them."""
+    ctx: click.Context, search_path: tuple[Path, ...], options: Options, jobs: int
+) -> list["Outcome"]:
+    """Refresh each selected root module in a process of its own."""
     from cli.refreshing.every_root import refresh_every_root, summarize_root
     from cli.refreshing.mirrored import MirroredRoots
 
@@ -201,50 +205,43 @@ def _refresh_roots(
             partial(use_delegated, ctx),
         )
         found = refresh_every_root(repository, mirrored, options, search_path, jobs)
-    outcomes = [summarize_root(repository, mirrored, *item) for item in found.items()]
-    return _report(ctx, outcomes, options, webhook)
+    return [summarize_root(repository, mirrored, *item) for item in found.items()]
 
 
 def _refresh_all(
-    ctx: click.Context,
-    search_path: tuple[Path, ...],
-    options: Options,
-    older_than: str,
-    jobs: int,
-    webhook: str | None,
-) -> int:
-    """Refresh all states without their root modules, and report on them."""
+    ctx: click.Context, search_path: tuple[Path, ...], options: Options, older_than: str, jobs: int
+) -> list["Outcome"]:
+    """Refresh all states without their root modules."""
     from cli.refreshing.every_state import refresh_every_state
 
-    # Outside its root module, a local file with a relative path would look deleted.
-    options = msgspec.structs.replace(options, skip_relative_paths=True)
     search = SearchPath.from_environment(search_path)
-    outcomes = refresh_every_state(
+    return refresh_every_state(
         partial(use, ctx, pool=True), options, search, older_than=older_than, jobs=jobs
     )
-    return _report(ctx, outcomes, options, webhook)
 
 
-def _report(
-    ctx: click.Context, outcomes: list["Outcome"], options: Options, webhook: str | None
-) -> int:
-    """Print the outcomes, post what is new to the webhook, and return the exit status."""
+def _report(ctx: click.Context, job: "Job", outcomes: list["Outcome"]) -> int:
+    """Print a table of the outcomes, and return the exit status."""
     from cli.commands.refresh_report import print_summaries
-    from cli.refreshing.message import announce
 
+    job.outcomes = outcomes
     summaries = [outcome.summary for outcome in outcomes]
-    print_summaries(ctx, summaries, dry_run=options.dry_run)
-    if webhook:
-        announce(webhook, outcomes)
+    print_summaries(ctx, summaries, dry_run=job.dry_run)
     return EXIT_FAILED if any(summary.error for summary in summaries) else 0
 
 
 def _refresh_one(
-    ctx: click.Context, name: str | None, search_path: tuple[Path, ...], options: Options
+    ctx: click.Context,
+    job: "Job",
+    name: str | None,
+    search_path: tuple[Path, ...],
+    options: Options,
 ) -> int:
     """Refresh one state, print the report, and return the exit status."""
     from cli.commands.refresh_report import print_report, progress_bar
+    from cli.migration.source_check import check_source
     from cli.refreshing.mirrored import find_old_backend, find_own_state
+    from cli.refreshing.summary import Target
     from cli.roots.module_refresh import Work, refresh_mirrored_module, refresh_root_module
     from pyengine.refresh.providers import Session
     from pyengine.refresh.run import refresh as run_refresh
@@ -259,17 +256,21 @@ def _refresh_one(
 
         return use(ctx, reporting_cancellation, pool=True)
 
-    checkout = find_old_backend(flags_of(ctx))
+    root = ctx.meta.get(UNSWITCHED)
+    flags = [*(root.flags if root else ()), *flags_of(ctx)]
+    checkout = find_old_backend(flags)
     mirrored = None
     if checkout is not None:
-        mirrored = find_own_state(partial(use, ctx), checkout, state_or_all(ctx, name))
+        named, workspace = (None, root.workspace) if root else (state_or_all(ctx, name), None)
+        mirrored = find_own_state(partial(use, ctx), checkout, named, workspace)
     state, slice_name = (mirrored.name, "") if mirrored else slice_of(ctx, name)
+    job.target = Target(partial(use, ctx), state, slice_name)
     with progress_bar() as progress:
         if mirrored:
             result = refresh_mirrored_module(
                 Path.cwd(),
                 mirrored,
-                flags_of(ctx),
+                flags,
                 options,
                 settings=settings_of(ctx),
                 use=connect,
@@ -306,10 +307,12 @@ def _refresh_one(
                     os.environ,
                     progress,
                     on_stall=print_notice,
+                    check_source=check_source,
                 )
             )
     print_report(ctx, result)
-    return 0 if result.status == "succeeded" else EXIT_FAILED
+    job.add_result(result)
+    return EXIT_FAILED if result.has_failed else 0
 
 
 def _is_root_module_of(ctx: click.Context, state: str, slice_name: str) -> bool:

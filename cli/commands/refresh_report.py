@@ -17,7 +17,7 @@ import msgspec
 
 from cli.options import format_of
 from cli.output import cell, print_json, print_list, print_notice, print_pairs, print_table
-from cli.refreshing.summary import RefreshSummary, merged, one_line
+from cli.refreshing.summary import RefreshSummary, describe_superseded, merged, one_line
 from pyengine.refresh.result import Progress, Result
 from pyengine.wording import count, listed
 
@@ -30,6 +30,8 @@ def print_report(ctx: click.Context, result: Result) -> None:
         _print_result(result)
         if result.slice:
             print_notice(f"this refresh covers only the slice {result.slice}")
+    if result.status == "superseded":
+        print_notice(f"{result.state}: {describe_superseded(result)}")
     if kept := sum(change.is_kept for change in result.changes):
         print_notice(
             f"{count(kept, 'deleted object')} stayed in the state, because nothing confirms"

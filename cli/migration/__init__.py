@@ -3,8 +3,10 @@
 - `importing` (kl mirror, kl migrate from) and `exporting` (kl migrate to) pair states with files.
 - `batch` works through those pairs. `state_import` imports one, with the steps in `transfer`.
 - `store` is the interface to the files, and maps their paths to state names. `bucket` (S3), `gcs`,
-  `azure_container` and `directory` implement it.
+  `azure_container` and `directory` implement it, and `opening` chooses among them.
 - `mirror` and `findings` read and write the server's records of earlier runs.
+- `source_check` tells a refresh whether the source of its state is ahead of it.
+- `failures` tells a webhook that a mirror fails.
 - `copies` finds the imports that duplicate another one.
 - `switch` (kl migrate switch) rewrites a repository so that it uses the imported states.
 

@@ -29,6 +29,7 @@ from cli.migration.store import (
     Entry,
     Revision,
     UnusableError,
+    gone,
     keys_below,
     object_entries,
     state_name,
@@ -136,6 +137,19 @@ class AzureContainer:
     @_as_migration_error()
     def lock(self, key: str) -> str | None:
         return _lock_of(self._client.get_blob_client(key).get_blob_properties())
+
+    @_as_migration_error()
+    def locked_at(self, key: str) -> datetime | None:
+        blob = self._client.get_blob_client(key).get_blob_properties()
+        # Terraform has modified the blob when it wrote the lock into its metadata.
+        return blob.last_modified if _lock_of(blob) else None
+
+    @_as_migration_error()
+    def is_current(self, key: str, revision_id: str) -> bool:
+        blobs = self._list_key(key, None)  # only a listing has the ETag as the import saw it
+        if not blobs:
+            raise gone(self.location(key))
+        return _revision_id(blobs[0]) == revision_id
 
     @_as_migration_error()
     def revisions(self, key: str) -> list[Revision]:

@@ -41,6 +41,9 @@ class Batch:
     dry_run: bool
     # Gets each result, its number and the total.
     progress: Callable[[TransferResult, int, int], None]
+    # The values of -dynamodb-table, and whether -endpoint was given.
+    lock_tables: Sequence[str] = ()
+    has_endpoint: bool = False
     # The number of files that an import has ignored, by `Entry.ignored_as` or as "excluded".
     ignored: Counter[str] = field(default_factory=Counter)
 

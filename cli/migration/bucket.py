@@ -15,10 +15,12 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from datetime import datetime
 from hashlib import md5
 from typing import Any, Final
 
 import boto3
+import msgspec
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -30,6 +32,7 @@ from cli.migration.store import (
     Presence,
     Revision,
     UnusableError,
+    gone,
     keys_below,
     object_entries,
     split_name,
@@ -184,10 +187,22 @@ class Bucket:
     @_as_migration_error()
     def lock(self, key: str) -> str | None:
         file = f"{key}.tflock"
-        listed = self._s3.list_objects_v2(Bucket=self._bucket, Prefix=file)
-        if any(item["Key"] == file for item in listed.get("Contents", ())):
-            return self.location(file)
-        return self._lock_in_table(key)
+        return self.location(file) if self._look_up(file) else self._lock_in_table(key)
+
+    @_as_migration_error()
+    def locked_at(self, key: str) -> datetime | None:
+        file = self._look_up(f"{key}.tflock")
+        times = [file["LastModified"]] if file else []
+        items = [self._item(table, key) for table in self._lock_tables]
+        times += [_created_at(item) for item in items if item]
+        return max(times, default=None)
+
+    @_as_migration_error()
+    def is_current(self, key: str, revision_id: str) -> bool:
+        found = self._look_up(key)
+        if found is None:
+            raise gone(self.location(key))
+        return bool(found["ETag"] == revision_id.rpartition(" ")[2])  # as a mirror compares
 
     @_as_migration_error()
     def revisions(self, key: str) -> list[Revision]:
@@ -257,6 +272,11 @@ class Bucket:
                     ExpressionAttributeValues={":old": item["Digest"]},
                 )
         return was_outdated
+
+    def _look_up(self, key: str) -> Item | None:
+        """Return a current object's entry in the listing, which needs no right to read it."""
+        listed = self._s3.list_objects_v2(Bucket=self._bucket, Prefix=key)
+        return next((item for item in listed.get("Contents", ()) if item["Key"] == key), None)
 
     def _backend_arguments_of(self, entries: Sequence[Entry]) -> tuple[set[str], set[str]]:
         """Return the values of `workspace_key_prefix` and of `key` that lead to some objects."""
@@ -367,6 +387,15 @@ def _revisions(versions: list[Item]) -> list[Revision]:
         Revision(f"{item['VersionId']} {item['ETag']}", item["LastModified"])
         for item in reversed(versions)
     ]
+
+
+def _created_at(lock: Item) -> datetime:
+    """Return the time in a lock of a DynamoDB table."""
+    try:
+        info = msgspec.json.decode(lock["Info"]["S"])
+        return datetime.fromisoformat(info["Created"]).astimezone()
+    except (KeyError, TypeError, ValueError, msgspec.DecodeError) as exc:
+        raise KilolockError("migration_failed", "its lock in DynamoDB has no date") from exc
 
 
 def _code_of(error: ClientError) -> str:

@@ -27,6 +27,7 @@ from cli.migration.store import (
     Revision,
     UnusableError,
     family_of,
+    gone,
     has_state_content,
     is_backup,
     split_name,
@@ -91,6 +92,16 @@ class Directory:
         path = self._root / key
         info = path.with_name(f".{path.name.removeprefix('.')}.lock.info")
         return str(info) if info.exists() else None
+
+    def locked_at(self, key: str) -> datetime | None:
+        lock = self.lock(key)
+        return datetime.fromtimestamp(Path(lock).stat().st_mtime, UTC) if lock else None
+
+    def is_current(self, key: str, revision_id: str) -> bool:
+        revisions = self.revisions(key)
+        if not revisions:
+            raise gone(self.location(key))
+        return revisions[0].id == revision_id
 
     def revisions(self, key: str) -> list[Revision]:
         path = self._root / key

@@ -9,6 +9,7 @@ import os
 import posixpath
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
+from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
 
@@ -27,6 +28,7 @@ from cli.migration.store import (
     Revision,
     UnusableError,
     gcs_state_name,
+    gone,
     keys_below,
     object_entries,
     state_name,
@@ -90,6 +92,18 @@ class GcsBucket:
     @_as_migration_error()
     def lock(self, key: str) -> str | None:
         return self.location(_lock_key(key)) if self._bucket.blob(_lock_key(key)).exists() else None
+
+    @_as_migration_error()
+    def locked_at(self, key: str) -> datetime | None:
+        lock = self._bucket.get_blob(_lock_key(key))
+        return lock.time_created if lock else None
+
+    @_as_migration_error()
+    def is_current(self, key: str, revision_id: str) -> bool:
+        blob = self._bucket.get_blob(key)
+        if blob is None:
+            raise gone(self.location(key))
+        return str(blob.generation) == revision_id
 
     @_as_migration_error()
     def revisions(self, key: str) -> list[Revision]:

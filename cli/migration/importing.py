@@ -88,7 +88,9 @@ class Importer:
 
         if not self.batch.dry_run:
             self.errors = await replace_findings(client, self._superseded(results), self.findings)
-            await record_comparisons(client, results, self.source if self.is_mirror else None)
+            await record_comparisons(
+                client, results, self.source if self.is_mirror else None, self.batch
+            )
         if not results:
             raise self._nothing_found({})
         if self.is_mirror and _has_read_nothing(results):

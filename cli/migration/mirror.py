@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from cli.client import ServerClient, decode
+from cli.migration.batch import Batch
 from cli.migration.transfer import TransferResult, read_statuses
 from cli.output import print_notice
 from pyengine.errors import KilolockError
@@ -79,7 +80,7 @@ async def read_imports(client: ServerClient, prefix: str) -> dict[str, Import]:
 
 
 async def record_comparisons(
-    client: ServerClient, results: Sequence[TransferResult], mirror: str | None
+    client: ServerClient, results: Sequence[TransferResult], mirror: str | None, batch: Batch
 ) -> None:
     """Record the states that were compared with a source, in one call per Kilolock environment."""
     by_environment: dict[str, dict[str, str | None]] = defaultdict(dict)
@@ -94,8 +95,21 @@ async def record_comparisons(
         if mirror:
             arguments["mirror"] = mirror
         try:
-            await client.call("record_comparisons", arguments)
+            await _record_with_options(client, arguments, batch)
         except KilolockError as exc:
             if mirror or exc.code not in ("server_too_old", "forbidden"):
                 raise
             print_notice(f"the comparison with the source was not recorded: {exc.message}")
+
+
+async def _record_with_options(
+    client: ServerClient, arguments: dict[str, object], batch: Batch
+) -> None:
+    """Add what a refresh needs to check the source, unless the server is older than 0.10."""
+    options = {"lock_tables": list(batch.lock_tables), "has_endpoint": batch.has_endpoint}
+    try:
+        await client.call("record_comparisons", arguments | options)
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+        await client.call("record_comparisons", arguments)

@@ -115,6 +115,14 @@ class Source(Protocol):
         """Return the location of Terraform's lock, if the key is locked."""
         ...
 
+    def locked_at(self, key: str) -> datetime | None:
+        """Return when Terraform took its lock, if the key is locked."""
+        ...
+
+    def is_current(self, key: str, revision_id: str) -> bool:
+        """Return whether a file now has the content of this revision. Raises if it is gone."""
+        ...
+
     def revisions(self, key: str) -> list[Revision]:
         """Return the versions of a key, oldest first; none if it is absent or deleted."""
         ...
@@ -144,6 +152,11 @@ class Store(Source, Protocol):
     def repair(self, key: str, revision: Revision, *, dry_run: bool) -> bool:
         """Fix metadata for which Terraform would reject a file. Return whether any was wrong."""
         ...
+
+
+def gone(location: str) -> KilolockError:
+    """Return the error for a file that its source does not have."""
+    return KilolockError("migration_failed", f"{location} does not exist")
 
 
 def keys_below(root: str, prefix: str, origins: Collection[str]) -> set[str]:

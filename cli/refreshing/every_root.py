@@ -50,7 +50,7 @@ def summarize_root(
     """Return a root's row of the report."""
     if root in mirrored.states:
         target = Target(mirrored.use, mirrored.states[root].name)
-    elif root.address and root not in repository.errors:
+    elif root.address and root in repository.heads:
         settings = repository.servers.settings(root)
         if isinstance(result, str):  # the server may be unreachable, so do not wait again
             settings = replace(settings, retry_max=0)

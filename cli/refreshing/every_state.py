@@ -6,6 +6,7 @@ import os
 from msgspec import Struct
 
 from cli.client import ServerClient
+from cli.migration.source_check import check_source
 from cli.output import print_notice
 from cli.refreshing.summary import Outcome, RefreshSummary, Target, Use, summarize
 from pyengine.errors import KilolockError
@@ -52,6 +53,7 @@ async def _refresh(
             os.environ,
             lambda _done, _total: None,
             on_stall=print_notice,
+            check_source=check_source,
         )
     except KilolockError as exc:
         outcome = exc.message

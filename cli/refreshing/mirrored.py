@@ -41,9 +41,14 @@ def find_old_backend(flags: Sequence[str]) -> Checkout | None:
     return checkout if kind in OLD_BACKENDS else None
 
 
-def find_own_state(use: Use, checkout: Checkout, named: str | None) -> BackendState | None:
-    """Return the mirrored state to refresh with this directory's provider blocks, if any."""
-    workspace = mirrored.selected_workspace(checkout.directory)
+def find_own_state(
+    use: Use, checkout: Checkout, named: str | None, workspace: str | None
+) -> BackendState | None:
+    """Return the mirrored state to refresh with this directory's provider blocks, if any.
+
+    `workspace` is that of a [[root]] table, and replaces the one that Terraform has selected.
+    """
+    workspace = workspace or mirrored.selected_workspace(checkout.directory)
 
     async def find(client: ServerClient) -> BackendState:
         states = await mirrored.find_states(client, checkout)
@@ -129,6 +134,9 @@ class MirroredRoots:
             matches.append(certain)
             try:
                 states = await mirrored.find_states(client, root.checkout)
+                if root.workspace:
+                    uncovered |= self._find_undeclared(root, states)
+                    states = _of_workspace(states, root.workspace)
                 if len({state.workspace for state in states}) < len(states):
                     raise NotCoveredError("its state was imported several times")  # noqa: TRY301
                 flags = terraform_flags.collect("plan", self._repository.flags_of(root))
@@ -137,11 +145,33 @@ class MirroredRoots:
                 uncovered[root.name] = exc.message
                 continue
             for state in sorted(states, key=lambda state: state.name):
-                is_default = state.workspace == "default"
-                name = root.name if is_default else f"{root.name}:{state.workspace}"
+                has_own_name = root.workspace or state.workspace == "default"
+                name = root.name if has_own_name else f"{root.name}:{state.workspace}"
                 try:
                     await mirrored.require_certain(client, root.checkout, state.name, imports)
                     certain[name] = state
                 except NotCoveredError as exc:
                     uncovered[name] = exc.message
         return matches, uncovered
+
+    def _find_undeclared(
+        self, root: DiscoveredRoot, states: Sequence[BackendState]
+    ) -> dict[str, str]:
+        """Return the workspaces of a root's directory that have no table, each with that reason."""
+        repository = self._repository
+        declared = {
+            other.workspace for other in repository.unswitched if other.directory == root.directory
+        }
+        directory = root.directory.relative_to(repository.top).as_posix()
+        names = [
+            f"{directory}:{state.workspace}" for state in states if state.workspace not in declared
+        ]
+        reason = "no [[root]] table has the name of this workspace"
+        return dict.fromkeys(filter(repository.selects, names), reason)
+
+
+def _of_workspace(states: Sequence[BackendState], workspace: str) -> list[BackendState]:
+    found = [state for state in states if state.workspace == workspace]
+    if not found:
+        raise NotCoveredError(f"its backend has no mirrored state for the workspace {workspace}")
+    return found

@@ -78,7 +78,9 @@ async def summarize(
         summary.warnings = merged(
             warning for warning in outcome.warnings if warning.code != "warning"
         )
-        if outcome.status != "succeeded":
+        if outcome.status == "superseded":
+            summary.warnings = [*summary.warnings, describe_superseded(outcome)]
+        elif outcome.has_failed:
             failures = [
                 f"{failure.address or failure.provider}: {failure.message}"
                 for failure in outcome.failures
@@ -100,6 +102,11 @@ async def summarize(
     summary.drift = _drift_addresses(changes)
     summary.open_drift = _drift_addresses([*changes, *earlier])
     return summary
+
+
+def describe_superseded(result: Result) -> str:
+    """Return the notice for a superseded refresh."""
+    return f"not covered: the refresh stored nothing, because {result.error_summary}"
 
 
 def _drift_addresses(changes: Sequence[Change]) -> list[str]:

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from cli.client import ServerClient, use_server
 from cli.configuration.ignore_changes import find_ignore_changes
 from cli.migration.mirror import BackendState
+from cli.migration.source_check import check_source
 from cli.output import print_notice
 from cli.planning.mirrored_module import MirroredModule
 from cli.planning.provider_blocks import evaluate_blocks
@@ -154,6 +155,7 @@ def _refresh(
             progress,
             root,
             on_stall=print_notice,
+            check_source=check_source,
         )
     )
     result.warnings += warnings

@@ -49,6 +49,8 @@ class DiscoveredRoot:
     error: str | None = None
     # The `name` in its `[[root]]` table.
     table_name: str = ""
+    # If it has a table and an old backend, its Terraform workspace.
+    workspace: str | None = None
 
     @property
     def url(self) -> str:

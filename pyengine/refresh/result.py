@@ -10,7 +10,7 @@ from msgspec import Struct, field
 from pyengine.provider.errors import Diagnostic
 
 Progress = Callable[[int, int], None]
-Status = Literal["succeeded", "failed", "cancelled"]
+Status = Literal["succeeded", "failed", "cancelled", "superseded"]
 
 
 class Options(Struct, frozen=True):
@@ -28,7 +28,7 @@ class Options(Struct, frozen=True):
     # How many seconds to wait for a lock.
     lock_timeout: int = 60
     slice: str = ""
-    # Outside the root module, skip a missing file that has a relative path.
+    # Skip a missing file that has a relative path: only the machine that applies may have it.
     skip_relative_paths: bool = False
 
 
@@ -120,3 +120,8 @@ class Result(Struct):
     error_summary: str | None = None
     crashes: list[Crash] = field(default_factory=list)
     slice: str = ""
+
+    @property
+    def has_failed(self) -> bool:
+        """Return whether the refresh ended with an error. A superseded one did not."""
+        return self.status in ("failed", "cancelled")

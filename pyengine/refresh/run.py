@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -21,6 +21,7 @@ from pyengine.refresh.result import Change, Crash, Message, Options, Progress, R
 from pyengine.wording import age, count, listed
 
 T = TypeVar("T")
+SourceCheck = Callable[[Session, Result], Awaitable[str | None]]
 
 _PAGE: Final = 100
 _RENEW_SECONDS: Final = 3
@@ -55,19 +56,19 @@ async def refresh(
     root: Root | None = None,
     *,
     on_stall: Callable[[str], None] = lambda _message: None,
+    check_source: SourceCheck | None = None,
 ) -> Result:
     """Refresh the current version of a state.
 
     `root` is the state's root module, if the refresh has one. `on_stall` is called with a message
-    for each minute without progress.
+    for each minute without progress. `check_source` is called after the last read. If it returns a
+    reason, the refresh is superseded, and stores nothing.
 
     Failed objects are in the result. Errors of the whole refresh and cancellations are raised, and
     the database keeps the reason.
     """
     directory = str(root.directory if root else Path.cwd())
-    begun = await session.call(
-        _Begun, "begin_refresh", state=state, folder=directory, slice=options.slice
-    )
+    begun = await _begin(session, state, directory, options)
     result = Result(
         state, begun.run_id, begun.version_no, begun.serial, options.dry_run, slice=options.slice
     )
@@ -76,11 +77,22 @@ async def refresh(
     renewal = asyncio.create_task(_renew(session, result))
     watch = asyncio.create_task(work.report_stalls(on_stall))
     try:
-        await work.run()
+        await work.run(check_source)
     finally:
         renewal.cancel()
         watch.cancel()
     return result
+
+
+async def _begin(session: Session, state: str, directory: str, options: Options) -> _Begun:
+    arguments = {"state": state, "folder": directory, "slice": options.slice}
+    if options.dry_run:
+        try:
+            return await session.call(_Begun, "begin_refresh", **arguments, dry_run=True)
+        except KilolockError as exc:
+            if exc.code != "server_too_old":
+                raise
+    return await session.call(_Begun, "begin_refresh", **arguments)
 
 
 async def _renew(session: Session, result: Result) -> None:
@@ -118,11 +130,14 @@ class _Refresh:
         self._skipped: list[int] = []
         self._upgraded: list[int] = []
 
-    async def run(self) -> None:
+    async def run(self, check_source: SourceCheck | None) -> None:
         """Read all objects and write the version. If that fails, the database keeps the reason."""
         try:
             await self.read_all()
-            await self.commit()
+            if check_source and (reason := await check_source(self._session, self._result)):
+                await self.give_up("superseded", reason)
+            else:
+                await self.commit()
         except TimeoutError:
             timeout = self._options.timeout
             await self.give_up("cancelled", f"timed out after {timeout} s; increase -timeout")
@@ -241,8 +256,9 @@ class _Refresh:
     def _note_gone(
         self, required: RequiredProvider, provider: ReadyProvider, stored: StoredObject
     ) -> None:
-        is_elsewhere = self._root is None and provider.is_local and has_relative_path(stored)
-        if is_elsewhere and self._options.skip_relative_paths:
+        is_relative = provider.is_local and has_relative_path(stored)
+        is_elsewhere = is_relative and self._root is None
+        if is_relative and self._options.skip_relative_paths:
             self._skipped.append(stored.id)
             self._result.resources_skipped += 1
             notice = "skipped: the file has a relative path; run kl refresh in the root module"

@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from server.web.drift_coverage import read_coverage
 from server.web.hidden_values import label_hidden
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
@@ -9,7 +10,6 @@ from server.web.text import like_patterns, read_number
 
 _PAGE_OBJECTS: Final = 50
 _ACCEPTED: Final = 10
-_NAMED_STATES: Final = 20
 
 # Comparing attributes is the costly part, so _DETAILS does it for one page only.
 _PAGE: Final = """
@@ -45,20 +45,6 @@ _IGNORED: Final = """
     where d.drift_kind = 'ignored' and s.short_name ilike all (%(patterns)s)
         and (%(id)s::uuid is null or d.state_id = %(id)s)
 """
-_NEVER_REFRESHED: Final = """
-    select s.short_name as name, count(*) over () as total
-    from kl.states as s
-    where s.object_count > 0 and not s.encrypted
-        and (select f.last_refresh_at from kl.freshness as f where f.state_id = s.state_id) is null
-        and s.short_name ilike all (%(patterns)s) and (%(id)s::uuid is null or s.state_id = %(id)s)
-    order by s.short_name collate "C"
-    limit %(most)s
-"""
-_KNOWLEDGE: Final = """
-    select min(r.refreshed_at) as oldest_refresh, count(*) filter (where r.encrypted) as encrypted
-    from kl.last_refreshes(%(name)s) as r
-    where r.name ilike all (%(patterns)s)
-"""
 
 
 async def show_drift(reader: Reader, arguments: Arguments) -> Page:
@@ -79,7 +65,6 @@ async def show_drift(reader: Reader, arguments: Arguments) -> Page:
             groups.setdefault((row.is_older, row.state, row.in_group), []).append(found)
     for rows in groups.values():
         await label_hidden(reader, rows[0].state_id, rows)
-    [knowledge] = await reader.rows(_KNOWLEDGE, name=name or None, **selected)
     return "drift.html" if state is None else "state_drift.html", {
         "state": state,
         "groups": groups,
@@ -90,7 +75,5 @@ async def show_drift(reader: Reader, arguments: Arguments) -> Page:
         "page_size": _PAGE_OBJECTS,
         "accepted": await reader.rows(_ACCEPTED_DRIFT, most=_ACCEPTED, **selected),
         "ignored": (await reader.rows(_IGNORED, **selected))[0].total,
-        "oldest_refresh": knowledge.oldest_refresh,
-        "encrypted": knowledge.encrypted,
-        "never_refreshed": await reader.rows(_NEVER_REFRESHED, most=_NAMED_STATES, **selected),
+        "coverage": await read_coverage(reader, name or None, like_patterns(terms)),
     }

@@ -49,8 +49,9 @@ def test_webhook_text_is_escaped_and_bounded():
     drifted = [
         RefreshSummary(f"s{no}", 1, ['a.b["<!channel>\n&"]', "🌍" * 9000]) for no in range(500)
     ]
-    text = compose([*drifted, RefreshSummary("@all`", error="secret")])
-    first, _, third, *rest, last = text.splitlines()
+    text = compose(["@all`"], ["500 of 501 states covered"], drifted)
+    first, _, third, *rest, last, coverage = text.splitlines()
+    assert coverage == "500 of 501 states covered"
     assert first.startswith("Could not refresh `@all'`;")
     assert third.startswith('- s0: a.b["&lt;!channel&gt;\\n&amp;"]')
     assert last == f"... and {499 - len(rest)} more states; see kl drift"

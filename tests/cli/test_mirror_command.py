@@ -8,6 +8,7 @@ from botocore.client import BaseClient
 from botocore.exceptions import ClientError
 
 from tests.support.buckets import Bucket, use_cloud
+from tests.support.chat import running_chat
 from tests.support.cloud import running_cloud
 from tests.support.daemons import daemon_directory
 from tests.support.documents import instance, lock_info, resource, state
@@ -349,3 +350,25 @@ def test_a_mirror_and_its_first_query_need_no_server(mirror, kl):
         assert "kld serve" in done.lines[-1], done.err
         assert "slow" not in done.err
         assert b"terraform_data" in kl("query", done.lines[-2].split("'")[1]).out
+
+
+def test_a_failure_is_posted_when_it_begins(mirror, monkeypatch):
+    paths = [mirror.save(f"{name}.tfstate", HISTORY[0]) for name in ("app", "web")]
+    with running_chat() as (url, texts):
+        monkeypatch.setenv("KL_WEBHOOK", url)
+        mirror.run("source")
+        for count, path in enumerate(paths, 1):
+            path.write_text('{"version": 4, "serial": "t0p"')
+            for _ in range(2):
+                mirror.run("source", exit_code=1)
+            assert len(texts) == count
+        assert f"failed for {mirror.prefix}/app;" in texts[0]
+
+        for path in paths:
+            mirror.save(path.name, HISTORY[0])
+        mirror.run("source")
+        paths[0].parent.rename("unmounted")
+        for _ in range(2):
+            mirror.run("source", exit_code=1)
+        assert len(texts) == 3
+        assert "t0p" not in "".join(texts)

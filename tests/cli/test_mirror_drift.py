@@ -341,3 +341,69 @@ def test_one_root_takes_variables_and_stored_objects(mirror, plugins, monkeypatc
     assert "prod.tfvars may set" in refused.err + refused.out.decode()
     mirror.command("refresh", "-var-file=prod.tfvars")
     assert regions(plugins) == ["prod-zone"]
+
+
+def workspaces(mirror):
+    """Write and import a root module with three workspaces, of which two have a table."""
+    root(mirror, "web", '"${var.region}-${terraform.workspace}"', 'variable "region" {}')
+    tables = """
+        [[root]]
+        directory = "web"
+        name = "prod"
+        var_files = ["prod.tfvars"]
+        [[root]]
+        directory = "web"
+        name = "staging"
+        variables = { region = "west" }
+    """
+    write({".kl.toml": tables, "web/prod.tfvars": 'region = "east"'})
+    for name in ("prod", "staging", "trial"):
+        mirror.save(f"{mirror.prefix}/env:/{name}/web.tfstate", state(1, widget("a")))
+    mirror.run("source")
+
+
+def test_tables_give_each_workspace_its_variables(mirror, plugins):
+    workspaces(mirror)
+    report = mirror.command("refresh", "-recursive").err
+    assert regions(plugins) == ["east-prod", "west-staging"]
+    assert "(no [[root]] table has the name of this workspace): web:trial\n" in report
+    assert "not covered" not in mirror.command("refresh", "-recursive", "-only=web:staging").err
+    assert regions(plugins)[2:] == ["west-staging"]
+
+
+def test_one_table_is_refreshed_in_its_own_workspace(mirror, plugins, monkeypatch):
+    workspaces(mirror)
+    monkeypatch.setenv("TF_WORKSPACE", "staging")
+    mirror.command("refresh", "-root=web:prod")
+    assert regions(plugins) == ["east-prod"]
+
+
+def test_a_newer_source_supersedes_the_refresh_of_a_root(mirror, plugins):
+    root(mirror, "app", '"x"')
+    mirror.save(f"{mirror.prefix}/app.tfstate", state(1, widget("a")))
+    mirror.run("source")
+    mirror.save(f"{mirror.prefix}/app.tfstate", state(2, widget("a")))
+    assert "app: not covered" in mirror.command("refresh", "-recursive").err
+    assert mirror.backend(f"{mirror.prefix}/app").versions() == 1
+
+
+def test_only_a_single_refresh_reports_a_missing_generated_file(mirror, plugins, monkeypatch):
+    attributes = [{"name": name, "type": "string", "optional": True} for name in ("id", "filename")]
+    plugins.provider(
+        tls=True,
+        schemas={"widget_thing": {"block": {"attributes": attributes}}},
+        reads_by_id={"a": {"new_state_json": None}},
+    )
+    root(mirror, "app", "none")
+    main = Path("app/main.tf")
+    main.write_text(main.read_text().replace("region = none", ""))
+    generated = widget("a", instance({"id": "a", "filename": "./build/a.json"}))
+    mirror.save(f"{mirror.prefix}/app.tfstate", state(1, generated))
+    mirror.run("source")
+    name = mirror.backend(f"{mirror.prefix}/app").name
+
+    assert "skipped: the file has a relative path" in mirror.command("refresh", "-recursive").err
+    assert mirror.server.call("open_drift", state=name) == []
+    monkeypatch.chdir("app")
+    mirror.command("refresh")
+    assert [row["kind"] for row in mirror.server.call("open_drift", state=name)] == ["deleted"]

@@ -57,8 +57,11 @@ def test_all_states_that_were_not_refreshed_lately(
     assert [text.splitlines() for text in texts] == [
         [
             "Could not refresh broken; the log of this job says why",
-            "Changes outside Terraform in 1 of 3 states",
+            "Changes outside Terraform in 1 state",
             "- web: widget_thing.w",
+            "2 of 4 states covered",
+            "Not covered (the last refresh failed): broken",
+            "Not covered (encrypted by the client): encrypted",
         ]
     ]
 
@@ -132,9 +135,9 @@ def test_drift_counts_the_states_that_it_knows_nothing_about(
 
     web.put(widget("w"), serial=2, source="refresh")
     done = kl("drift")
-    assert (done.exit_code, done.lines) == (0, ["no drift in 1 refreshed state"])
+    assert (done.exit_code, done.lines) == (0, ["no drift; 2 of 4 states covered"])
     oldest, *unknown = done.err.splitlines()
-    assert oldest.startswith("kl: the oldest results are from a refresh ")
+    assert oldest.startswith("kl: 2 of 4 states covered; the oldest results are from a refresh ")
     assert unknown == [
         "kl: drift is unknown for 1 state (never refreshed): new",
         "kl: drift is unknown for 1 state (encrypted by the client): secret",

@@ -126,10 +126,12 @@ class Discovery:
 
         error = _find_unreadable_backend(checkout)
         if not error and (reason := _find_other_backend(kind, block_arguments, table)):
-            if not table:
+            # A table without an address may give variables to a workspace of a mirrored state.
+            may_be_mirrored = kind in OLD_BACKENDS and not (table and table.address)
+            if may_be_mirrored:
+                self.unswitched.append(replace(root, workspace=_workspace_of(table)))
+            if may_be_mirrored or not table:
                 self.uncovered[root.name] = reason
-                if kind in OLD_BACKENDS:
-                    self.unswitched.append(root)
                 return
             error = f'{PROJECT_FILE} declares it, but it has no backend "http" block'
 
@@ -161,6 +163,13 @@ def _declared_root(name: str, table: DeclaredRoot, tables: list[DeclaredRoot]) -
         after=[Path(os.path.normpath(table.file.parent / other)) for other in table.after],
         table_name=table.name,
     )
+
+
+def _workspace_of(table: DeclaredRoot | None) -> str | None:
+    """Return the Terraform workspace that a table stands for in a directory with an old backend."""
+    if table is None:
+        return None
+    return table.name or "default"
 
 
 def _find_unreadable_backend(checkout: Checkout) -> str | None:

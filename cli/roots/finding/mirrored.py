@@ -98,7 +98,7 @@ def require_variables(
             if path not in variables.files:
                 raise NotCoveredError(
                     f"a provider needs var.{name}, which {os.path.relpath(path, directory)} may"
-                    " set; run kl refresh in the directory, with -var-file or -var"
+                    " set; add -var-file or -var, or a [[root]] table for each workspace"
                 )
 
 

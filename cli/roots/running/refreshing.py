@@ -6,6 +6,7 @@ reads. Each root is initialized first, because the refresh needs its providers a
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
+from typing import Final
 
 from cli.output import print_notice
 from cli.roots.finding.repository import Repository
@@ -17,6 +18,8 @@ from cli.roots.running.jobs import Jobs, Work
 from cli.roots.running.opening import open_root
 from cli.roots.running.scheduler import run_roots
 from pyengine.refresh.result import Options, Result
+
+_ENDINGS: Final = {"cancelled": "was cancelled", "superseded": "was superseded"}
 
 
 def find_encrypted(repository: Repository) -> list[DiscoveredRoot]:
@@ -66,8 +69,8 @@ def refresh_roots(
                 given=repository.servers.options,
                 search_path=absolute_paths,
             )
-        print_notice(f"the refresh {result.status}")
-        status = Status.UNCHANGED if result.status == "succeeded" else Status.FAILED
+        print_notice(f"the refresh {_ENDINGS.get(result.status, result.status)}")
+        status = Status.FAILED if result.has_failed else Status.UNCHANGED
         return RootOutcome(status, refreshed=result)
 
     def decide(root: DiscoveredRoot) -> RootOutcome | Work:

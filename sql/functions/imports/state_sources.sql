@@ -91,9 +91,11 @@ The columns are those of kl.state_sources, with the name to use in commands.
 Raises: KL101, KL102.';
 
 create or replace function kl.record_comparisons(
-    p_states    text[],
-    p_revisions text[],
-    p_mirror    text default null
+    p_states       text[],
+    p_revisions    text[],
+    p_mirror       text default null,
+    p_lock_tables  text[] default '{}',
+    p_has_endpoint boolean default false
 )
 returns void
 language plpgsql volatile security definer
@@ -113,24 +115,27 @@ begin
         select g.* from unnest(p_states, p_revisions) as g (state, revision) order by g.state
     loop
         v_place := kl_internal.find_place(v_given.state, 'state:write');
-        insert into kl_internal.source_comparisons (state_id, revision, mirror)
-        select s.id, v_given.revision, p_mirror
+        insert into kl_internal.source_comparisons (
+            state_id, revision, mirror, lock_tables, has_endpoint
+        )
+        select s.id, v_given.revision, p_mirror, p_lock_tables, p_has_endpoint
         from kl_internal.states as s
         where s.environment_id = v_place.environment_id and s.name = v_place.name
             and s.deleted_at is null and s.origin is not null
         on conflict (state_id) do update
         set revision = excluded.revision, compared_at = excluded.compared_at,
-            mirror = excluded.mirror;
+            mirror = excluded.mirror, lock_tables = excluded.lock_tables,
+            has_endpoint = excluded.has_endpoint;
     end loop;
 end;
 $$;
 
-comment on function kl.record_comparisons(text[], text[], text) is
+comment on function kl.record_comparisons(text[], text[], text, text[], boolean) is
 'Record that an import has just compared imported states with their sources.
 
 The states are in one environment. p_revisions has the current revision of each source, or null if
 the state has left it. p_mirror: the location and -prefix of kl mirror, which is expected to repeat
-the comparison; null for kl migrate from.
+the comparison; null for kl migrate from. p_lock_tables, p_has_endpoint: see kl.refresh_source.
 Raises: KL001, KL101, KL102, KL206.';
 
 -- Each written state with its last import, if it has one.

@@ -1,7 +1,8 @@
 create or replace function kl.begin_refresh(
-    p_state  text,
-    p_folder text default null,
-    p_slice  text default '',
+    p_state   text,
+    p_folder  text default null,
+    p_slice   text default '',
+    p_dry_run boolean default false,
     out run_id uuid,
     out version_no bigint,
     out serial numeric
@@ -15,10 +16,12 @@ declare
 begin
     perform kl_internal.require_release();  -- fail early: the commit would be rejected
     perform kl_internal.find_slice(v_state.id, p_slice);
-    insert into kl_internal.refresh_runs (state_id, from_no, actor, principal, folder, slice)
+    insert into kl_internal.refresh_runs (
+        state_id, from_no, actor, principal, folder, slice, dry_run
+    )
     values (
         v_state.id, v_version.version_no, kl_internal.actor(), (kl_internal.caller()).principal,
-        p_folder, p_slice
+        p_folder, p_slice, p_dry_run
     )
     returning id into run_id;
     version_no := v_version.version_no;
@@ -26,13 +29,13 @@ begin
 end;
 $$;
 
-comment on function kl.begin_refresh(text, text, text) is
+comment on function kl.begin_refresh(text, text, text, boolean) is
 'Begin a refresh of the current version of a state.
 
 p_folder: the directory in which the providers run, for the history. p_slice: refresh only this
 slice. Read the objects with kl.required_providers and kl.refresh_page. End with kl.commit_refresh
 or kl.finish_refresh. Until then, call kl.renew_refresh every few seconds: after 15 seconds without
-it, the refresh counts as failed.
+it, the refresh counts as failed. p_dry_run: its result will not change the state''s coverage.
 Raises: KL001, KL002 (encrypted by the client), KL003, KL101, KL102, KL201, KL205, KL206, KL309.';
 
 create or replace function kl.renew_refresh(p_state text, p_run_id uuid)
@@ -80,6 +83,6 @@ $$;
 comment on function kl.finish_refresh(text, uuid, text, text, integer, integer) is
 'End a refresh that wrote nothing.
 
-p_status: "failed" or "cancelled". p_checked, p_failed: how many objects had been read or had
-failed. Nothing happens if the refresh has already ended.
+p_status: "failed", "cancelled" or "superseded" (see kl.refresh_source). p_checked, p_failed: how
+many objects had been read or had failed. Nothing happens if the refresh has already ended.
 Raises: KL001, KL101, KL102, KL201, KL206.';

@@ -9,7 +9,9 @@ select
     r.resources_superseded, case when k.was_killed then 'failed' else r.status end as status,
     case when k.was_killed then 'the client was killed' else r.error_summary end as error_summary,
     r.actor, r.folder, r.providers, r.id, r.started_at as created_at,
-    nullif(r.slice, '') as slice
+    nullif(r.slice, '') as slice,
+    -- A client before 0.10 says so only when it commits.
+    r.dry_run or (r.status = 'succeeded' and r.to_no is null) as dry_run
 from kl_internal.permitted_states as s
 join kl_internal.refresh_runs as r on r.state_id = s.id
 left join kl_internal.state_versions as f on f.state_id = r.state_id and f.version_no = r.from_no
@@ -19,8 +21,9 @@ cross join lateral (
 ) as k (was_killed);
 
 comment on view kl.refresh_runs is
-'One row for each refresh by Kilolock: running, succeeded, failed or cancelled.
+'One row for each refresh by Kilolock: running, succeeded, failed, cancelled or superseded.
 
 folder: the directory in which the providers ran. providers: the provider versions that ran.
 resources_changed: changes of every kind, including deletions. id and created_at repeat
-refresh_run_id and started_at. slice: null if the refresh read the whole state.';
+refresh_run_id and started_at. slice: null if the refresh read the whole state. superseded: the
+source of the mirrored state was newer or locked, so nothing was stored.';

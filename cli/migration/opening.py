@@ -1,0 +1,107 @@
+"""Open the bucket, the container or the directory at a location.
+
+`options` has the values of -endpoint, -dynamodb-table and -workspace-key-prefix. A cloud's SDK is
+optional and slow to load, so it is imported only for a location that needs it.
+"""
+
+import shlex
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any, Final
+
+from cli.migration.directory import Directory
+from cli.migration.store import Source, Store
+from pyengine.errors import KilolockError
+from pyengine.settings.values import invalid
+
+# The packages of each extra in pyproject.toml.
+_EXTRAS: Final = {
+    "s3": ("boto3[crt]",),
+    "gcs": ("google-cloud-storage",),
+    "azure": ("azure-identity", "azure-storage-blob"),
+}
+
+
+def open_source(
+    location: str,
+    options: dict[str, Any],
+    notify: Callable[[str], None],
+    *,
+    is_mirror: bool = False,
+) -> Source:
+    """Return the bucket, the container or the directory to import from."""
+    if not location.startswith(("gs://", "https://", "http://")):
+        return open_store(location, options, notify, is_mirror=is_mirror)
+    if options["dynamodb_table"] or list(options["workspace_key_prefix"]) != ["env:"]:
+        raise invalid("-dynamodb-table and -workspace-key-prefix apply only to S3")
+    if location.startswith("gs://"):
+        if not location.split("/")[2]:
+            raise invalid("the location must be gs://BUCKET/PREFIX")
+        with _needing_extra("gcs"):
+            from cli.migration.gcs import GcsBucket
+        return GcsBucket(location, options["endpoint"])
+    if options["endpoint"]:
+        raise invalid("-endpoint does not apply to Azure, whose URL has the endpoint")
+    with _needing_extra("azure"):
+        from cli.migration.azure_container import AzureContainer
+    return AzureContainer(location)
+
+
+def open_store(
+    location: str,
+    options: dict[str, Any],
+    notify: Callable[[str], None],
+    *,
+    is_mirror: bool = False,
+) -> Store:
+    """Return the S3 bucket or the directory at a location."""
+    if not location.startswith("s3://"):
+        # The env:/ of a workspace in a downloaded bucket is no URL scheme.
+        is_other_url = ":/" in location.partition("env:")[0] or "sig=" in location
+        if is_other_url or not location or Path(location).is_file():
+            raise invalid(
+                "the location must be s3://BUCKET/PREFIX or a directory; an import also takes"
+                " gs://BUCKET/PREFIX and https://ACCOUNT.blob.core.windows.net/CONTAINER/PREFIX"
+            )
+        return Directory(Path(location))
+
+    with _needing_extra("s3"):
+        from botocore.exceptions import MissingDependencyException
+
+        from cli.migration.bucket import Bucket
+
+    tables, prefixes = options["dynamodb_table"], options["workspace_key_prefix"]
+    if not tables:
+        notify("checking only lock files; for a lock table, add -dynamodb-table")
+    if is_mirror and list(prefixes) == ["env:"]:
+        notify("looking for workspaces only in env:/; for others, add -workspace-key-prefix")
+    try:
+        return Bucket(location, options["endpoint"], prefixes, tables, notify, is_mirror=is_mirror)
+    except KilolockError as exc:
+        if isinstance(exc.__cause__, MissingDependencyException):  # as after `aws login`
+            raise _missing_extra("s3") from exc
+        raise
+
+
+@contextmanager
+def _needing_extra(extra: str) -> Iterator[None]:
+    try:
+        yield
+    except ImportError as exc:
+        raise _missing_extra(extra) from exc
+
+
+def _missing_extra(extra: str) -> KilolockError:
+    """Return an error with a command that reaches this installation, whichever tool made it."""
+    environment = Path(sys.prefix)
+    if (environment / "pipx_metadata.json").exists():
+        command = ["pipx", "runpip", environment.name, "install"]
+    elif (environment / "uv-receipt.toml").exists() or find_spec("pip") is None:
+        command = ["uv", "pip", "install", "--python", sys.executable]
+    else:
+        command = [sys.executable, "-m", "pip", "install"]
+    advice = shlex.join([*command, *_EXTRAS[extra]])
+    return invalid(f"this location needs Kilolock's extra {extra}; run: {advice}")

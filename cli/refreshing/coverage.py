@@ -1,0 +1,69 @@
+"""Word which states the drift results cover, for `kl drift` and for the webhook.
+
+The function kl.last_refreshes decides. It knows the refreshes of all commands, so a job can consist
+of several, and none of them calls a state uncovered that another one covers.
+"""
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Final
+
+from msgspec import Struct
+
+from pyengine.wording import count
+
+# Why a state is not covered, for each value of `coverage`, the most urgent first.
+_REASONS: Final = {
+    "failed": "the last refresh failed",
+    "superseded": "the last refresh was superseded",
+    "never refreshed": "never refreshed",
+    "only in slices": "never refreshed as a whole",
+    "encrypted": "encrypted by the client",
+}
+
+
+class LastRefresh(Struct):
+    """A row of kl.last_refreshes."""
+
+    name: str
+    objects: int
+    encrypted: bool
+    # None if the state was never refreshed as a whole, or cannot be.
+    refreshed_at: datetime | None
+    # The slices that had a refresh of their own.
+    slices: list[str]
+    coverage: str = ""
+    attempted_at: datetime | None = None
+
+    def __post_init__(self) -> None:
+        if self.coverage:
+            return
+        # A server before 0.10 knows only the successful refreshes.
+        if self.encrypted:
+            self.coverage = "encrypted"
+        else:
+            self.coverage = (
+                "covered" if self.refreshed_at or not self.objects else "never refreshed"
+            )
+
+    @property
+    def is_covered(self) -> bool:
+        """Return whether the state's drift is known."""
+        return self.coverage == "covered"
+
+
+def count_covered(states: Sequence[LastRefresh]) -> str:
+    """Return a phrase such as "5 of 6 states covered"."""
+    covered = sum(state.is_covered for state in states)
+    return f"{covered:,} of {count(len(states), 'state')} covered"
+
+
+def group_uncovered(states: Sequence[LastRefresh]) -> dict[str, list[str]]:
+    """Return the names of the states that are not covered, by the reason."""
+    groups: dict[str, list[str]] = {reason: [] for reason in _REASONS.values()}
+    for state in states:
+        if state.coverage == "never refreshed" and state.slices:
+            groups[_REASONS["only in slices"]].append(state.name)
+        elif not state.is_covered:
+            groups.setdefault(_REASONS.get(state.coverage, state.coverage), []).append(state.name)
+    return {reason: names for reason, names in groups.items() if names}

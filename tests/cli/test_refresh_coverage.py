@@ -1,0 +1,164 @@
+"""Which states the drift results cover, and when a webhook hears of a failure."""
+
+from dataclasses import dataclass
+
+import pytest
+
+from cli.client import webhook
+from tests.support.chat import running_chat
+from tests.support.client import Kl
+from tests.support.refreshing import Refreshing, error, thing, widget
+from tests.support.service import Server, running_server
+
+
+@dataclass
+class Estate:
+    """The states app and web, which no other test's states join."""
+
+    kl: Kl
+    server: Server
+    app: Refreshing
+
+    def end_run(self, status, **arguments):
+        run = self.server.call("begin_refresh", state="app", **arguments)
+        run_id = (run[0] if isinstance(run, list) else run)["run_id"]
+        if status:
+            self.server.call("finish_refresh", state="app", run_id=run_id, status=status, error="x")
+
+    def coverage(self):
+        (row,) = self.server.call("last_refreshes", state="app")
+        return row["coverage"]
+
+    def break_app(self):
+        self.app.provider(reads_by_id={"a": error("token t0p refused")})
+
+    def page(self, **parameters):
+        return self.server.client.get("/ui/drift", params=parameters).raise_for_status().text
+
+
+@pytest.fixture
+def estate(kl, newest_cluster, tmp_path, monkeypatch):
+    with newest_cluster.clone() as database, running_server(database) as server:
+        monkeypatch.setenv("KL_STATE_URL", server.url)
+        monkeypatch.setenv("KL_PROVIDER_PATH", str(tmp_path))
+        app, web = (Refreshing(database, tmp_path, name) for name in ("app", "web"))
+        app.provider()
+        app.put(widget("a"))
+        web.put(widget("w"))
+        yield Estate(kl, server, app)
+
+
+@pytest.fixture
+def chat():
+    with running_chat() as started:
+        yield started
+
+
+def test_the_last_whole_refresh_decides(estate):
+    assert estate.coverage() == "never refreshed"
+    estate.app.refresh()
+    estate.server.backend("app").slice("part", "widget_thing.a")
+    estate.end_run("failed", dry_run=True)
+    estate.end_run("failed", slice="part")
+    estate.end_run(None)
+    assert estate.coverage() == "covered"
+
+    with estate.server.database.connect() as connection:  # no client can say that it was killed
+        connection.execute(
+            "update kl_internal.refresh_runs set renewed_at = renewed_at - interval '1 minute',"
+            " finished_at = finished_at - interval '1 hour'"
+        )
+        connection.execute("update kl_internal.state_versions set refreshed_at = '2020-01-01'")
+    assert estate.coverage() == "failed"
+
+    for status, coverage in (("superseded", "superseded"), ("cancelled", "failed")):
+        estate.end_run(status)
+        assert estate.coverage() == coverage
+    estate.app.refresh(dry_run=True)
+    assert estate.coverage() == "failed"
+    estate.app.refresh()
+    assert estate.coverage() == "covered"
+
+
+@pytest.mark.slow
+def test_the_list_and_the_page_name_a_failed_state(estate):
+    kl = estate.kl
+    kl("refresh", "-all")
+    clean = kl("drift", "-detailed-exitcode")
+    assert (clean.exit_code, clean.lines) == (0, ["no drift; 2 of 2 states covered"])
+    assert "2 of 2 states covered" in estate.page()
+
+    estate.break_app()
+    assert kl("refresh", "app", "-dry-run").exit_code == 1
+    assert kl("drift", "-detailed-exitcode").exit_code == 0
+    kl("refresh", "app")
+    failed = kl("drift")
+    assert (failed.exit_code, failed.lines) == (0, ["no drift; 1 of 2 states covered"])
+    assert "drift is unknown for 1 state (the last refresh failed): app" in failed.err
+    assert kl("drift", "app").lines == ["drift is unknown"]
+    assert "1 of 2 states covered" in estate.page()
+    assert "name=app" in estate.page().partition("Last refresh failed")[2]
+    assert "Drift is unknown" in estate.page(state="app")
+    assert "No new drift" not in estate.page(state="app")
+
+
+@pytest.mark.slow
+def test_the_detailed_exit_status(estate, monkeypatch):
+    def status(*words):
+        return estate.kl("drift", "-detailed-exitcode", *words).exit_code
+
+    estate.app.provider(reads_by_id={"a": {"new_state_json": thing("a", size=2)}})
+    estate.kl("refresh", "app")
+    assert status("app") == 2
+    assert status("-json") == 1  # web was never refreshed
+    estate.kl("drift", "ignore", "-state=app", "widget_thing.a", "size", "-reason=scaling")
+    assert status("app", "-all") == 0
+    monkeypatch.delenv("KL_STATE_URL")
+    assert status() == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", ["-all", "app"])
+def test_a_failure_is_announced_when_it_begins(estate, chat, monkeypatch, mode):
+    url, texts = chat
+    monkeypatch.setattr(webhook, "PAUSES", (0,))
+
+    def job():
+        return estate.kl("refresh", mode, f"-webhook={url}")
+
+    estate.break_app()
+    estate.kl("refresh", "app")
+    assert "cannot post" in job().err  # the webhook fails once
+    assert job().exit_code == 1
+    (text,) = texts
+    assert text.startswith("Could not refresh app;")
+    assert "t0p" not in text
+    estate.end_run("superseded")
+    assert job().exit_code == 1
+    estate.app.provider()
+    assert job().exit_code == 0
+    assert len(texts) == 1
+
+    estate.break_app()
+    job()
+    assert texts == [text, text]
+    assert estate.server.rows("select count(*) from kl.refresh_runs where status = 'failed'") == [
+        (5,)
+    ]
+
+
+@pytest.mark.slow
+def test_a_single_refresh_posts_its_drift_and_any_error(estate, chat, monkeypatch):
+    url, texts = chat
+    monkeypatch.setenv("KL_WEBHOOK", url)
+    estate.app.provider(reads_by_id={"a": {"new_state_json": thing("a", size=2)}})
+    for _ in range(2):
+        assert estate.kl("refresh", "app").exit_code == 0
+    (text,) = texts
+    assert "widget_thing.a" in text
+    assert text.endswith("1 of 2 states covered\nNot covered (never refreshed): web")
+
+    assert estate.kl("refresh", "typo").exit_code == 1
+    assert texts[1].startswith("Could not refresh typo;")
+    assert estate.kl("refresh", "-recursive").exit_code == 1  # there is no root module
+    assert texts[2] == "kl refresh failed; the log of this job says why"
