@@ -62,4 +62,4 @@ def summarize_root(
     # Even after an error, `summarize` queries the drift that earlier refreshes found.
     summary = target.use(lambda client: summarize(client, result, target.state, target.slice))
     summary.state = str(root.address or target.state)
-    return Outcome(summary, target)
+    return Outcome(summary, target, has_result=not isinstance(result, str))

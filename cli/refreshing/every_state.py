@@ -8,7 +8,7 @@ from msgspec import Struct
 from cli.client import ServerClient
 from cli.migration.source_check import check_source
 from cli.output import print_notice
-from cli.refreshing.summary import Outcome, RefreshSummary, Target, Use, summarize
+from cli.refreshing.summary import Outcome, Target, Use, summarize
 from pyengine.errors import KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.providers import Session
@@ -28,24 +28,27 @@ def refresh_every_state(
     """Refresh `jobs` states at a time. A failure does not stop the other refreshes."""
     slots = asyncio.Semaphore(jobs)
 
-    async def work(client: ServerClient) -> list[RefreshSummary]:
+    async def work(client: ServerClient) -> list[Outcome]:
         stale = await Session(client).call(list[_Stale], "stale_states", older_than=older_than)
 
-        async def refresh_in_turn(state: str) -> RefreshSummary:
+        async def refresh_in_turn(state: str) -> Outcome:
             async with slots:
-                return await _refresh(client, state, options, search)
+                result = await _refresh(client, state, options, search)
+                summary = await summarize(client, result, state)
+            return Outcome(summary, Target(use, state), has_result=not isinstance(result, str))
 
         return await asyncio.gather(*(refresh_in_turn(item.name) for item in stale))
 
-    return [Outcome(summary, Target(use, summary.state)) for summary in use(work)]
+    outcomes: list[Outcome] = use(work)
+    return outcomes
 
 
 async def _refresh(
     client: ServerClient, state: str, options: Options, search: SearchPath
-) -> RefreshSummary:
-    outcome: Result | str
+) -> Result | str:
+    """Return the result of a refresh, or its error message."""
     try:
-        outcome = await refresh(
+        return await refresh(
             Session(client),
             state,
             options,
@@ -56,5 +59,4 @@ async def _refresh(
             check_source=check_source,
         )
     except KilolockError as exc:
-        outcome = exc.message
-    return await summarize(client, outcome, state)
+        return exc.message

@@ -19,7 +19,7 @@ def record_failures(outcomes: Sequence[Outcome], started: float) -> None:
     `started` is the value of `time.monotonic` when the command began.
     """
     for outcome in outcomes:
-        if outcome.summary.error and outcome.target:
+        if outcome.summary.error and outcome.target and not outcome.has_result:
             elapsed = f"{time.monotonic() - started:.3f} seconds"
             with suppress(KilolockError):  # the report has the original error
                 outcome.target.call(object, "record_failed_refresh", elapsed=elapsed)

@@ -35,7 +35,7 @@ class Job:
             summary = target.use(
                 lambda client: summarize(client, result, target.state, target.slice)
             )
-            self.outcomes = [Outcome(summary, target)]
+            self.outcomes = [Outcome(summary, target, has_result=True)]
 
     def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
         if error is None:

@@ -126,7 +126,7 @@ class MirroredRoots:
     ) -> tuple[list[dict[str, BackendState]], dict[str, str]]:
         """Return each root's states by the names for the report, and why others are left out."""
         matches = []
-        uncovered = {}
+        uncovered: dict[str, str] = {}
         imports = await read_imports(client, "")
         for root in self._repository.unswitched:
             assert root.checkout is not None

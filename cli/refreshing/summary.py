@@ -61,6 +61,8 @@ class Outcome:
     summary: RefreshSummary
     # None for a root module whose state is unknown, or whose server cannot be used.
     target: Target | None = None
+    # The refresh returned a result, so it has stored its own run.
+    has_result: bool = False
 
 
 async def summarize(

@@ -4,7 +4,8 @@ import pytest
 
 from tests.support.buckets import Bucket, aws_variables, use_cloud
 from tests.support.cloud import running_cloud
-from tests.support.documents import state
+from tests.support.documents import resource, state
+from tests.support.pages import ROOT
 from tests.support.reader import reading
 from tests.support.service import running_server
 from tests.support.terragrunt import MODULE, VARIABLE_FILE, needs_terragrunt
@@ -72,6 +73,27 @@ def test_mirror_guide(reader, bucket):
     bucket.delete("live/retired.tfstate")
     report = reader.run("cut -d ' ' -f 6- crontab | sh", must_succeed=True)
     assert "3 states: 1 removed, 2 unchanged" in report
+
+
+@pytest.mark.costly
+@needs_terragrunt
+def test_the_job_of_the_mirror_covers_workspaces_and_units(reader, bucket):
+    page = (ROOT / "docs/mirror.md").read_text()
+    for name, fence in ((".kl.toml", "```toml\n"), ("job.sh", '```sh title="job.sh"\n')):
+        reader.write(name, page.partition(fence)[2].partition("```")[0])
+    reader.run("git init -q; mkdir -p service tg/alerts modules/alerts")
+    backend = bucket.backend_block("live/alerts/terraform.tfstate")
+    generate = f'path = "backend.tf"\nif_exists = "overwrite"\ncontents = <<X\n{backend}X'
+    unit = f'terraform {{ source = "../../modules/alerts" }}\ngenerate "b" {{\n{generate}\n}}'
+    reader.write("tg/alerts/terragrunt.hcl", unit)
+    reader.write("modules/alerts/main.tf", MODULE)
+    reader.write("service/main.tf", bucket.backend_block("live/service.tfstate") + MODULE)
+    bucket.put("live/alerts/terraform.tfstate", state(1, resource("a")))
+    for name in ("staging", "prod"):
+        reader.write(f"service/{name}.tfvars", "size = 1")
+        bucket.put(f"env:/{name}/live/service.tfstate", state(1, resource("a"), lineage=name))
+    reader.run("sh job.sh", must_succeed=True)
+    assert "no drift; 3 of 3 states covered" in reader.run("kl drift")
 
 
 @pytest.mark.costly

@@ -378,7 +378,8 @@ def test_one_table_is_refreshed_in_its_own_workspace(mirror, plugins, monkeypatc
     assert regions(plugins) == ["east-prod"]
 
 
-def test_a_newer_source_supersedes_the_refresh_of_a_root(mirror, plugins):
+@pytest.mark.usefixtures("plugins")
+def test_a_newer_source_supersedes_the_refresh_of_a_root(mirror):
     root(mirror, "app", '"x"')
     mirror.save(f"{mirror.prefix}/app.tfstate", state(1, widget("a")))
     mirror.run("source")

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from uuid import uuid4
@@ -51,7 +52,7 @@ def refresh(mirror):
     done = mirror.command("refresh", name)
     (row,) = mirror.server.call("last_refreshes", state=name)
     lines = (done.out.decode() + done.err).splitlines()
-    return row["coverage"], " ".join(line for line in lines if "source" in line.split())
+    return row["coverage"], " ".join(line for line in lines if re.search("(its|the) source", line))
 
 
 def assert_superseded(mirror, reason):

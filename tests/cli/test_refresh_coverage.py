@@ -20,8 +20,7 @@ class Estate:
     app: Refreshing
 
     def end_run(self, status, **arguments):
-        run = self.server.call("begin_refresh", state="app", **arguments)
-        run_id = (run[0] if isinstance(run, list) else run)["run_id"]
+        run_id = self.server.call("begin_refresh", state="app", **arguments)["run_id"]
         if status:
             self.server.call("finish_refresh", state="app", run_id=run_id, status=status, error="x")
 
@@ -56,20 +55,18 @@ def chat():
 
 def test_the_last_whole_refresh_decides(estate):
     assert estate.coverage() == "never refreshed"
+    estate.end_run(None)
+    estate.server.rows(  # as if its client was killed a minute ago
+        "update kl_internal.refresh_runs set renewed_at = now() - interval '1 minute' returning 1"
+    )
+    assert estate.coverage() == "failed"
+
     estate.app.refresh()
     estate.server.backend("app").slice("part", "widget_thing.a")
     estate.end_run("failed", dry_run=True)
     estate.end_run("failed", slice="part")
     estate.end_run(None)
     assert estate.coverage() == "covered"
-
-    with estate.server.database.connect() as connection:  # no client can say that it was killed
-        connection.execute(
-            "update kl_internal.refresh_runs set renewed_at = renewed_at - interval '1 minute',"
-            " finished_at = finished_at - interval '1 hour'"
-        )
-        connection.execute("update kl_internal.state_versions set refreshed_at = '2020-01-01'")
-    assert estate.coverage() == "failed"
 
     for status, coverage in (("superseded", "superseded"), ("cancelled", "failed")):
         estate.end_run(status)

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.support.chat import running_chat
 from tests.support.constructs_opentofu import ENCRYPTION
 from tests.support.documents import encoded
 from tests.support.documents import state as state_document
@@ -11,14 +12,17 @@ from tests.support.scoped_plans import install_providers
 from tests.support.terraform import programs
 
 
+def two_files(directory, name):
+    """Return a block with absolute paths, because -recursive skips missing relative ones."""
+    body = f'count = 2\nfilename = "{directory}/f${{count.index}}"\ncontent = ""'
+    return f'resource "local_file" "{name}" {{\n{body}\n}}'
+
+
 @pytest.mark.slow
 def test_each_root_is_refreshed_in_its_own_directory(repository):
     install_providers(repository.terraform, "local")
     for name in "ab":
-        files = (
-            'resource "local_file" "f" {\ncount = 2\nfilename = "f${count.index}"\ncontent = ""\n}'
-        )
-        repository.root(name, files)
+        repository.root(name, two_files(repository.top / name, "f"))
     repository.apply()
     repository.root("new")
     repository.write("broken/main.tf", 'terraform {\nbackend "http" {}\n}')
@@ -39,7 +43,8 @@ def test_each_root_is_refreshed_in_its_own_directory(repository):
 @pytest.mark.slow
 def test_the_summary_has_the_warnings_of_unchanged_roots(repository):
     install_providers(repository.terraform, "local")
-    repository.root("a", 'resource "local_file" "f" {\nfilename = "f"\ncontent = ""\n}')
+    body = f'filename = "{repository.top}/a/f"\ncontent = ""'
+    repository.root("a", f'resource "local_file" "f" {{\n{body}\n}}')
     repository.apply()
     (repository.top / "a/f").unlink()
     repository.client().attempt("refresh", "-recursive")
@@ -59,9 +64,7 @@ def test_the_table_has_the_open_drift_of_each_slice(repository):
     repository.kl(f"state push empty.json -state-url {address}")
     for name in "ab":
         repository.kl(f"slice create -name {name} local_file.{name} -state-url {address}")
-        body = 'count = 2\nfilename = "f${count.index}"\ncontent = ""'
-        text = f'resource "local_file" "{name}" {{\n{body}\n}}'
-        repository.root(name, text, f"{address}?slice={name}")
+        repository.root(name, two_files(repository.top / name, name), f"{address}?slice={name}")
     repository.apply()
     (repository.top / "a/f1").unlink()
     repository.kl("refresh -recursive -only a")
@@ -89,3 +92,24 @@ def test_an_encrypted_root_does_not_fail_the_nightly_job(repository):
     assert "vault" not in done.runs
     assert "not covered" in repository.kl("refresh -recursive -only vault").err
     assert "has not refreshed" not in repository.plan("-verify").err
+
+
+@pytest.mark.slow
+def test_a_failed_init_uncovers_its_state_and_is_announced_once(repository):
+    install_providers(repository.terraform, "local")
+    text = 'resource "local_file" "f" {\nfilename = "f"\ncontent = ""\n}'
+    repository.root("a", text)
+    repository.apply()
+    (repository.top / "a/f").unlink()
+    drift = f"drift -detailed-exitcode -state-url {repository.address('a')}"
+    assert "skipped: the file has a relative path" in repository.kl("refresh -recursive").err
+    repository.kl(drift)
+
+    repository.root("a", text + '\nmodule "m" { source = "./missing" }')
+    with running_chat() as (url, texts):
+        for _ in range(2):
+            repository.kl(f"refresh -recursive -webhook {url}", 1)
+    assert [text.partition(";")[0] for text in texts] == [
+        f"Could not refresh {repository.prefix}/a"
+    ]
+    assert "failed" in repository.kl(drift, 1).err
