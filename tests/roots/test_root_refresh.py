@@ -104,6 +104,8 @@ def test_a_failed_init_uncovers_its_state_and_is_announced_once(repository):
     drift = f"drift -detailed-exitcode -state-url {repository.address('a')}"
     assert "skipped: the file has a relative path" in repository.kl("refresh -recursive").err
     repository.kl(drift)
+    repository.kl(f"-chdir={repository.top}/a refresh")  # a single refresh reports the file
+    repository.kl(drift, 2)
 
     repository.root("a", text + '\nmodule "m" { source = "./missing" }')
     with running_chat() as (url, texts):
