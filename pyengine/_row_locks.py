@@ -19,6 +19,7 @@ LOCK_THE_STATE: Final = frozenset(
         "force_unlock",
         "ignore_drift",
         "lock_state",
+        "mark_findings_announced",
         "move_resources",
         "narrow_slice",
         "preview_edit",

@@ -45,6 +45,7 @@ REPORTS: Final = frozenset(
         "list_drift",
         "list_drift_rules",
         "list_environments",
+        "list_findings",
         "list_resources",
         "list_rules",
         "list_states",

@@ -5,7 +5,7 @@ no later refresh would find that drift. apply.py therefore calls this module twi
 
 1. Before the apply, `announce` compares the two states in the plan file, the stored one and the
    refreshed one. It names the differing objects to the server, with digests instead of values. The
-   server lists those that the apply really stores (see sql/functions/refresh/announce_drift.sql).
+   server lists those that the apply really stores (see sql/functions/drift/announce_drift.sql).
 2. After the apply, `report` tells the user about the listed objects.
 
 Neither step fails the apply: `bookkeeping` suppresses a KilolockError.
@@ -13,7 +13,7 @@ Neither step fails the apply: `bookkeeping` suppresses a KilolockError.
 
 import zipfile
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from hashlib import sha256
 from pathlib import Path
@@ -25,7 +25,9 @@ from msgspec import Raw, Struct
 
 from cli.client import use_server
 from cli.configuration.addresses import node_of, show
+from cli.configuration.block_arguments import find_block_arguments
 from cli.configuration.cut import find_encryption
+from cli.configuration.graph import Configuration
 from cli.configuration.ignore_changes import find_ignore_changes
 from cli.output import print_notice, shorten
 from cli.planning.root_module import RootModule
@@ -59,6 +61,8 @@ class FoundObject:
     attributes: bytes | None = None
     # Its address in the state, if the plan moves it.
     moved_from: str | None = None
+    # The stored attributes in JSON, if `attributes` are known.
+    stored: bytes | None = None
 
     def without_values(self) -> dict[str, Any]:
         """Return an element of the argument `objects` of kl.announce_drift."""
@@ -69,9 +73,23 @@ class FoundObject:
             "is_gone": self.is_gone,
         }
         if self.attributes is not None:
-            described["digest"] = sha256(self.attributes).hexdigest()[:32]
+            described["digest"] = _digest(self.attributes)
             described["length"] = len(self.attributes.decode())
+            before, after = (_by_name(side) for side in (self.stored or b"null", self.attributes))
+            described["arguments"] = {
+                name: _digest(bytes(value))
+                for name, value in after.items()
+                if value != before.get(name)
+            }
         return described
+
+
+def _digest(text: bytes) -> str:
+    return sha256(text).hexdigest()[:32]
+
+
+def _by_name(attributes: bytes) -> dict[str, Raw]:
+    return msgspec.json.decode(attributes, type=dict[str, Raw] | None) or {}
 
 
 def announce(
@@ -85,7 +103,8 @@ def announce(
                 "announce_drift",
                 apply_id=apply_id,
                 objects=[drifted.without_values() for drifted in found],
-                ignore_changes=_ignore_changes(root, found),
+                ignore_changes=_of_blocks(root, found, find_ignore_changes),
+                blocks=_of_blocks(root, found, find_block_arguments),
                 slice=root.state.slice_name,
             )
         return found
@@ -158,6 +177,7 @@ def _compare(stored: bytes, refreshed: bytes) -> Iterator[FoundObject]:
                 source,
                 is_gone=body is None,
                 attributes=attributes,
+                stored=_attributes(row.body),
             )
 
 
@@ -191,13 +211,17 @@ def _read_encrypted(output: bytes) -> Iterator[FoundObject]:
             )
 
 
-def _ignore_changes(root: RootModule, found: Sequence[FoundObject]) -> dict[str, list[str]]:
-    """Return the `ignore_changes` of the objects' blocks, as a refresh here would record them."""
+def _of_blocks(
+    root: RootModule,
+    found: Sequence[FoundObject],
+    read: Callable[[Configuration], dict[str, list[str]]],
+) -> dict[str, list[str]]:
+    """Return what `read` finds for the objects' blocks, as a refresh here would record it."""
     if root.configuration.unreadable:
         return {}
-    ignored = find_ignore_changes(root.configuration)
-    blocks = {show(node_of(drifted.address)) for drifted in found}
-    return {block: ignored.get(block, []) for block in blocks}
+    names = read(root.configuration)
+    nodes = {node_of(drifted.address) for drifted in found}
+    return {show(node): names.get(show(node), []) for node in nodes if node in root.configuration}
 
 
 def _with_open_drift(root: RootModule, found: Sequence[FoundObject]) -> list[FoundObject]:

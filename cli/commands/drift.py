@@ -1,24 +1,22 @@
 """kl drift: list, accept or ignore the changes made outside Terraform.
 
 `kl refresh` finds such changes, and the database records them as drift. These commands work only on
-those records. Accepting drift removes it from the list once, whereas an ignore rule also covers
-future changes of an attribute. Drift is called older if a later apply has not reverted it.
+those records. Accepting drift covers its present value, whereas an ignore rule also covers future
+changes of an attribute. Drift is called older if an apply has left or stored it.
 """
 
-from itertools import groupby, islice
 from typing import Any, Final
 
 import click
 
 from cli.client import call
+from cli.commands import drift_list
 from cli.commands.drift_age import read_coverage
 from cli.options import TEXT, Group, exact_option, format_of, shared_options, with_formats
-from cli.output import cell, print_csv, print_json, print_notice, print_table, title
+from cli.output import cell, print_json, print_notice, print_table
 from cli.state_options import ADDRESS, state_argument, state_of, state_option, state_or_all
+from pyengine.errors import KilolockError
 from pyengine.wording import count
-
-_HEADINGS: Final = ("state", "address", "kind", "changed", "serial", "detected")
-_OLDER: Final = "older drift, not reverted by a later apply:"
 
 
 class _Group(Group):
@@ -55,7 +53,7 @@ def drift() -> None:
     "-all",
     "with_all",
     is_flag=True,
-    help="Also show changes that no plan would show, such as ignored and computed values.",
+    help="Also show changes that need no attention, such as ignored and computed values.",
 )
 @click.option(
     "-n",
@@ -90,65 +88,42 @@ def list_(
     state = state_or_all(ctx, name)
     # Read the ages first, so that a refresh in between cannot make the list look newer than it is.
     coverage = read_coverage(ctx, state)
-    found = call(ctx, "list_drift", state=state, all=with_all)
-    if found or format_of(ctx) in ("json", "csv"):
-        _print_drift(ctx, found, limit, exact=exact)
+    form = format_of(ctx)
+    if form in ("json", "csv"):
+        found = call(ctx, "list_drift", state=state, all=with_all)
+    else:
+        found = _list_findings(ctx, state, with_all=with_all)
+    shown = drift_list.limited(found, limit, with_notice=form != "json")
+    advice = []
+    if form == "json":
+        drift_list.print_objects_as_json(shown)
+    elif form == "csv":
+        drift_list.print_objects_as_csv(shown, exact=exact)
+    elif shown:
+        drift_list.print_findings(shown)
+        advice = drift_list.advise(shown, state)
     else:
         click.echo(coverage.if_empty)
-    for notice in coverage.notices:
+    for notice in [*coverage.notices, *advice]:
         print_notice(notice)
     return coverage.exit_status(found) if detailed_exitcode else 0
 
 
-def _print_drift(
-    ctx: click.Context, found: list[dict[str, Any]], limit: int | None, *, exact: bool
-) -> None:
-    """Print at most `limit` objects per state. The rows of a state are adjacent in `found`."""
-    total = len(found)
-    if limit is not None:
-        states = groupby(found, lambda item: item["state_id"])
-        found = [item for _, items in states for item in islice(items, limit)]
-    if format_of(ctx) == "json":
-        print_json(
-            [item | {"state": item["state_name"], "acknowledged_reason": None} for item in found]
-        )
-        return
-    if total > len(found):
-        print_notice(f"listing {len(found):,} of {count(total, 'object')} (-limit)")
-
-    recent = [_row(item) for item in found if item["is_older"] is False]
-    older = [_row(item) for item in found if item["is_older"]]
-    if format_of(ctx) == "csv":
-        print_csv(_HEADINGS, [_csv_fields(row) for row in recent + older], exact=exact)
-        return
-    if recent:
-        print_table(_HEADINGS, recent)
-    if older:
-        click.echo(_OLDER)
-        print_table(_HEADINGS, older)
-
-
-def _csv_fields(row: list[Any]) -> list[str | None]:
-    return [None if value is None else str(value) for value in row]
-
-
-def _row(item: dict[str, Any]) -> list[Any]:
-    paths = ", ".join(change["path"] for change in item["changes"] or ())
-    return [
-        item["state_name"],
-        title(item),
-        item["drift_kind"],
-        paths or None,
-        item["detected_at_serial"],
-        item["detected_at"],
-    ]
+def _list_findings(ctx: click.Context, state: str | None, *, with_all: bool) -> Any:  # noqa: ANN401
+    """Return the findings, or the objects if the server is too old to have any."""
+    try:
+        return call(ctx, "list_findings", state=state, all=with_all)
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+    return call(ctx, "list_drift", state=state, all=with_all)
 
 
 @drift.command()
 @click.argument("addresses", metavar="[ADDRESS...]", nargs=-1, type=ADDRESS)
 @state_option
 @click.option(
-    "-older", is_flag=True, help="Accept only older drift, which a later apply did not revert."
+    "-older", is_flag=True, help="Accept only older drift, which an apply has left or stored."
 )
 @click.option("-reason", required=True, help="Why the drift is acceptable. Kept in the history.")
 @shared_options
@@ -156,7 +131,7 @@ def _row(item: dict[str, Any]) -> list[Any]:
 def accept(ctx: click.Context, addresses: tuple[str, ...], reason: str, *, older: bool) -> None:
     """Accept drift, so that it is no longer listed.
 
-    Give each ADDRESS, or -older for all older drift. A later change counts as new drift.
+    Give each ADDRESS, or -older for all older drift. Another value counts as new drift.
     """
     if not addresses and not older:
         raise click.UsageError("give an ADDRESS, or -older", ctx)
@@ -198,6 +173,7 @@ def ignore(
 
     Examples:
       kl drift ignore module.app tags.owner -reason "set by the billing job"
+      kl drift ignore 'aws_security_group.*' 'ingress[description="k8s*"]' -reason controller
       kl drift ignore -list
       kl drift ignore module.app tags.owner -remove
     """

@@ -152,7 +152,7 @@ def refresh(
     """Read the current values of STATE's resources from their providers, and store the changes.
 
     Nothing in the cloud is touched. Outputs keep their values until the next apply. If one object
-    fails, nothing is stored, and the exit status is 1. kl drift lists the changes afterward.
+    fails, no version is stored, and the exit status is 1. kl drift lists the changes afterward.
 
     In a root module, providers get the arguments of their blocks unless a configuration is stored,
     and changes that ignore_changes covers are not listed as drift. If its backend is s3, gcs or
@@ -182,7 +182,7 @@ def refresh(
     # outside its root module, in a job's checkout, and in Terragrunt's copy of a module.
     is_elsewhere = every or is_recursive(ctx) or ".terragrunt-cache" in Path.cwd().parts
     chosen = Options(**options, skip_relative_paths=is_elsewhere)
-    with Job(webhook, dry_run=chosen.dry_run) as job:
+    with Job(webhook, chosen.dry_run, partial(settings_of, ctx)) as job:
         if is_recursive(ctx):
             return _report(ctx, job, _refresh_roots(ctx, search_path, chosen, jobs))
         if every:

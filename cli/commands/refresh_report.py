@@ -102,7 +102,7 @@ def _print_result(result: Result) -> None:
     )
 
     elsewhere = "see the view current_resource_drift, or kl drift"
-    if result.to_version_no is None:
+    if result.dry_run:
         elsewhere = "add -json; current_resource_drift has only saved refreshes"
     print_list("drift addresses", drifted, elsewhere)
     print_list("deleted", deleted, elsewhere)

@@ -17,6 +17,6 @@ call. A node is an item's address.
   `data_files` connect blocks to the files that they read.
 - Other states: `remote_states` finds the outputs that are read, and `remote_state_urls` the states.
 - Refreshes: `providers` and `arguments` let Terraform evaluate provider blocks. `ignore_changes`
-  finds the ignored attributes.
+  finds the ignored attributes, and `block_arguments` those that each block sets.
 - Repositories: `tree` lists the directories, and `declarations` reads the [[root]] tables.
 """

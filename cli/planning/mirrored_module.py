@@ -1,13 +1,13 @@
-"""Evaluate provider blocks in a root module whose state is still in another backend.
+"""Plan a part of a root module on a copy of its state, such as that of a mirror.
 
-Terraform never sees that backend. `init` runs with -backend=false, and the plan runs in a scratch
-copy without the backend block, on a local file with the objects that it needs from the mirror.
+Terraform never sees the backend. For a mirror, `init` runs with -backend=false. The plan runs in a
+scratch copy without the backend block, on a local file with the objects that it needs.
 """
 
 import signal
 import subprocess
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -28,7 +28,11 @@ from cli.planning.rounds import PlanFailedError
 from cli.terraform import flags as terraform_flags
 from cli.terraform.binary import TerraformBinary
 from cli.terraform.shown_plan import shown_json
+from cli.terraform.state_blocks import node_and_key, object_key
 from pyengine.provider.lockfile import LOCK_FILE
+
+# Attributes by the address of their object.
+Overrides = Mapping[str, Mapping[str, Raw]]
 
 
 class _Resource(Struct):
@@ -53,7 +57,7 @@ class MirroredModule:
     # The directory with the lock file of the installed providers.
     locked_in: Path
     workspace: str
-    # Returns the document of the mirrored state.
+    # Returns the document of the state.
     pull: Callable[[], bytes]
 
     @property
@@ -72,8 +76,13 @@ class MirroredModule:
         return Statements(self.configuration)
 
     @contextmanager
-    def scratch(self, cut: Cut, held: AbstractSet[Node]) -> Iterator[Scratch]:
-        """Write a cut with its state. The files have secrets, and are deleted also on SIGTERM."""
+    def scratch(
+        self, cut: Cut, held: AbstractSet[Node], values: Overrides | None = None
+    ) -> Iterator[Scratch]:
+        """Write a cut with its state. The files have secrets, and are deleted also on SIGTERM.
+
+        `values` has attributes that replace the stored ones.
+        """
         cut = replace(cut, keep=cut.keep - {Node("", "terraform.backend")})
         before = signal.signal(signal.SIGTERM, signal.default_int_handler)
         try:
@@ -87,8 +96,9 @@ class MirroredModule:
                 if self.workspace != "default":
                     root = root / f"{STATE_FILE}.d" / self.workspace
                     root.mkdir(parents=True)
-                if held:
-                    (root / STATE_FILE).write_bytes(self._state_with(cut.keep | cut.reads))
+                if held or values:
+                    nodes = cut.keep | cut.reads | cut.writes
+                    (root / STATE_FILE).write_bytes(self._state_with(nodes, values or {}))
                 yield scratch
         finally:
             signal.signal(signal.SIGTERM, before)
@@ -110,14 +120,30 @@ class MirroredModule:
         again = variables_to_repeat(binary, lambda: self.configuration, flags)
         return shown_json(binary.output(["show", "-json", *again, str(plan)], root, variables))
 
-    def _state_with(self, nodes: AbstractSet[Node]) -> bytes:
+    def _state_with(self, nodes: AbstractSet[Node], values: Overrides) -> bytes:
         """Return the state with only some resources. A plan would destroy the others."""
         document = msgspec.json.decode(self.pull(), type=dict[str, Raw])
-        resources = [
-            resource
-            for resource in msgspec.json.decode(document["resources"], type=list[Raw])
-            if msgspec.json.decode(resource, type=_Resource).node in nodes
-        ]
+        by_key = {node_and_key(address, ""): own for address, own in values.items()}
+        resources = []
+        for text in msgspec.json.decode(document["resources"], type=list[Raw]):
+            resource = msgspec.json.decode(text, type=_Resource)
+            if resource.node in nodes:
+                resources.append(_with_values(text, resource, by_key))
         return msgspec.json.encode(
             {**document, "resources": resources, "outputs": {}, "check_results": None}
         )
+
+
+def _with_values(
+    text: Raw, resource: _Resource, values: Mapping[tuple[Node, str], Mapping[str, Raw]]
+) -> object:
+    """Return a resource with other attributes in some of its instances."""
+    fields = msgspec.json.decode(text, type=dict[str, Raw])
+    instances = msgspec.json.decode(fields["instances"], type=list[dict[str, Raw]])
+    for instance in instances:
+        index_key = msgspec.json.decode(instance.get("index_key", b"null"))
+        own = values.get((resource.node, object_key(resource.module, index_key, "")))
+        if own and "attributes" in instance and "deposed" not in instance:
+            attributes = msgspec.json.decode(instance["attributes"], type=dict[str, Raw])
+            instance["attributes"] = Raw(msgspec.json.encode({**attributes, **own}))
+    return {**fields, "instances": instances}

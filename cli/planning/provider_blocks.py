@@ -22,7 +22,7 @@ from msgspec import Struct
 
 from cli.client import ServerClient
 from cli.configuration.addresses import Node, show
-from cli.configuration.cut import Scope, cut
+from cli.configuration.cut import Cut, Scope, cut
 from cli.configuration.graph import Configuration
 from cli.configuration.items import FallbackError
 from cli.configuration.provider_graph import ProviderAddress, without_default_host
@@ -237,12 +237,7 @@ def _evaluate(root: Module, nodes: Sequence[Node], flags: Sequence[str]) -> list
 def _plan(root: Module, nodes: Sequence[Node], flags: Sequence[str]) -> list[_Evaluated]:
     """Plan a resource for each provider block. Raises FallbackError and PlanFailedError."""
     configuration = root.configuration
-    chosen = cut(configuration, root.statements, Scope(frozenset(), also=frozenset(nodes)))
-    # An unused variable is removed, not given a value: if it is used after all, the plan fails.
-    declared = set(configuration.root("var"))
-    unused = declared - configuration.closure(chosen.keep - declared)
-    chosen = replace(chosen, keep=chosen.keep - unused)
-    flags = _variable_flags(flags, unused)
+    chosen, flags = cut_with_flags(root, Scope(frozenset(), also=frozenset(nodes)), flags)
     # A block that reads a resource gets the values in the state, not the planned ones.
     held = {node for node in chosen.keep if node.kind == "resource"}
     named = {f"kl_provider_{number}": node for number, node in enumerate(nodes)}
@@ -254,9 +249,9 @@ def _plan(root: Module, nodes: Sequence[Node], flags: Sequence[str]) -> list[_Ev
     if isinstance(root, MirroredModule):
         with root.scratch(chosen, held) as scratch:
             written = add_blocks(scratch)
-            plan = msgspec.json.decode(root.plan(scratch, [*flags, *_PLAN_FLAGS]), type=_Plan)
+            plan = msgspec.json.decode(root.plan(scratch, flags), type=_Plan)
     else:
-        with scratch_workplace(root, chosen, held, [*flags, *_PLAN_FLAGS]) as (workplace, scratch):
+        with scratch_workplace(root, chosen, held, flags) as (workplace, scratch):
             written = add_blocks(scratch)
             plan = _plan_and_erase(root, workplace)
     given = Variables(root.directory, flags).texts
@@ -266,6 +261,17 @@ def _plan(root: Module, nodes: Sequence[Node], flags: Sequence[str]) -> list[_Ev
             defaults = _defaults(configuration, node, given)
             evaluated.append(_read_change(node, resource, written[resource.name], defaults))
     return evaluated
+
+
+def cut_with_flags(root: Module, scope: Scope, flags: Sequence[str]) -> tuple[Cut, list[str]]:
+    """Return a cut, and the flags for a plan of it that reads no resource. Raises FallbackError."""
+    configuration = root.configuration
+    chosen = cut(configuration, root.statements, scope)
+    # An unused variable is removed, not given a value: if it is used after all, the plan fails.
+    declared = set(configuration.root("var"))
+    unused = declared - configuration.closure(chosen.keep - declared)
+    chosen = replace(chosen, keep=chosen.keep - unused)
+    return chosen, [*_variable_flags(flags, unused), *_PLAN_FLAGS]
 
 
 def _variable_flags(flags: Sequence[str], removed: set[Node]) -> list[str]:

@@ -7,38 +7,31 @@ it, so that only the server still knows. A change reverts drift if it
 - creates an object again that was deleted, or
 - gives a drifted value another one. If `tags.owner` has drifted, a change of `tags.team` does not
   count, and neither does a configuration that has adopted the new owner.
+  sql/functions/drift/reverted_drift.sql compares the values.
 
 The warnings name attributes, but no values and no keys of maps.
 """
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from cli.configuration.cut import find_encryption
 from cli.configuration.data_files import repository_of
 from cli.configuration.evaluation import arguments
 from cli.notices import REVERTS_DRIFT, as_warning
 from cli.output import shorten
-from cli.planning.drifted_values import overwrites, without_default_tags
 from cli.planning.root_module import RootModule
 from cli.terraform.plan import Json, Plan, PlannedChange
-from cli.terraform.state_changes import planned_values
+from cli.terraform.state_changes import as_plain_json, differs, planned_values
 from pyengine.errors import KilolockError
 
 # These objects expire, or follow their source files, without anyone changing them.
 _SELF_CHANGING: Final = ("time_", "tls_", "archive_file")
 _FILES: Final = ("local_file", "local_sensitive_file")
-
-
-@dataclass
-class _StoredDrift:
-    """The open drift that the server has, by the objects' stored addresses."""
-
-    deleted: set[str] = field(default_factory=set)
-    # The masked values that the drifted attributes had before.
-    changed: dict[str, dict[str, Json]] = field(default_factory=dict)
+# The server needs these to read the other attributes, even if the plan leaves them alone.
+_ALWAYS_SENT: Final = frozenset({"id", "tags_all", "effective_labels", "effective_annotations"})
 
 
 def warn_of_reverted_drift(
@@ -50,16 +43,21 @@ def warn_of_reverted_drift(
         return []
 
     warnings = []
-    stored = _StoredDrift()
+    stored: dict[str, str] = {}
+    overwritten = {change.address: _guess_overwritten(plan, change) for change in changes}
     try:
-        stored = _read_stored_drift(root, changes)
+        rows = root.state.call("open_drift", slice=root.state.slice_name)
+        stored = {row["address"]: row["kind"] for row in rows if not row["deposed"]}
+        # The server must learn nothing about an encrypted state.
+        if not (root.binary.is_tofu and find_encryption(root.configuration)):
+            overwritten = _find_overwritten(root, plan, changes, stored)
     except KilolockError as exc:
         if exc.code != "state_not_found":
             warnings.append(as_warning(f"cannot compare with the stored drift: {exc.message}"))
 
     # The instances of a block share a warning, so that many of them cannot crowd out the others.
     groups = defaultdict(list)
-    for change, effect in _find_reverts(root, plan, changes, stored):
+    for change, effect in _find_reverts(root, plan, changes, stored, overwritten):
         address = (masked_addresses or {}).get(change.address, change.address)
         groups[change.node, effect].append(address)
     for (_, effect), addresses in sorted(groups.items()):
@@ -72,44 +70,78 @@ def _may_revert(change: PlannedChange) -> bool:
     return sets_values and not change.is_import and not change.node.type.startswith(_SELF_CHANGING)
 
 
-def _read_stored_drift(root: RootModule, changes: Sequence[PlannedChange]) -> _StoredDrift:
-    """Send only addresses that the server has listed: it must not learn an encrypted state's."""
-    state, stored = root.state, _StoredDrift()
-    planned = {change.stored_address for change in changes}
-    changed = []
-    for row in state.call("open_drift", slice=state.slice_name):
-        if row["deposed"] or row["address"] not in planned:
-            continue
-        if row["kind"] == "deleted":
-            stored.deleted.add(row["address"])
-        else:
-            changed.append(row["address"])
+def _find_overwritten(
+    root: RootModule, plan: Plan, changes: Sequence[PlannedChange], stored: Mapping[str, str]
+) -> dict[str, set[str]]:
+    """Return the attributes in which each change overwrites drift. The server compares them."""
+    drifted = {}
+    for change in changes:
+        has_drift = stored.get(change.stored_address) == "changed" or (
+            plan.state.unrefreshed_values(change.address) is not None
+        )
+        if has_drift and change.actions != ("create",):
+            drifted[change.stored_address] = change
+    if not drifted:
+        return {}
 
-    if changed:
-        for row in state.call("drift_origins", addresses=changed, slice=state.slice_name):
-            stored.changed[row["address"]] = row["previous_attributes"]
-    return stored
+    described = [_describe(root, plan, change) for change in drifted.values()]
+    overwritten = defaultdict(set)
+    for row in root.state.call("reverted_drift", changes=described, slice=root.state.slice_name):
+        overwritten[drifted[row["address"]].address].add(row["attribute"])
+    return overwritten
+
+
+def _describe(root: RootModule, plan: Plan, change: PlannedChange) -> dict[str, Json]:
+    """Return an element of the argument `changes` of kl.reverted_drift."""
+    planned = planned_values(change)
+    names = {name for name, value in change.before.items() if planned.get(name) != value}
+    names |= change.before.keys() & _ALWAYS_SENT
+
+    def choose(values: Mapping[str, Json]) -> Json:
+        return {name: as_plain_json(values.get(name)) for name in names}
+
+    unrefreshed = plan.state.unrefreshed_values(change.address)
+    configured: list[str] = []
+    if change.node in root.configuration:
+        configured = list(arguments(root.configuration.module(change.node.module), change.node.key))
+    return {
+        "address": change.stored_address,
+        "type": change.node.type,
+        "unrefreshed": unrefreshed and choose(unrefreshed),
+        "current": choose(change.before),
+        "planned": choose(planned),
+        "arguments": configured,
+    }
+
+
+def _guess_overwritten(plan: Plan, change: PlannedChange) -> set[str]:
+    """Return the attributes that both the plan's refresh and the change alter, in any part."""
+    unrefreshed = plan.state.unrefreshed_values(change.address)
+    if unrefreshed is None or change.actions == ("create",):
+        return set()
+    planned = planned_values(change)
+    return {
+        name
+        for name, value in change.before.items()
+        if differs(value, unrefreshed.get(name)) and differs(planned.get(name), value)
+    }
 
 
 def _find_reverts(
-    root: RootModule, plan: Plan, changes: Sequence[PlannedChange], stored: _StoredDrift
+    root: RootModule,
+    plan: Plan,
+    changes: Sequence[PlannedChange],
+    stored: Mapping[str, str],
+    overwritten: Mapping[str, set[str]],
 ) -> Iterator[tuple[PlannedChange, str]]:
     """Yield each change that reverts drift, with a description of that drift."""
     for change in changes:
-        unrefreshed = plan.state.unrefreshed_values(change.address)
         if change.actions == ("create",):
-            is_just_lost = unrefreshed is not None
-            is_lost = is_just_lost or change.address in stored.deleted
+            is_just_lost = plan.state.unrefreshed_values(change.address) is not None
+            is_lost = is_just_lost or stored.get(change.address) == "deleted"
             if is_lost and (effect := _describe_loss(root, change, is_just_lost=is_just_lost)):
                 yield change, effect
-            continue
-
-        names: set[str] = set()
-        if previous := stored.changed.get(change.stored_address):
-            names.update(_overwritten_attributes(root, change, change.before | previous))
-        if unrefreshed is not None:
-            names.update(_overwritten_attributes(root, change, unrefreshed))
-        if names:
+        elif names := overwritten.get(change.address):
             yield change, f"{shorten(sorted(names))} changed outside Terraform"
 
 
@@ -128,17 +160,3 @@ def _describe_loss(root: RootModule, change: PlannedChange, *, is_just_lost: boo
         if path.is_relative_to(checkout or root.directory.resolve()):
             return None
     return "deleted outside Terraform"
-
-
-def _overwritten_attributes(
-    root: RootModule, change: PlannedChange, origin: dict[str, Json]
-) -> Iterator[str]:
-    """Yield the attributes in which a change replaces a value that has drifted from `origin`."""
-    current, planned = change.before, planned_values(change)
-    origin = without_default_tags(origin, current)
-    configured: set[str] = set()
-    if change.node in root.configuration:
-        configured.update(arguments(root.configuration.module(change.node.module), change.node.key))
-    for name, value in current.items():
-        if overwrites(origin.get(name), value, planned.get(name), is_argument=name in configured):
-            yield name

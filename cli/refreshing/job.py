@@ -1,6 +1,7 @@
 """End a `kl refresh` of any mode: record its failures, and tell the webhook what is new."""
 
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Self
 
@@ -11,6 +12,7 @@ from cli.refreshing.message import announce
 from cli.refreshing.summary import Outcome, RefreshSummary, Target, summarize
 from pyengine.errors import KilolockError
 from pyengine.refresh.result import Result
+from pyengine.settings import Settings
 
 
 @dataclass
@@ -19,6 +21,8 @@ class Job:
 
     webhook: str | None
     dry_run: bool
+    # Returns the command's settings, which say where the web UI is.
+    settings: Callable[[], Settings]
     outcomes: list[Outcome] = field(default_factory=list)
     # The state of a single refresh, as soon as it is known. An error is then that state's failure.
     target: Target | None = None
@@ -50,7 +54,7 @@ class Job:
         if not self.dry_run:
             record_failures(self.outcomes, self._started)
         if self.webhook:
-            announce(self.webhook, self.outcomes, dry_run=self.dry_run)
+            announce(self.webhook, self.outcomes, self.settings, dry_run=self.dry_run)
 
     def _finish_after(self, error: Exception) -> None:
         if self.target and not self.outcomes:

@@ -1,64 +1,89 @@
 """Compose the webhook's message about a refresh.
 
-A run posts only if it has news: drift that it found, or a failure that has begun. So a schedule
+A run posts only if it has news: a finding or a failure that no webhook was told of. So a schedule
 does not announce the same thing again and again. Each message also says which states are covered.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from cli.client import ServerClient
 from cli.client.webhook import literal, post
 from cli.refreshing.coverage import LastRefresh, count_covered, group_uncovered
 from cli.refreshing.failures import find_new_failures, mark_announced
-from cli.refreshing.summary import Outcome, RefreshSummary
+from cli.refreshing.news import News, find_news, mark_findings_announced
+from cli.refreshing.summary import Outcome
 from pyengine.errors import KilolockError
 from pyengine.refresh.providers import Session
+from pyengine.settings import Settings
+from pyengine.state_url import server_of, shown_server
 from pyengine.wording import ago, count, listed, seconds_since
 
 # Well below the 40,000 characters at which Slack truncates; other services take less.
 _MESSAGE_BYTES: Final = 16_000
 _MOST_NAMED: Final = 5
+_MOST_FINDINGS: Final = 10  # of one state
 _OLD_SECONDS: Final = 25 * 3600  # a daily schedule may run a little late
 
 
-def announce(webhook: str, outcomes: Sequence[Outcome], *, dry_run: bool) -> None:
-    """Post new drift and new failures, if there are any. Raises `webhook_failed`."""
+def announce(
+    webhook: str, outcomes: Sequence[Outcome], settings: Callable[[], Settings], *, dry_run: bool
+) -> None:
+    """Post new findings and new failures, if there are any. Raises `webhook_failed`."""
     failures = find_new_failures(outcomes)
-    drifted = [outcome.summary for outcome in outcomes if outcome.summary.drift]
-    if not failures and not drifted:
+    news = find_news(outcomes, dry_run=dry_run)
+    if not failures and not news:
         return
     failed = [outcome.summary.state for outcome in failures]
-    text = compose(failed, _describe_coverage(outcomes), drifted)
-    post(webhook, text, "The next run will not repeat the drift; `kl drift` shows what changed")
+    ending = [*_describe_coverage(outcomes), *_link(outcomes, settings)]
+    post(webhook, compose(failed, news, ending), "The next run will try again")
     if not dry_run:
         mark_announced(failures)
+        for of_state in news:
+            mark_findings_announced(of_state)
 
 
-def compose(
-    failed: Sequence[str], coverage: Sequence[str], drifted: Sequence[RefreshSummary]
-) -> str:
+def compose(failed: Sequence[str], news: Sequence[News], ending: Sequence[str]) -> str:
     """Return the message, failures first. It has no errors, because they may quote secrets."""
     lines = []
     if failed:
         lines.append(f"Could not refresh {_names(failed)}; the log of this job says why")
-    if drifted:
-        room = _MESSAGE_BYTES - len("\n".join([*lines, *coverage]).encode())
-        lines += _describe_drift(drifted, room)
-    return "\n".join([*lines, *coverage])
+    if news:
+        room = _MESSAGE_BYTES - len("\n".join([*lines, *ending]).encode())
+        lines.append(f"Changes outside Terraform in {count(len(news), 'state')}")
+        for shown, of_state in enumerate(news):
+            text = "\n".join(_describe_findings(of_state))
+            room -= len(text.encode()) + 1
+            if room < 0:
+                lines.append(f"... and {count(len(news) - shown, 'more state')}; see kl drift")
+                break
+            lines.append(text)
+    return "\n".join([*lines, *ending])
 
 
-def _describe_drift(drifted: Sequence[RefreshSummary], room: int) -> list[str]:
-    """Return a line for each state, as far as they fit into `room` bytes."""
-    lines = [f"Changes outside Terraform in {count(len(drifted), 'state')}"]
-    for shown, summary in enumerate(drifted):
-        line = f"- {literal(summary.state)}: {_names(summary.drift)}"
-        room -= len(line.encode()) + 1
-        if room < 0:
-            lines.append(f"... and {count(len(drifted) - shown, 'more state')}; see kl drift")
-            break
-        lines.append(line)
-    return lines
+def _describe_findings(news: News) -> Iterator[str]:
+    """Yield a line for each of a state's first findings, and count the others."""
+    start = f"- {literal(news.outcome.summary.state)}:"
+    named = [finding for finding in news.findings if not finding.is_inherited]
+    for finding in named[:_MOST_FINDINGS]:
+        deposed = finding.deposed and f"(deposed {finding.deposed})"
+        words = filter(None, (finding.address, deposed, finding.change))
+        yield " ".join([start, *map(literal, words)])
+    if len(named) > _MOST_FINDINGS:
+        yield f"{start} {count(len(named) - _MOST_FINDINGS, 'more finding')}"
+    if inherited := len(news.findings) - len(named):
+        yield f"{start} {count(inherited, 'older finding')} from before its first refresh"
+
+
+def _link(outcomes: Sequence[Outcome], settings: Callable[[], Settings]) -> list[str]:
+    """Return the address of the drift page on each server of the job."""
+    servers = {outcome.target.server for outcome in outcomes if outcome.target}
+    if "" in servers:
+        own = settings()
+        is_remote = own.state_url is not None and own.transport == "http"
+        default = server_of(own.state_url or "") if is_remote else f"http://{own.listen_addr}"
+        servers = servers - {""} | {own.public_url or default}
+    return [f"Details: {shown_server(server)}/ui/drift" for server in sorted(servers)]
 
 
 def _describe_coverage(outcomes: Sequence[Outcome]) -> list[str]:

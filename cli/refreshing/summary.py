@@ -98,7 +98,7 @@ async def summarize(
         if not summary.error:
             summary.warnings = [*summary.warnings, f"cannot list earlier drift: {exc.message}"]
 
-    # A dry run and a failed refresh store nothing, so their changes replace the stored drift here.
+    # A dry run stores nothing, so its changes replace the stored drift here.
     replaced = {str(change) for change in changes if change.is_drift or change.kind == "settled"}
     earlier = [change for change in stored if str(change) not in replaced]
     summary.drift = _drift_addresses(changes)

@@ -1,9 +1,9 @@
-"""Refresh the state of a root module, with its provider blocks and its `ignore_changes`.
+"""Refresh the state of a root module, with the help of its configuration.
 
 A refresh (pyengine/refresh) reads each object of a state directly from its provider plugin. The
-state lacks two inputs for that: the arguments of the providers, and the attributes whose changes
-are expected and so are not drift. This module takes both from the configuration, for `kl refresh`
-in a root module and for `kl refresh -recursive`. Terraform evaluates the provider blocks in a plan.
+state lacks two inputs for that: the arguments of the providers, and what the blocks say about drift
+(drift_inputs.py). This module takes both from the configuration, for `kl refresh` in a root module
+and for `kl refresh -recursive`. Terraform evaluates the provider blocks in a plan.
 """
 
 import os
@@ -16,13 +16,13 @@ from typing import Any
 from msgspec.structs import replace
 
 from cli.client import ServerClient, use_server
-from cli.configuration.ignore_changes import find_ignore_changes
 from cli.migration.mirror import BackendState
 from cli.migration.source_check import check_source
 from cli.output import print_notice
 from cli.planning.mirrored_module import MirroredModule
 from cli.planning.provider_blocks import evaluate_blocks
 from cli.planning.root_module import RootModule
+from cli.roots.drift_inputs import add_drift_inputs
 from cli.roots.finding.mirrored import require_variables
 from cli.roots.running.initialization import install_without_backend
 from cli.terraform import flags as terraform_flags
@@ -70,12 +70,15 @@ def refresh_root_module(
         module = RootModule.open(directory, started_in or directory, given)
         with closing(module.runs):  # the plan has secrets, so it is deleted at once
             blocks = evaluate_blocks(module, providers, flags)
-        return Root(directory, blocks, find_ignore_changes(module.configuration))
+        pull = partial(module.state.read, url.slice)
+        local = MirroredModule(module.binary, directory, "default", pull)
+        root = Root(directory, blocks, None)
+        return add_drift_inputs(root, local, flags, connect, url.state, url.slice)
 
     options = replace(options, slice=url.slice)
-    use = use or partial(use_server, settings)
+    connect = use or partial(use_server, settings)
     find_plugins = partial(SearchPath.from_environment, search_path, directory=directory)
-    return _refresh(directory, url.state, read_root, find_plugins, options, progress, use)
+    return _refresh(directory, url.state, read_root, find_plugins, options, progress, connect)
 
 
 def refresh_mirrored_module(
@@ -105,8 +108,8 @@ def refresh_mirrored_module(
         binary, locked_in = install_without_backend(binary, state.workspace, flags)
         module = MirroredModule(binary, locked_in, state.workspace, lambda: use(pull))
         require_variables(module.configuration, terraform_flags.collect("plan", flags))
-        blocks = evaluate_blocks(module, providers, flags)
-        return Root(directory, blocks, find_ignore_changes(module.configuration))
+        root = Root(directory, evaluate_blocks(module, providers, flags), None)
+        return add_drift_inputs(root, module, flags, use, state.name, "")
 
     def find_plugins() -> SearchPath:
         if module is None:  # nothing was installed

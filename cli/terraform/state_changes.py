@@ -7,11 +7,12 @@ would fail a good apply.
 """
 
 from collections.abc import Iterator
-from decimal import Context, InvalidOperation
+from decimal import Context, Decimal, InvalidOperation
 from numbers import Number
 from typing import Final
 
 import msgpack
+from msgspec import Raw
 
 from cli.terraform.plan import Json, Plan, PlannedChange
 from cli.terraform.shown_plan import with_unknown
@@ -104,6 +105,22 @@ def without_type(value: Json) -> Json:
             value = value["value"]
         else:
             return value
+
+
+def as_plain_json(value: Json) -> Json:
+    """Return a planned or stored value as the drift functions of the database take it."""
+    value = without_type(value)
+    if isinstance(value, msgpack.ExtType):
+        return {"(unknown)": True}
+    if isinstance(value, dict):
+        return {as_plain_json(key): as_plain_json(part) for key, part in value.items()}
+    if isinstance(value, list):
+        return list(map(as_plain_json, value))
+    if isinstance(value, Decimal):
+        return Raw(str(value).encode())
+    if isinstance(value, str):
+        return value.replace("\0", "\\0")  # jsonb cannot hold a NUL
+    return value
 
 
 def _is_number(value: Json) -> bool:

@@ -135,7 +135,12 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
         await conn.execute(
             "select kl_internal.record_stored_predecessors(), kl_internal.mark_stored_namesakes()"
         )
-    if applied or deployed.rowcount:  # this release may mask differently
+    if has_states and "0040_findings" in applied and not is_format_1:
+        await conn.execute("select kl_internal.split_stored_drift()")
+    if applied or deployed.rowcount:  # this release may mask differently, or know other owners
+        await conn.execute(
+            "delete from kl_internal.claims; delete from kl_internal.claimed_versions"
+        )
         await _catalog.install(conn)
         if has_states and "0036_type_shapes" in applied:
             await conn.execute("select kl_internal.flag_stored_untraced()")

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 from uuid import UUID
 
 from msgspec import Struct, field
@@ -45,6 +45,15 @@ class ProviderBlock(Struct, frozen=True):
 Block = ProviderBlock
 
 
+class AdoptionPlan(Struct, frozen=True):
+    """What the configuration gives the objects that kl.drift_to_plan lists, by their addresses."""
+
+    # The planned attributes, or None if the configuration has no such instance.
+    objects: Mapping[str, Mapping[str, Any] | None]
+    # Why the others could not be planned.
+    problems: Mapping[str, str]
+
+
 class Root(Struct, frozen=True):
     """The inputs that a refresh takes from the root module of its state."""
 
@@ -54,6 +63,9 @@ class Root(Struct, frozen=True):
     # The ignored attribute paths by the address of their resource block, or None if the
     # configuration cannot be read.
     ignore_changes: Mapping[str, Sequence[str]] | None
+    # The names of the arguments that each resource block sets, in the same form.
+    arguments: Mapping[str, Sequence[str]] | None = None
+    plan: AdoptionPlan | None = None
 
 
 class Change(Struct, frozen=True):

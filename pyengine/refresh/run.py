@@ -129,6 +129,7 @@ class _Refresh:
         self._unconfirmed: list[int] = []
         self._skipped: list[int] = []
         self._upgraded: list[int] = []
+        self._unread: set[int] = set()  # objects that failed, or were not reached yet
 
     async def run(self, check_source: SourceCheck | None) -> None:
         """Read all objects and write the version. If that fails, the database keeps the reason."""
@@ -175,6 +176,7 @@ class _Refresh:
         external = [provider for provider in required if not provider.is_builtin]
         self._total = sum(len(provider.objects) for provider in external)
         self._result.resources_skipped = sum(len(p.objects) for p in required) - self._total
+        self._unread = {number for provider in external for number in provider.objects}
         self._progress(0, self._total)
         slots = asyncio.Semaphore(self._options.concurrency)
 
@@ -251,6 +253,7 @@ class _Refresh:
             self._upgraded.append(stored.id)
         if current.resource is not None:
             self._changed.append(current.resource)
+        self._unread.discard(stored.id)
         self._count()
 
     def _note_gone(
@@ -307,7 +310,7 @@ class _Refresh:
         self._progress(self._result.resources_checked, self._total)
 
     async def commit(self) -> None:
-        """Write the version, if nothing failed. Retry while a changed object is locked."""
+        """Store the drift, and the version if nothing failed. Retry while an object is locked."""
         result, until = self._result, time.monotonic() + self._options.lock_timeout
         if result.failures:
             result.status = "failed"
@@ -348,6 +351,9 @@ class _Refresh:
             doubtful=self._unconfirmed,
             skipped=self._skipped,
             ignore_changes=self._root.ignore_changes if self._root else None,
+            blocks=self._root.arguments if self._root else None,
+            plan=self._root.plan if self._root else None,
+            unread=sorted(self._unread) if result.failures else None,
         )
         return written
 

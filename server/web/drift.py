@@ -1,5 +1,6 @@
 """Changes made outside Terraform, in all states or in one."""
 
+from itertools import chain
 from typing import Any, Final
 
 from server.web.drift_coverage import read_coverage
@@ -15,8 +16,7 @@ _ACCEPTED: Final = 10
 _PAGE: Final = """
     select
         d.state_id, d.path, d.is_older, s.short_name as state,
-        count(*) over () as total, count(*) filter (where not d.is_older) over () as found,
-        count(*) over (partition by d.is_older, d.state_id) as in_group
+        count(*) over () as total, count(*) over (partition by d.is_older, d.state_id) as in_group
     from kl.drift as d
     join kl.states as s on s.state_id = d.state_id
     where d.drift_kind in ('changed', 'deleted') and s.short_name ilike all (%(patterns)s)
@@ -25,9 +25,13 @@ _PAGE: Final = """
     limit %(rows)s offset %(skip)s
 """
 _DETAILS: Final = """
-    select d.state_id, d.path, d.address, d.deposed_key, d.drift_kind, d.detected_at, d.changes
-    from kl.drift as d
-    where d.state_id = any (%(ids)s) and d.path = any (%(paths)s)
+    select
+        f.state_id, f.path, f.address, f.deposed_key, f.drift_kind, f.argument, f.element,
+        f.changes, f.detected_at, f.is_hidden_from_plan, f.plan_problem
+    from kl.findings as f
+    where f.state_id = any (%(ids)s) and f.path = any (%(paths)s)
+        and f.drift_kind in ('changed', 'deleted')
+    order by f.argument collate "C" nulls first, f.finding_id
 """
 _ACCEPTED_DRIFT: Final = """
     select
@@ -58,17 +62,19 @@ async def show_drift(reader: Reader, arguments: Arguments) -> Page:
     if skipped and not page:  # an outdated link must not suggest that no drift is left
         return await show_drift(reader, arguments | {"skip": ""})
     ids, paths = [row.state_id for row in page], [row.path for row in page]
-    details = {(d.state_id, d.path): d for d in await reader.rows(_DETAILS, ids=ids, paths=paths)}
-    groups: dict[tuple[bool, str, int], list[Any]] = {}
+    details: dict[tuple[object, str], list[Any]] = {}
+    for finding in await reader.rows(_DETAILS, ids=ids, paths=paths):
+        details.setdefault((finding.state_id, finding.path), []).append(finding)
+    # Each group has the findings of each of its objects.
+    groups: dict[tuple[bool, str, int], list[list[Any]]] = {}
     for row in page:
-        if found := details.get((row.state_id, row.path)):  # unless it was just settled
-            groups.setdefault((row.is_older, row.state, row.in_group), []).append(found)
-    for rows in groups.values():
-        await label_hidden(reader, rows[0].state_id, rows)
+        if findings := details.get((row.state_id, row.path)):  # unless it was just settled
+            groups.setdefault((row.is_older, row.state, row.in_group), []).append(findings)
+    for objects in groups.values():
+        await label_hidden(reader, objects[0][0].state_id, list(chain.from_iterable(objects)))
     return "drift.html" if state is None else "state_drift.html", {
         "state": state,
         "groups": groups,
-        "found": page[0].found if page else 0,
         "total": page[0].total if page else 0,
         "q": terms,
         "skipped": skipped,

@@ -58,7 +58,8 @@ async def show_impact(reader: Reader, arguments: Arguments) -> Page:
     addresses = [node.config_address for node in nodes]
     holders = await reader.rows(_HOLDERS, state=state.name, addresses=addresses)
     drift = await reader.rows(
-        "select d.address from kl.current_resource_drift as d where d.state_id = %(id)s",
+        "select d.address from kl.drift as d"
+        " where d.state_id = %(id)s and d.drift_kind in ('changed', 'deleted')",
         id=state.state_id,
     )
     marks = {holder.address: "h" for holder in holders}

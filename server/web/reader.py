@@ -27,7 +27,9 @@ T = TypeVar("T")
 
 _STATE: Final = """
     select s.*, %(name)s::text as name, (
-        select count(*) from kl.current_resource_drift as d where d.state_id = s.state_id
+        select count(*)
+        from kl.drift as d
+        where d.state_id = s.state_id and d.drift_kind in ('changed', 'deleted')
     ) as drift
     from kl.states as s
     where s.state_id = (select kl.state_id(%(name)s))

@@ -16,7 +16,7 @@ _FORM_BYTES: Final = 1 << 20
 # Every page shows this, so it must not grow with the number of states.
 _DRIFT_COUNT: Final = """
     select case when count(*) > 99 then '99+' else nullif(count(*), 0)::text end as found
-    from (select from kl.current_resource_drift limit 100) as d
+    from (select from kl.drift where drift_kind in ('changed', 'deleted') limit 100) as d
 """
 # Without state:view, SQL views are merely empty. In that case the function raises the error.
 _REQUIRE_VIEW: Final = "select from kl.list_states() where not exists (select from kl.states)"

@@ -46,8 +46,9 @@ _MATCHES: Final = """
     from page as p
     left join (
         select distinct d.state_id, d.address
-        from kl.current_resource_drift as d
+        from kl.drift as d
         where d.state_id = any (array(select distinct p.state_id from page as p))
+            and d.drift_kind in ('changed', 'deleted')
     ) as d on d.state_id = p.state_id and d.address = p.address
     window page_order as (
         order by p.changed_at desc, p.state collate "C", p.path collate "C"

@@ -38,7 +38,8 @@ _SORT_KEYS: Final = {
                 select jsonb_object_agg(c.state_id, c.objects)
                 from (
                     select d.state_id, count(*) as objects
-                    from kl.current_resource_drift as d
+                    from kl.drift as d
+                    where d.drift_kind in ('changed', 'deleted')
                     group by d.state_id
                 ) as c
             ) ->> s.state_id::text
@@ -84,7 +85,9 @@ _STATES: Final = """
         coalesce(f.last_apply_at, s.updated_at) as at,
         coalesce(f.last_apply_actor, s.actor) as actor, f.last_refresh_at, s.terraform_version,
         (
-            select count(*) from kl.current_resource_drift as d where d.state_id = s.state_id
+            select count(*)
+            from kl.drift as d
+            where d.state_id = s.state_id and d.drift_kind in ('changed', 'deleted')
         ) as drift,
         (select count(*) from kl.failed_applies as a where a.state_id = s.state_id) > 0 as failed,
         (

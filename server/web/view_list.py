@@ -6,7 +6,7 @@ from typing import Any, Final
 # In the order in which to learn them. Each of their columns has a comment.
 ANALYST_VIEWS: Final = (
     *("inventory", "inventory_history", "resource_changes", "resources", "resource_history"),
-    *("resource_references", "states", "state_versions", "drift", "incomplete_states"),
+    *("resource_references", "states", "state_versions", "drift", "findings", "incomplete_states"),
 )
 _OPERATIONAL: Final = (
     *("apply_runs", "drift_rules", "error_codes", "events", "functions", "holders", "installation"),

@@ -137,7 +137,7 @@ begin
 end;
 $$;
 
--- write_version has found the drift again. Add what the documents do not show.
+-- Find the drift of a refresh again, and add what the documents do not show.
 create function kl_format_1.copy_drift(p_old kl_format_1.state_versions)
 returns void
 language plpgsql volatile
@@ -146,12 +146,23 @@ begin
     if p_old.source = 'apply' then
         -- In format 1, an apply settled all drift in its scope.
         update kl_internal.drift as d
-        set settled_no = p_old.version_no, settled_by = 'apply', settled_at = p_old.created_at
-        where d.open_state = p_old.state_id and (
+        set settled_no = p_old.version_no, settled_by = coalesce(d.settled_by, 'apply'),
+            settled_at = coalesce(d.settled_at, p_old.created_at)
+        where d.watched_state = p_old.state_id and (
             p_old.written_scopes is null
             or p_old.written_scopes @> (kl_format_1.parse_address(d.address)).path
         );
     elsif p_old.source = 'refresh' then
+        perform kl_internal.judge_readings(
+            (
+                p_old.state_id, p_old.version_no, true, kl_internal.uuid_or_null(p_old.run_id::text),
+                false, p_old.created_at, p_old.created_at
+            ),
+            kl_internal.pushed_readings(
+                kl_internal.current_version(p_old.state_id), kl_internal.all_paths()
+            )
+        );
+
         -- Only the schema version of the object changed.
         update kl_internal.drift as d
         set kind = 'normalized'

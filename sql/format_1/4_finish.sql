@@ -7,7 +7,9 @@ from kl_format_1.version_tags as t;
 update kl_internal.drift as d
 set settled_at = v.created_at
 from kl_internal.state_versions as v
-where v.state_id = d.state_id and v.version_no = d.settled_no;
+where v.state_id = d.state_id and v.version_no = d.settled_no and d.settled_by <> 'accepted';
+
+update kl_internal.drift set is_announced = true;
 
 select kl_internal.record_event(
     w.state_id, 'upgrade_warning', json_build_object('message', w.message)

@@ -94,11 +94,20 @@ def test_drift_outlasts_imports_and_is_announced_once(app, found, kind):
     assert app.changes() == [("b", "import")] * 2
 
 
-@pytest.mark.parametrize("applied", [{"a": 2, "b": 1}, {"b": 1}])
-def test_an_apply_that_a_refresh_saw_first_is_no_lasting_drift(app, applied):
-    app.refresh(**applied)
-    app.apply(**applied)
-    assert app.drift() == {}
+@pytest.mark.parametrize(
+    ("found", "applied", "left"),
+    [
+        ({"a": 2}, {"a": 2}, {"a": "changed"}),
+        ({"a": 2}, {"a": 3}, {}),
+        ({"a": 2}, {}, {}),
+        ({}, {}, {"a": "deleted"}),
+        ({}, {"a": 3}, {}),
+    ],
+)
+def test_an_import_ends_drift_only_with_a_new_value(app, found, applied, left):
+    app.refresh(b=1, **found)
+    app.apply(b=1, **applied)
+    assert app.drift() == left
     assert app.changes() == [("a", "import")]
 
 

@@ -49,7 +49,10 @@ def test_changed_and_deleted_objects(at: Refreshing) -> None:
     result = at.refresh()
     assert changes(result) == {"widget_thing.b": "changed", "widget_thing.c": "deleted"}
     assert result.to_serial == 2
-    assert at.drift() == {"widget_thing.b": ["size", "tags[0]"], "widget_thing.c": "deleted"}
+    assert at.drift() == {
+        "widget_thing.b": ["size", "tags[0]", "tags[0]"],  # a set loses one element, and gains one
+        "widget_thing.c": "deleted",
+    }
     assert at.instances().keys() == {"a", "b"}
     [warning] = result.warnings
     assert (warning.address, warning.message) == ("widget_thing.c", "it is no more")

@@ -3,16 +3,13 @@
 import json
 
 import httpx
-import msgpack
 import pytest
 
-from cli.planning.drifted_values import overwrites, without_default_tags
 from tests.support.constructs_opentofu import ENCRYPTION
 from tests.support.disk import REQUIRED, install_disk, item
 from tests.support.scoped_plans import install_providers
 from tests.support.terraform import programs
 
-UNKNOWN = msgpack.ExtType(0, b"\0")
 CHANGED = "disk_item.changed (size changed outside Terraform)"
 DELETED = "disk_item.deleted (deleted outside Terraform)"
 
@@ -119,45 +116,3 @@ def test_a_plan_that_keeps_stored_drift_may_edit_the_same_attribute(repository):
     repository.write("app/main.tf", adopted)
     repository.plan("-summary s.md")
     assert (repository.top / "s.md").read_text().startswith("### Plan: 2 to change\n")
-
-
-@pytest.mark.parametrize(
-    ("origin", "current", "planned", "is_revert"),
-    [
-        (None, {}, {"a": "1"}, False),
-        (None, {"a": "1"}, None, True),
-        ("0.1", 0.1, 2, False),
-        ("1", "2", UNKNOWN, False),
-        ('{"a":1,"b":2}', '{"b": 2, "a": 1}', "{}", False),
-        ('{"a":1,"b":1}', '{"a":2,"b":1}', '{"a":2,"b":2}', False),
-        ('{"a":1,"b":1}', '{"a":2,"b":1}', '{"a":1,"b":2}', True),
-        ("{}", '{"enabled":false}', "{}", True),
-        ("[0.1]", "[0.10000000000000000001]", "[0.1]", True),
-        (["a"], ["a", "c"], ["a", "b", "c"], False),
-        (["a"], ["a", "c"], ["a", "b"], True),
-        (["a", "c"], ["a"], ["a", "b"], False),
-        (["a", "c"], ["a"], ["a", "b", "c"], True),
-        (["a", "b"], ["b", "a"], ["a", "b"], True),
-        (["a", "b"], ["b", "a"], ["c", "b", "a"], False),
-        (
-            [{"a": 1, "b": None}, {"a": 2}],
-            [{"a": 2}, {"a": 1, "b": ""}],
-            [{"a": 1}, {"a": 2}],
-            False,
-        ),
-        ([{"port": 1}], [{"port": 22}], [], True),
-        ([{"port": 1}], [], [{"port": 1, "id": UNKNOWN}], True),
-        ([], [{"port": 2, "note": ""}], [{"port": 1}, {"port": 2, "note": None}], False),
-        ([{"gb": 1, "io": 1}], [{"gb": 2, "io": 1}], [{"gb": 2, "io": 2}], False),
-        ([{"gb": 1, "io": 1}], [{"gb": 2, "io": 1}], [{"gb": 1, "io": 2}], True),
-    ],
-)
-def test_only_the_drifted_part_of_a_value_counts(origin, current, planned, is_revert):
-    assert overwrites(origin, current, planned, is_argument=False) == is_revert
-
-
-@pytest.mark.parametrize(("team", "is_revert"), [("shop", False), ("set by hand", True)])
-def test_a_former_default_tag_is_no_drift(team, is_revert):
-    current = {"tags": {"Team": team}, "tags_all": {"Team": team}}
-    origin = without_default_tags({"tags": None, "tags_all": {"Team": "shop"}}, current)
-    assert overwrites(origin["tags"], current["tags"], {}, is_argument=True) == is_revert

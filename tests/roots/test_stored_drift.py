@@ -81,11 +81,12 @@ def test_stored_drift_has_the_kinds_and_masks_of_a_refresh(app):
     assert "disk_item.computed" not in done.out.partition("the apply stored")[2]
     listed = app.kl("drift -json").out
     assert "-secret" not in listed
-    assert not any(row["is_older"] for row in json.loads(listed))
+    assert all(row["is_older"] for row in json.loads(listed))
 
     app.change("open", policy="closed")
     app.kl("refresh")
     del expected["open"]
+    del expected["dropped"]  # its block has no instance any more
     assert app.drift() == expected
 
 
@@ -108,6 +109,32 @@ def test_each_kind_of_apply_lists_it(app, lines):
     for line in lines:
         app.kl(line)
     assert app.drift() == {"a": ("changed", "policy")}
+
+
+def test_an_update_does_not_hide_the_drift_of_another_argument(app):
+    app.create(item("a"))
+    app.change("a", policy="open")
+    app.repository.edit("app/main.tf", "size = 1", "size = 2")
+    app.kl("apply -auto-approve")
+    assert app.drift() == {"a": ("changed", "policy")}
+
+
+def test_drift_ends_once_a_plan_shows_that_the_block_has_adopted_it(app):
+    sized = item("b").replace("size = 1", "size = var.size")
+    app.create(item("a"), item("kept"), sized, 'variable "size" { default = 1 }')
+    for name in ("a", "b", "kept"):
+        app.change(name, size=2)
+    app.kl("refresh")
+    app.repository.edit("app/main.tf", 'name = "a"\nsize = 1', 'name = "a"\nsize = 2')
+    app.repository.edit("app/main.tf", "{ default = 1 }", "{}")
+    app.repository.plain("app", "apply", "-auto-approve", "-target=disk_item.a", "-var=size=1")
+
+    app.kl("refresh")
+    assert app.drift() == {"b": ("changed", "size"), "kept": ("changed", "size")}
+    assert "its block needs var.size" in app.kl("drift").out
+    app.kl("refresh -var size=2")
+    assert app.drift() == {"kept": ("changed", "size")}
+    assert "not checked" not in app.kl("drift").out
 
 
 @pytest.mark.costly

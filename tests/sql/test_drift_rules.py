@@ -12,7 +12,6 @@ from tests.support.service import running_server
 ADDRESS = 'module.app["a.b"].x_group.web[0]'
 BEFORE = {"id": "g", "size": 1, "size_max": 5, "tags": {"team": "x"}, "disk": [{"gb": 1, "io": 1}]}
 TAGS = {"tags": {"team": "x", "k8s.io/a": "1"}}
-ALL_TAGS = {"tags_all": {"team": "x", "default": "1"}}
 
 # The rule's address and attribute, what changes, and whether that is ignored.
 CASES = [
@@ -34,8 +33,10 @@ CASES = [
     ("*", "disk[*].gb", {"disk": [{"gb": 2, "io": 2}]}, False),
     ("*", "disk[*].gb", {"disk": [{"gb": 1, "io": 1}, {"gb": 1, "io": 1}]}, False),
     ("*", "disk[*].gb", {"disk": []}, False),
-    ("*", "tags", TAGS | {"tags_all": ALL_TAGS["tags_all"] | TAGS["tags"]}, True),
-    ("*", "tags", TAGS | {"tags_all": TAGS["tags"]}, False),  # a default tag is gone
+    ("*", 'tags_all["k8s.io/a"]', TAGS, True),
+    ("*", 'tags["k8s.io/a"]', TAGS | {"tags_all": TAGS["tags"]}, False),  # a default tag is gone
+    ("*", 'disk[gb="2*"]', {"disk": [{"gb": 20, "io": 5}, {"gb": 1, "io": 1}]}, True),
+    ("*", 'disk[io="2*"]', {"disk": [{"gb": 20, "io": 5}, {"gb": 1, "io": 1}]}, False),
     ("*.x_group.*", "size", {"size": 2}, True),
     ("x_group.*", "size", {"size": 2}, False),
     ("module.app", "size", {"size": 2}, True),
@@ -50,7 +51,8 @@ CASES = [
 
 
 def push(backend, serial, changed, source="refresh"):
-    group = instance(BEFORE | ALL_TAGS | changed, index_key=0)
+    values = BEFORE | changed
+    group = instance({"tags_all": {"default": "1"} | (values["tags"] or {})} | values, index_key=0)
     document = state(serial, resource("web", group, type="x_group", module='module.app["a.b"]'))
     response = backend.server.client.post(
         backend.path, params={"source": source}, content=json.dumps(document)
@@ -165,20 +167,30 @@ def test_one_grant_must_allow_the_whole_request(newest_cluster):
         assert allowed("outputs") == [403] * 5
 
 
-def test_a_move_to_another_state_names_what_stays_behind(backend):
-    def warnings(**target):
-        moves = [{"address": ADDRESS, "to": "x_group.web"}]
-        moved = backend.server.call("move_resources", state=backend.name, moves=moves, **target)
-        return "\n".join(moved["preview"]["warnings"])
-
-    elsewhere = {"to_state": f"{backend.name}-target", "create": True}
+@pytest.mark.parametrize("is_other_state", [False, True])
+def test_findings_and_rules_follow_a_move(backend, is_other_state):
+    server, target = backend.server, backend.name + "-target" * is_other_state
     push(backend, 1, {}, "import")
-    assert "drift" not in warnings(**elsewhere)
-    ignore(backend, "*", "tags")
-    push(backend, 2, {"size": 2})
-    assert warnings() == ""
-    assert "drift recorded for 1 of the objects" in warnings(**elsewhere)
-    assert "drift rules and stored provider configurations stay" in warnings(**elsewhere)
+    ignore(backend, "module.app", "size_max")
+    push(backend, 2, TAGS)
+    server.call("accept_drift", state=backend.name, addresses=[ADDRESS], reason="agreed")
+    push(backend, 3, TAGS | {"size": 2, "size_max": 9})
+    elsewhere = {"to_state": target, "create": True} if is_other_state else {}
+    moves = [{"address": ADDRESS, "to": "x_group.web"}]
+    server.call("move_resources", state=backend.name, moves=moves, apply=True, **elsewhere)
+
+    found = server.call("list_findings", state=target, all=True)
+    assert [(row["address"], row["drift_kind"], row["summary"]) for row in found] == [
+        ("x_group.web", "changed", "size 1 -> 2"),
+        ("x_group.web", "ignored", "size_max 5 -> 9"),
+    ]
+    rules = server.call("list_drift_rules", state=target)
+    assert ("x_group.web", "size_max") in [(rule["address"], rule["attribute"]) for rule in rules]
+    accepted = "select address from kl.drift_history where state_name = %(name)s and reason > ''"
+    assert server.rows(accepted, name=target) == [("x_group.web",)]
+    assert server.rows("select * from kl.verify_state(%(name)s)", name=target) == []
+    if is_other_state:
+        assert kinds(backend) == []
 
 
 def test_drift_origins_respect_slices_and_rules(backend):

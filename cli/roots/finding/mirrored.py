@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from cli.client import ServerClient, decode
-from cli.configuration.addresses import node_of
+from cli.configuration.addresses import Node, node_of
 from cli.configuration.checkout import Checkout
 from cli.configuration.data_files import repository_of
 from cli.configuration.evaluation import arguments
@@ -74,14 +74,22 @@ def selected_workspace(directory: Path) -> str:
 
 
 def require_variables(
-    configuration: Configuration, flags: Sequence[str], *, for_several: bool = False
+    configuration: Configuration,
+    flags: Sequence[str],
+    *,
+    for_several: bool = False,
+    block: Node | None = None,
 ) -> None:
     """Raise NotCoveredError if a variable of the provider blocks may have another value.
 
-    `for_several` means that the flags apply to several workspaces alike.
+    `for_several` means that the flags apply to several workspaces alike. With a resource `block`,
+    this checks the variables of that block instead.
     """
     directory = configuration.directory
-    needed = configuration.closure(configuration.nodes("provider"), guesses=False)
+    user = "its block" if block else "a provider"
+    needed = configuration.closure(
+        [block] if block else configuration.nodes("provider"), guesses=False
+    )
     variables = Variables(directory, flags)
     automatic = Variables(directory, ())
     # Whoever passes a variable file has chosen the environment, also for what that file leaves out.
@@ -90,14 +98,14 @@ def require_variables(
         name = node.name
         has_default = "default" in arguments(configuration.module(""), node.key)
         if name not in variables.texts and not has_default:
-            raise NotCoveredError(f"a provider needs var.{name}; add -var or -var-file")
+            raise NotCoveredError(f"{user} needs var.{name}; add -var or -var-file")
         is_given = name in variables.flagged or f"TF_VAR_{name}" in os.environ
         if has_chosen or (is_given and not for_several):
             continue
         for path in _files_that_may_set(directory, name):
             if path not in variables.files:
                 raise NotCoveredError(
-                    f"a provider needs var.{name}, which {os.path.relpath(path, directory)} may"
+                    f"{user} needs var.{name}, which {os.path.relpath(path, directory)} may"
                     " set; add -var-file or -var, or a [[root]] table for each workspace"
                 )
 

@@ -10,21 +10,29 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:write')).id;
+    v_now      constant timestamptz := clock_timestamp();
     v_count    bigint;
 begin
     if coalesce(trim(p_reason), '') = '' then
         raise exception using
             errcode = 'KL001', message = 'accepting drift needs a reason', detail = '{}';
     end if;
-    update kl_internal.drift as drift
-    set settled_by = 'accepted', settled_at = clock_timestamp(), reason = p_reason,
-        actor = kl_internal.actor()
-    where drift.open_state = v_state_id and (drift.left_no is not null or not p_older)
-        and case
-            when p_addresses is null then p_older
-            else kl_internal.covered_paths(v_state_id, p_addresses) @> drift.path
-        end;
-    get diagnostics v_count = row_count;
+    with accepted as (
+        update kl_internal.drift as finding
+        set settled_by = 'accepted', settled_at = v_now, reason = p_reason,
+            actor = kl_internal.actor(),
+            -- A harmless change need not be watched.
+            settled_no = case
+                when finding.kind in ('computed', 'normalized') then finding.found_no
+            end
+        where finding.open_state = v_state_id and (finding.left_no is not null or not p_older)
+            and case
+                when p_addresses is null then p_older
+                else kl_internal.covered_paths(v_state_id, p_addresses) @> finding.path
+            end
+        returning finding.path
+    )
+    select count(distinct accepted.path) into v_count from accepted;
     if v_count = 0 then
         raise exception using
             errcode = 'KL203',
@@ -46,7 +54,7 @@ $$;
 comment on function kl.accept_drift(text, text[], text, boolean) is
 'Accept changes made outside Terraform, so that they are no longer listed as drift.
 
-p_addresses: these addresses and everything below them. p_older: only drift that a later apply left
-unchanged; without p_addresses, all such drift. p_reason is kept in kl.drift_history. Returns the
-number of objects accepted. Changes that a later refresh finds in them are new drift.
+p_addresses: these addresses and everything below them. p_older: only drift that an apply has left
+or stored; without p_addresses, all such drift. p_reason is kept in kl.drift_history. Returns the
+number of objects accepted. An acceptance covers the present value: another one is new drift.
 Raises: KL001, KL101, KL102, KL201, KL203, KL206.';

@@ -1,18 +1,19 @@
 -- Terraform's plan refreshes objects, and its apply saves the refreshed values as if they were its
 -- own changes. No later refresh could then find that drift. So:
 --
--- 1. Before the apply, kl announces the objects that the plan's refresh has changed.
--- 2. Terraform's first save has all refreshed values. An announced object that this version stores
---    with those values becomes drift, in the same transaction and by the rules of a refresh.
--- 3. An object that the apply has already changed has other values, and one outside the slice's
---    writes is not stored, so neither becomes drift. A later save settles drift as any write does.
+-- 1. Before the apply, kl announces the objects that the plan's refresh has changed, with digests.
+-- 2. Terraform's first save has all refreshed values. What this version stores with an announced
+--    digest is a provider's reading, and is judged in the same transaction, as in a refresh.
+-- 3. The apply may already have changed an object. Then only its other arguments count. An object
+--    outside the slice's writes is not stored, so it is left to the next refresh.
 
 create or replace function kl.announce_drift(
     p_state          text,
     p_apply_id       uuid,
     p_objects        json,
     p_ignore_changes jsonb default '{}',
-    p_slice          text default ''
+    p_slice          text default '',
+    p_blocks         jsonb default '{}'
 )
 returns void
 language plpgsql volatile security definer
@@ -34,31 +35,39 @@ begin
     end if;
 
     insert into kl_internal.found_drift (
-        state_id, apply_id, stored_path, path, is_gone, attributes_digest, attributes_length
+        state_id, apply_id, stored_path, path, is_gone, attributes_digest, attributes_length,
+        arguments
     )
     select
         v_state_id, p_apply_id,
         kl_internal.object_path(coalesce(given.moved_from, given.address), given.deposed),
         kl_internal.object_path(given.address, given.deposed),
-        coalesce(given.is_gone, false), given.digest, given.length
+        coalesce(given.is_gone, false), given.digest, given.length, given.arguments
     from json_to_recordset(p_objects) as given (
-        address text, deposed text, moved_from text, is_gone boolean, digest uuid, length integer
+        address text, deposed text, moved_from text, is_gone boolean, digest uuid, length integer,
+        arguments jsonb
     )
     on conflict do nothing;  -- the first response was lost
 
     perform kl_internal.replace_ignore_changes(v_state_id, v_writes, p_ignore_changes);
+    perform kl_internal.record_block_arguments(v_state_id, (
+        select jsonb_object_agg(block.key, block.value)
+        from jsonb_each(p_blocks) as block
+        where kl_internal.instance_paths(v_state_id, array[block.key]) && v_writes
+    ), p_is_complete => false);
+    perform kl_internal.index_claims(v_state_id);  -- so that Terraform's save need not
 end;
 $$;
 
-comment on function kl.announce_drift(text, uuid, json, jsonb, text) is
+comment on function kl.announce_drift(text, uuid, json, jsonb, text, jsonb) is
 'Name the objects that the plan of kl apply has found changed outside Terraform.
 
 Call it after kl.begin_scoped_apply. The objects that the run then stores as the plan found them are
-listed as drift. p_objects: [{"address", "deposed", "moved_from", "is_gone", "digest", "length"}].
-digest: the first 16 bytes of the SHA-256 of the refreshed attributes, as JSON without white space.
-length: the characters of that JSON. Without a digest, any stored change counts. p_ignore_changes:
-the ignore_changes of their blocks, as {"aws_instance.web": ["tags"]}; other blocks keep theirs.
-p_slice: the slice of the root module.
+listed as drift. p_objects: [{"address", "deposed", "moved_from", "is_gone", "digest", "length",
+"arguments"}]. digest: the first 16 bytes of the SHA-256 of the refreshed attributes, as JSON
+without white space. length: the characters of that JSON. Without a digest, any stored change
+counts. arguments: such a digest for each attribute that has changed. p_ignore_changes, p_blocks: as
+for kl.commit_refresh; other blocks keep theirs. p_slice: the slice of the root module.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 -- Replace the ignore_changes of the given blocks, if they have objects in p_paths.
@@ -98,59 +107,56 @@ begin
         (select kl_internal.actor())
     from wanted
     on conflict do nothing;
-    perform kl_internal.apply_drift_rules(p_state_id);
+    perform kl_internal.classify_findings(p_state_id);
 end;
 $$;
 
--- Record the announced drift that a version stores. Returns whether there is any.
-create or replace function kl_internal.record_announced_drift(p_state_id uuid, p_version_no bigint)
+-- Judge the announced objects that a version stores. Returns whether there are any.
+create or replace function kl_internal.judge_announced(p_origin kl_internal.reading_origin)
 returns boolean
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- a cached plan may date from when the table was small
 as $$
 declare
-    v_apply_id uuid;
-    v_closed   bigint[];
-    v_paths    text[];
+    v_state_id constant uuid := p_origin.state_id;
+    v_run      kl_internal.apply_runs%rowtype;
+    v_readings kl_internal.reading[];
 begin
     if not exists (
-        select from kl_internal.found_drift as announced where announced.state_id = p_state_id
+        select from kl_internal.found_drift as announced where announced.state_id = v_state_id
     ) then
         return false;
     end if;
-    select kl_internal.uuid_or_null(version.run_id) into v_apply_id
-    from kl_internal.state_versions as version
-    where version.state_id = p_state_id and version.version_no = p_version_no;
+    select run.* into v_run
+    from kl_internal.version_of(v_state_id, p_origin.version_no) as version
+    join kl_internal.apply_runs as run
+        on run.state_id = v_state_id and run.id = kl_internal.uuid_or_null(version.run_id);
 
-    select array_agg(stored.id), array_agg(announced.path) into v_closed, v_paths
+    select array_agg((stored.id, saved.id, unchanged.arguments, false, false)::kl_internal.reading)
+    into v_readings
     from kl_internal.found_drift as announced
     cross join lateral (
         select object.id, object.body
         from kl_internal.objects as object
-        where object.state_id = p_state_id and object.path = announced.stored_path
+        where object.state_id = v_state_id and object.path = announced.stored_path
             and object.closed_no is not null
-            and object.closed_no + 0 = p_version_no  -- by path, not among all that it closed
+            and object.closed_no + 0 = p_origin.version_no  -- by path, not among all that it closed
         offset 0
     ) as stored
-    left join lateral (
-        select object.id, object.body
-        from kl_internal.objects as object
-        where object.state_id = p_state_id and object.path = announced.path
-            and object.closed_no is null
-        offset 0  -- forces an index lookup, whatever the row estimates
-    ) as saved on true
-    where announced.state_id = p_state_id and announced.apply_id = v_apply_id and case
-        -- If a refresh has listed the deletion already, removing the object settles it.
-        when announced.is_gone then saved.id is null and not exists (
-            select
-            from kl_internal.drift as known
-            where known.open_state = p_state_id and known.path = announced.stored_path
-                and known.kind = 'deleted'
-        )
+    left join lateral kl_internal.open_object(v_state_id, announced.path) as saved on true
+    left join lateral kl_internal.link_to(v_state_id, saved.id) as link on true
+    cross join lateral (
+        select case
+            when announced.attributes_digest
+                <> kl_internal.attributes_digest(saved.body, announced.attributes_length)
+            then kl_internal.arguments_as_announced(saved.body, announced.arguments)
+        end
+    ) as unchanged (arguments)
+    where announced.state_id = v_state_id and announced.apply_id = v_run.id and case
+        when announced.is_gone then saved.id is null
         when saved.id is null then false
-        when announced.attributes_digest
-            <> kl_internal.attributes_digest(saved.body, announced.attributes_length) then false
+        when unchanged.arguments is not null then link.relation <> 'successor'
         -- As in a refresh, a difference in form alone is no change.
         else kl_internal.value_change(
             kl_internal.projected(stored.body) -> 'attributes',
@@ -160,19 +166,39 @@ begin
 
     -- This also removes the rows of runs that have ended without a save.
     delete from kl_internal.found_drift as announced
-    where announced.state_id = p_state_id and (
-        announced.apply_id = v_apply_id or not exists (
+    where announced.state_id = v_state_id and (
+        announced.apply_id = v_run.id or not exists (
             select
             from kl_internal.apply_runs as run
-            where run.state_id = p_state_id and run.id = announced.apply_id
+            where run.state_id = v_state_id and run.id = announced.apply_id
                 and run.slice is not null
         )
     );
-    if v_closed is null then
+    if v_readings is null then
         return false;
     end if;
-    perform kl_internal.find_drift(p_state_id, p_version_no, v_closed, v_paths);
+    -- The plan has read the objects while those that this run removes were still their owners.
+    p_origin.read_at := v_run.started_at;
+    perform kl_internal.judge_readings(p_origin, v_readings);
     return true;
+end;
+$$;
+
+-- The attributes of a saved object that have their announced digests.
+create or replace function kl_internal.arguments_as_announced(p_body json, p_digests jsonb)
+returns text[]
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return array(
+        select attribute.key
+        from json_each(p_body -> 'attributes') as attribute
+        where kl_internal.text_digest(attribute.value::text) = (p_digests ->> attribute.key)::uuid
+    );
+exception
+    when data_exception then  -- such as a NUL in the body; the save must not fail
+        return '{}';
 end;
 $$;
 

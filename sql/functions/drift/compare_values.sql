@@ -1,121 +1,197 @@
--- The rule: drift needs attention only if a configuration could have set a value that differs. The
--- provider's schema tells; without a schema, every different value counts. The first match decides:
+-- The rule: a difference needs attention only if a configuration could have caused it. The
+-- provider's schema tells; without a schema, every different value counts.
 --
---     kind        what differs                                   example
---     changed     an argument that a configuration can set       size: "small" -> "large"
---     computed    attributes that are computed and not optional  last_seen: 1 -> 2
---     normalized  only the form, or data outside the attributes  schema_version: 1 -> 2
---
--- If only the form differs, as in tags: null -> {}, kl refresh stores nothing, so there is no row.
---
--- Afterwards, "changed" becomes "computed" if other resources of the state have made the change
--- (explain_drift.sql), or "ignored" if a rule covers it (apply_drift_rules.sql).
+--     result    what differs                                    example
+--     changed   an argument that a configuration can set        size: "small" -> "large"
+--     computed  an attribute that is computed and not optional  last_seen: 1 -> 2
+--               or only the spelling of an argument             force: null -> false
+--     null      only the form: empty values, a set's order      tags: null -> {}
 
--- Classify the change between two contents of an object.
-create or replace function kl_internal.drift_kind(
-    p_state_id uuid,
-    p_old      json,
-    p_new      json,
-    p_type     text,
-    p_provider text
-)
-returns text
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    select coalesce(
-        kl_internal.value_change(
-            kl_internal.projected(p_old) -> 'attributes',
-            kl_internal.projected(p_new) -> 'attributes',
-            kl_internal.type_block(p_state_id, p_type, p_provider)
-        ),
-        'normalized'
-    );
-$$;
-
--- "changed", "computed", or null if two values differ only in form. p_block: the schema of the
--- enclosing block; without it, nothing is computed. p_is_map: keys are data, as in tags.
+-- Compare the attributes of two objects. p_block: their schema.
 create or replace function kl_internal.value_change(
-    p_old    jsonb,
-    p_new    jsonb,
-    p_block  jsonb default null,
-    p_is_map boolean default false
+    p_old   jsonb,
+    p_new   jsonb,
+    p_block jsonb default null
 )
 returns text
 language plpgsql immutable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_types     text[] := array[
-        coalesce(jsonb_typeof(p_old), 'null'), coalesce(jsonb_typeof(p_new), 'null')
-    ];
-    v_member    record;
-    v_attribute jsonb;
-    v_block     jsonb;
-    v_kind      text;
-    v_change    text;
+    v_name   text;
+    v_schema jsonb;
+    v_change text;
 begin
-    if p_old = p_new or (kl_internal.is_empty(p_old) and kl_internal.is_empty(p_new)) then
+    if p_old = p_new then
         return null;
-    elsif not (
-        (array['object', 'null'] @> v_types)
-        or (v_types = '{array,array}' and jsonb_array_length(p_old) = jsonb_array_length(p_new))
-    ) then
-        return 'changed';
     end if;
-
-    -- Both are objects, or arrays of one length. Compare the fields or elements that differ.
-    for v_member in
-        select member.name, p_old #> array[member.name] as old, p_new #> array[member.name] as new
-        from (
-            select jsonb_object_keys(case when v_types <> '{array,array}' then
-                coalesce(nullif(p_old, 'null'), '{}') || coalesce(nullif(p_new, 'null'), '{}')
-            end)
-            union all
-            select generate_series(
-                0, jsonb_array_length(case when v_types = '{array,array}' then p_old end) - 1
-            )::text
-        ) as member (name)
-        where p_old #> array[member.name] is distinct from p_new #> array[member.name]
+    for v_name in
+        select member.name
+        from kl_internal.member_names(p_old, p_new) as member (name)
+        where p_old -> member.name is distinct from p_new -> member.name
     loop
-        if p_is_map and kl_internal.is_empty_entry(v_member.old, v_member.new) then
+        v_schema := kl_internal.member_schema(p_block, v_name);
+        continue when kl_internal.plain_form(p_old -> v_name, v_schema, false)
+            is not distinct from kl_internal.plain_form(p_new -> v_name, v_schema, false);
+        if not kl_internal.is_computed(v_schema)
+            and kl_internal.plain_form(p_old -> v_name, v_schema, true)
+                is distinct from kl_internal.plain_form(p_new -> v_name, v_schema, true)
+        then
             return 'changed';
-        elsif p_block is not null then
-            v_attribute := jsonb_path_query_first(
-                p_block, '$.attributes[*] ? (@.name == $name)',
-                jsonb_build_object('name', v_member.name)
-            );
-            v_block := coalesce(
-                v_attribute -> 'nested_type',
-                jsonb_path_query_first(
-                    p_block, '$.block_types[*] ? (@.type_name == $name).block',
-                    jsonb_build_object('name', v_member.name)
-                ),
-                case when v_attribute is null then p_block end  -- the name is an index or a key
-            );
         end if;
-        v_kind := kl_internal.value_change(
-            v_member.old, v_member.new, v_block,
-            v_types <> '{array,array}' and v_block is null
-        );
-        if v_kind = 'changed' and not (
-            v_attribute @> '{"computed": true}' and not v_attribute ? 'optional'
-        ) is true then
-            return 'changed';
-        elsif v_kind is not null then
-            v_change := 'computed';
-        end if;
+        v_change := 'computed';
     end loop;
     return v_change;
 end;
 $$;
 
--- Whether a key with an empty string was added or removed. Inlined.
-create or replace function kl_internal.is_empty_entry(p_old jsonb, p_new jsonb)
+-- A value without its empty parts, and with sorted sets. Null if nothing is left.
+-- p_arguments_only: also without what no configuration sets, and with each JSON document in one
+-- spelling. p_is_element: the value is in a list, so it is no map unless its schema says so.
+create or replace function kl_internal.plain_form(
+    p_value          jsonb,
+    p_schema         jsonb,
+    p_arguments_only boolean,
+    p_is_element     boolean default false
+)
+returns jsonb
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_is_map boolean;
+begin
+    if kl_internal.is_empty(p_value) then
+        return null;
+    elsif jsonb_typeof(p_value) = 'array' then
+        return (
+            select jsonb_agg(
+                plain.value
+                order by case when kl_internal.is_set(p_schema) then plain.value end, item.no
+            )
+            from jsonb_array_elements(p_value) with ordinality as item (value, no)
+            cross join kl_internal.plain_form(
+                item.value, kl_internal.member_schema(p_schema, '0'), p_arguments_only, true
+            ) as plain (value)
+        );
+    elsif jsonb_typeof(p_value) <> 'object' then
+        return case
+            when not p_arguments_only then p_value
+            -- Older providers turn an unset argument into its type's zero.
+            when p_value in ('false', '0') and not p_is_element then null
+            else kl_internal.document_form(p_value)
+        end;
+    end if;
+
+    v_is_map := coalesce(p_schema #>> '{type,0}' = 'map', p_schema is null and not p_is_element);
+    return (
+        select jsonb_object_agg(member.key, plain.value)
+        from jsonb_each(p_value) as member
+        cross join kl_internal.member_schema(p_schema, member.key) as described (schema)
+        cross join lateral (
+            select case
+                -- A tag with an empty value differs from no tag.
+                when v_is_map and member.value in ('""', 'false', '0') then member.value
+                else kl_internal.plain_form(member.value, described.schema, p_arguments_only)
+            end
+            offset 0  -- computed once
+        ) as plain (value)
+        where plain.value is not null and not (p_arguments_only and (
+            kl_internal.is_computed(described.schema)
+            or member.key = 'tags' and p_value @? 'strict $.tags_all ? (@.type() == "object")'
+        ))
+    );
+end;
+$$;
+
+-- One spelling for equal JSON documents. As in a policy, ["a"] means "a". Other values are kept.
+create or replace function kl_internal.document_form(p_value jsonb)
+returns jsonb
+language sql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce(
+        to_jsonb(regexp_replace(
+            kl_internal.parsed_document(p_value)::text, '\[("[^"\\]*")\]', '\1', 'g'
+        )),
+        p_value
+    );
+$$;
+
+-- The object or array that a string holds as JSON, or null.
+create or replace function kl_internal.parsed_document(p_value jsonb)
+returns jsonb
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if jsonb_typeof(p_value) = 'string' and p_value #>> '{}' ~ '^\s*[[{]' then
+        begin
+            return (p_value #>> '{}')::jsonb;
+        exception
+            when data_exception or program_limit_exceeded then
+                return null;
+        end;
+    end if;
+    return null;
+end;
+$$;
+
+-- The schema of a member or an element of a value, or null. A schema is a block of a cached
+-- provider schema, one of its attributes or nested blocks, or {"type": TYPE}.
+create or replace function kl_internal.member_schema(p_schema jsonb, p_name text)
+returns jsonb
+language plpgsql immutable parallel safe strict
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_name constant jsonb := jsonb_build_object('name', p_name);
+begin
+    if p_schema ? 'type' then
+        return case
+            when p_schema #>> '{type,0}' in ('list', 'set', 'map')
+                then jsonb_build_object('type', p_schema #> '{type,1}')
+            when p_schema #>> '{type,0}' = 'object'
+                then jsonb_build_object('type', p_schema #> array['type', '1', p_name])
+        end;
+    elsif p_schema ?| '{block,nested_type}' then
+        if kl_internal.nesting(p_schema) not in ('SINGLE', 'GROUP') then
+            return coalesce(p_schema -> 'block', p_schema -> 'nested_type');
+        end if;
+        p_schema := coalesce(p_schema -> 'block', p_schema -> 'nested_type');
+    end if;
+    return coalesce(
+        jsonb_path_query_first(p_schema, '$.attributes[*] ? (@.name == $name)', v_name),
+        jsonb_path_query_first(p_schema, '$.block_types[*] ? (@.type_name == $name)', v_name)
+    );
+end;
+$$;
+
+-- How a nested block or attribute repeats, or null for any other schema. Inlined.
+create or replace function kl_internal.nesting(p_schema jsonb)
+returns text
+language sql immutable parallel safe
+as $$
+    select case
+        when p_schema ? 'block' then p_schema ->> 'nesting'
+        else p_schema #>> '{nested_type,nesting}'
+    end;
+$$;
+
+-- Inlined.
+create or replace function kl_internal.is_set(p_schema jsonb)
 returns boolean
 language sql immutable parallel safe
 as $$
-    select (p_old is null) <> (p_new is null) and coalesce(p_old, p_new) = '""';
+    select coalesce(p_schema #>> '{type,0}' = 'set', kl_internal.nesting(p_schema) = 'SET', false);
+$$;
+
+-- Whether only the provider can set an attribute. Inlined.
+create or replace function kl_internal.is_computed(p_schema jsonb)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select coalesce(p_schema @> '{"computed": true}' and not p_schema ? 'optional', false);
 $$;
 
 -- Providers use null and empty values interchangeably. Inlined.
@@ -124,4 +200,15 @@ returns boolean
 language sql immutable parallel safe
 as $$
     select coalesce(p_value, 'null') in ('null', '""', '[]', '{}');
+$$;
+
+-- The keys of two values, where they are objects.
+create or replace function kl_internal.member_names(p_one jsonb, p_other jsonb)
+returns setof text
+language sql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+    select jsonb_object_keys(case when jsonb_typeof(p_one) = 'object' then p_one end)
+    union
+    select jsonb_object_keys(case when jsonb_typeof(p_other) = 'object' then p_other end);
 $$;

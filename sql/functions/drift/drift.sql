@@ -1,5 +1,5 @@
--- The rule: each view of drift narrows the next one, and all show masked values. settle_drift.sql
--- says when drift begins and ends.
+-- The rule: each view of drift narrows the next one, and all show masked values. A row stands for
+-- those findings of an object that are open, or that ended together, and shows the most serious.
 --
 --     current_resource_drift  open, of the kind "changed" or "deleted", and not older than an apply
 --     drift                   open, of any kind and age
@@ -25,9 +25,9 @@ comment on view kl.current_resource_drift is
 'One row for each resource object that was changed or deleted outside Terraform, with secrets
 masked.
 
-Omits older drift, where a later apply has saved a version that covers the object, and left it
-unchanged. kl.drift also has those rows, and those that need no attention. Accepted drift is in
-kl.drift_history, so the acknowledged_ columns are always null.';
+Omits older drift, which an apply has left or stored. kl.drift also has those rows, and those that
+need no attention. Accepted drift is in kl.drift_history, so the acknowledged_ columns are always
+null.';
 
 create or replace view kl.drift
 with (security_barrier)
@@ -44,16 +44,16 @@ comment on view kl.drift is
 'One row for each resource object that a refresh or kl apply found changed outside Terraform, until
 the drift is resolved.
 
-A row disappears when a client changes the object''s attributes or taint, creates or removes it,
-when a refresh finds its previous values, or with kl.accept_drift. If the object moves within its
-state, the row moves with it. kl state edit leaves the row as it is.';
+A row sums up the object''s most serious rows in kl.findings. It disappears when a refresh finds the
+previous values, when an apply gives the arguments new ones, when the configuration adopts the
+change, or with kl.accept_drift. If the object moves, the row moves with it.';
 comment on column kl.drift.drift_kind is
 'changed: an argument that a configuration can set. deleted: the object is gone; it may still be in
-the state. computed: only values that the provider computes or that other resources of the state
+the state. computed: only values that the provider computes or that other resources
 manage. normalized: only the representation, private data or schema version. ignored: only arguments
 that ignore_changes or a rule in kl.drift_rules covers.';
 comment on column kl.drift.is_older is
-'Whether a later apply has saved a version that covers the object, and left it unchanged.';
+'Whether an apply has left or stored all of this drift.';
 comment on column kl.drift.state_id is 'The ID of the state. Join views on it.';
 comment on column kl.drift.state_name is 'The name of the state within its environment.';
 comment on column kl.drift.address is 'The address of the resource instance.';
@@ -66,8 +66,9 @@ comment on column kl.drift.current_attributes is
 comment on column kl.drift.previous_attributes is 'The attributes before the drift, masked.';
 comment on column kl.drift.detected_at is
 'When the drift was recorded. The change itself happened earlier.';
-comment on column kl.drift.detected_at_serial is 'The serial of the version that recorded it.';
-comment on column kl.drift.detected_at_version_id is 'The ID of the version that recorded it.';
+comment on column kl.drift.detected_at_serial is
+'The serial of the version that recorded it, or that a failed refresh read.';
+comment on column kl.drift.detected_at_version_id is 'The ID of that version.';
 comment on column kl.drift.refresh_run_id is
 'The run in kl.refresh_runs that found the drift. Null if kl apply or a pushed document did.';
 comment on column kl.drift.path is 'Sorts in document order; see kl.address_path.';
@@ -78,37 +79,21 @@ with (security_barrier)
 as
 select
     state.name as state_name, drift.address, drift.deposed as deposed_key,
-    (
-        select block.type
-        from kl_internal.blocks as block
-        where block.state_id = state.id and block.digest = (
-            select object.block
-            from kl_internal.objects as object
-            where object.state_id = state.id and object.id = drift.before_id
-        )
-    ) as type,
+    kl_internal.type_of(state.id, drift.before_id) as type,
     drift.kind as drift_kind, drift.left_no is not null as is_older,
     case when drift.kind <> 'deleted' then
-        kl_internal.drift_changes(
-            state.id, drift.before_id, coalesce(drift.reported_id, drift.after_id)
-        )
+        kl_internal.object_changes(state.id, drift.path, drift.kind, drift.settled_at)
     end as changes,
     case when drift.kind <> 'deleted' then
-        kl_internal.attributes_of(state.id, coalesce(drift.reported_id, drift.after_id))
+        kl_internal.attributes_of(state.id, drift.after_id)
     end as current_attributes,
     kl_internal.attributes_of(state.id, drift.before_id) as previous_attributes,
-    coalesce(found_in.refreshed_at, found_in.created_at) as detected_at,
-    found_in.serial as detected_at_serial,
-    found_in.id as detected_at_version_id,
-    (
-        select run.id
-        from kl_internal.refresh_runs as run
-        where run.state_id = state.id and run.to_no = drift.found_no
-        limit 1
-    ) as refresh_run_id,
+    drift.found_at as detected_at, found_in.serial as detected_at_serial,
+    found_in.id as detected_at_version_id, drift.run_id as refresh_run_id,
     coalesce(drift.settled_by, case when state.deleted_at is not null then 'delete' end)
         as settled_by,
-    drift.ended_at as settled_at, drift.settled_no as settled_version_no,
+    drift.ended_at as settled_at,
+    case when drift.settled_by <> 'accepted' then drift.settled_no end as settled_version_no,
     coalesce(drift.actor, settled_in.actor) as settled_actor, drift.reason, state.id as state_id,
     drift.path
 from kl_internal.permitted_states as state
@@ -125,7 +110,8 @@ join (
 left join kl_internal.state_versions as found_in
     on found_in.state_id = drift.state_id and found_in.version_no = drift.found_no
 left join kl_internal.state_versions as settled_in
-    on settled_in.state_id = drift.state_id and settled_in.version_no = drift.settled_no;
+    on settled_in.state_id = drift.state_id and settled_in.version_no = drift.settled_no
+where drift.id = kl_internal.leading_finding(drift.state_id, drift.path, drift.settled_at);
 
 comment on view kl.drift_history is
 'One row for each change outside Terraform that was ever found, and how it was resolved.
@@ -134,12 +120,11 @@ Secrets are masked. refresh_run_id: null if kl apply or a pushed document report
 comment on column kl.drift_history.changes is
 'The attributes that differ: [{"path", "old", "new"}]. Null for a deleted object.';
 comment on column kl.drift_history.previous_attributes is
-'The attributes as of the last write before the drift. A refresh counts as a write only if its drift
-was of kind computed or normalized.';
+'The attributes before the drift.';
 comment on column kl.drift_history.settled_by is
-'What resolved the drift: "refresh" (a refresh found the previous values), "accepted", the source
-of the version that wrote, created or removed the object, or "delete" if the state was deleted.
-Null: the drift is still open.';
+'What resolved the drift: "refresh" (a provider returned the previous values), "adopted",
+"accepted", the source of the version that wrote, created or removed the object, or "delete" if the
+state was deleted. Null: the drift is still open.';
 
 create or replace function kl.list_drift(p_state text default null, p_all boolean default false)
 returns setof kl.drift
@@ -160,6 +145,74 @@ p_all: also list drift of the kinds ignored, computed and normalized. The column
 kl.drift.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
+-- The finding that stands for its siblings: a recent one of the most serious kind. Of those, it is
+-- the first, because that one knows the object before any of the drift.
+create or replace function kl_internal.leading_finding(
+    p_state_id   uuid,
+    p_path       text,
+    p_settled_at timestamptz
+)
+returns bigint
+language plpgsql stable cost 1000
+security definer  -- analysts call it through kl.drift_history
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return (
+        select sibling.id
+        from kl_internal.sibling_findings(p_state_id, p_path, p_settled_at) as sibling
+        order by kl_internal.kind_rank(sibling.kind), sibling.left_no is not null, sibling.id
+        limit 1
+    );
+end;
+$$;
+
+-- The findings of an object that ended at p_settled_at, or its open ones if that is null. Inlined.
+create or replace function kl_internal.sibling_findings(
+    p_state_id   uuid,
+    p_path       text,
+    p_settled_at timestamptz
+)
+returns setof kl_internal.drift
+language sql stable rows 1
+as $$
+    select finding.*
+    from kl_internal.drift as finding
+    where p_settled_at is null and finding.open_state = p_state_id and finding.path = p_path
+    union all
+    select finding.*
+    from kl_internal.drift as finding
+    where finding.state_id = p_state_id and finding.path = p_path
+        and finding.settled_at = p_settled_at;
+$$;
+
+-- 1 for the most serious kind. Inlined.
+create or replace function kl_internal.kind_rank(p_kind text)
+returns integer
+language sql immutable parallel safe
+as $$
+    select pg_catalog.array_position('{deleted,changed,ignored,computed,normalized}', p_kind);
+$$;
+
+create or replace function kl_internal.type_of(p_state_id uuid, p_id bigint)
+returns text
+language plpgsql stable
+security definer  -- analysts call it through views
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+as $$
+begin
+    return (
+        select block.type
+        from kl_internal.object_of(p_state_id, p_id) as object
+        cross join lateral kl_internal.block_of(p_state_id, object.block) as block
+    );
+end;
+$$;
+
 -- The masked attributes of an object.
 create or replace function kl_internal.attributes_of(p_state_id uuid, p_id bigint)
 returns jsonb
@@ -175,8 +228,13 @@ begin
 end;
 $$;
 
--- The masked differences between two objects, except those between two kinds of empty.
-create or replace function kl_internal.drift_changes(p_state_id uuid, p_old bigint, p_new bigint)
+-- The masked changes of an object's findings of one kind.
+create or replace function kl_internal.object_changes(
+    p_state_id   uuid,
+    p_path       text,
+    p_kind       text,
+    p_settled_at timestamptz
+)
 returns jsonb
 language plpgsql stable
 security definer  -- analysts call it through kl.drift_history
@@ -185,26 +243,16 @@ set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- a cached plan may date from when the table was small
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
-declare
-    v_map_key constant text := '([^]]\.[\w-]+|"\])$';  -- a path that ends in the key of a map
 begin
     return (
-        select (
-            select coalesce(jsonb_agg(change.value order by change.no), '[]')
-            from jsonb_array_elements(
-                kl_internal.value_changes(earlier.type, earlier.compared, later.compared)
-            ) with ordinality as change (value, no)
-            where not (
-                kl_internal.is_empty(change.value -> 'old')
-                and kl_internal.is_empty(change.value -> 'new')
-            ) or (
-                -- A tag with an empty value differs from no tag.
-                kl_internal.is_empty_entry(change.value -> 'old', change.value -> 'new')
-                and change.value ->> 'path' ~ v_map_key
-            )
+        select coalesce(
+            jsonb_agg(change.value order by finding.argument collate "C", finding.id, change.no),
+            '[]'
         )
-        from kl_internal.content_of(p_state_id, p_old) as earlier
-        cross join kl_internal.content_of(p_state_id, p_new) as later
+        from kl_internal.sibling_findings(p_state_id, p_path, p_settled_at) as finding
+        cross join jsonb_array_elements(kl_internal.finding_changes(finding))
+            with ordinality as change (value, no)
+        where finding.kind = p_kind
     );
 end;
 $$;

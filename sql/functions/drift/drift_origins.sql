@@ -12,24 +12,16 @@ declare
     v_paths    kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
 begin
     return query
-    select drift.address, (
-        select jsonb_object_agg(changed.name, origin.attributes -> changed.name)
-        from (
-            select distinct substring(change.value ->> 'path' from '[\w-]+') as name
-            from jsonb_array_elements(
-                kl_internal.drift_changes(
-                    v_state_id, drift.before_id, coalesce(drift.reported_id, drift.after_id)
-                )
-            ) as change (value)
-        ) as changed
-        where changed.name is not null
+    select finding.address, jsonb_object_agg(
+        finding.argument,
+        kl_internal.attributes_of(v_state_id, finding.before_id) -> finding.argument
+        order by finding.id desc
     )
-    from kl_internal.drift as drift
-    cross join lateral kl_internal.attributes_of(v_state_id, drift.before_id) as origin (attributes)
-    where drift.open_state = v_state_id and drift.kind = 'changed' and drift.deposed is null
-        and drift.address = any (p_addresses)
-        and v_paths @> drift.path
-    order by drift.path;
+    from kl_internal.drift as finding
+    where finding.open_state = v_state_id and finding.kind = 'changed' and finding.deposed is null
+        and finding.address = any (p_addresses) and v_paths @> finding.path
+    group by finding.path, finding.address
+    order by finding.path;
 end;
 $$;
 

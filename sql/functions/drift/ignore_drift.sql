@@ -12,7 +12,7 @@ declare
     v_state_id uuid := (kl_internal.lock_state_row(p_state)).id;
     v_name     constant text := '[^].["[:space:],]+';
     v_path     constant text := format(
-        '^%1$s(\.%1$s|\[(\d+|\*|"([^"\\]|\\["\\])*")\])*$', v_name
+        '^%1$s(\.%1$s|\[(\d+|\*|(\w+=)?"([^"\\]|\\["\\])*")\])*$', v_name
     );
     v_problem  text := case
         when coalesce(trim(p_reason), '') = '' then 'a rule needs a reason'
@@ -21,8 +21,8 @@ declare
                 'aws_autoscaling_group.*', p_address
         )
         when (p_attribute ~ v_path) is not true then format(
-            'invalid attribute "%s": use a pattern such as desired_capacity, tags.owner or '
-                'tags["kubernetes.io/*"]', p_attribute
+            'invalid attribute "%s": use a pattern such as desired_capacity, tags.owner, '
+                'tags["kubernetes.io/*"] or ingress[description="k8s*"]', p_attribute
         )
         when octet_length(p_address || p_attribute) > 2000 then 'the rule is over 2,000 bytes long'
     end;
@@ -37,7 +37,7 @@ begin
     perform kl_internal.record_event(v_state_id, 'ignore_drift', json_build_object(
         'address', p_address, 'attribute', p_attribute, 'reason', p_reason
     ));
-    return kl_internal.apply_drift_rules(v_state_id);
+    return kl_internal.classify_findings(v_state_id);
 end;
 $$;
 
@@ -46,8 +46,9 @@ comment on function kl.ignore_drift(text, text, text, text) is
 
 p_address: a module, resource or instance, where * stands for any characters. p_attribute: a path
 such as tags.owner, with everything below it, where * stands for any characters of one name, key or
-index. An object is ignored if rules cover all of its changed arguments. A deletion is never
-ignored. Returns how many objects with open drift changed their kind.
+index. ingress["tcp 22 *"] selects elements by their key, and ingress[description="k8s*"] by a
+field. A deletion is never ignored. Returns how many objects have open findings that changed their
+kind.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.remove_drift_rule(p_state text, p_address text, p_attribute text)
@@ -71,7 +72,7 @@ begin
             );
     end if;
     perform kl_internal.record_event(v_state_id, 'remove_drift_rule', v_rule);
-    return kl_internal.apply_drift_rules(v_state_id);
+    return kl_internal.classify_findings(v_state_id);
 end;
 $$;
 

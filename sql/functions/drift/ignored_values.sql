@@ -1,173 +1,196 @@
--- Move open drift between the kinds "changed" and "ignored". Returns how many objects moved.
-create or replace function kl_internal.apply_drift_rules(p_state_id uuid)
+-- The rule: a finding is "ignored" if it would be no finding without the values that ignore rules
+-- cover. The rules are a user's (ignore_drift.sql), and the blocks' ignore_changes.
+
+-- "changed", "ignored", "computed", or null if two values of a part do not differ.
+create or replace function kl_internal.part_change(
+    p_old     jsonb,
+    p_new     jsonb,
+    p_schema  jsonb,
+    p_ignored text
+)
+returns text
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_change constant text := kl_internal.value_change(p_old, p_new, p_schema);
+begin
+    if v_change = 'changed' and p_ignored is not null and kl_internal.value_change(
+        kl_internal.without_ignored(p_old, p_ignored),
+        kl_internal.without_ignored(p_new, p_ignored), p_schema
+    ) is distinct from 'changed' then
+        return 'ignored';
+    end if;
+    return v_change;
+end;
+$$;
+
+-- Give the open findings the kinds that the current rules and schemas call for. Returns how many
+-- objects that concerns.
+create or replace function kl_internal.classify_findings(p_state_id uuid)
 returns bigint
 language sql volatile
 set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
-    with moved as (
-        update kl_internal.drift as drift
-        set kind = case drift.kind when 'changed' then 'ignored' else 'changed' end
-        where drift.open_state = p_state_id and case
-            when drift.kind = 'ignored' then not kl_internal.is_ignored(
-                p_state_id, drift.address, drift.before_id,
-                coalesce(drift.reported_id, drift.after_id)
-            )
-            when drift.kind = 'changed' and exists (
-                select from kl_internal.drift_rules as rule where rule.state_id = p_state_id
-            ) then kl_internal.is_ignored(
-                p_state_id, drift.address, drift.before_id,
-                coalesce(drift.reported_id, drift.after_id)
-            )
-        end
-        returning drift.id
+    with classified as materialized (
+        select finding.id, coalesce(kl_internal.part_change(
+            kl_internal.intended_value(finding, comparison.shared),
+            kl_internal.finding_value(finding, finding.after_id, comparison.shared),
+            comparison.schema, comparison.ignored
+        ), 'computed') as kind, finding.kind as old_kind
+        from kl_internal.drift as finding
+        cross join kl_internal.comparison_for(p_state_id, finding.after_id, finding.address)
+            as comparison
+        where finding.open_state = p_state_id and finding.argument <> ''
+            and finding.kind in ('changed', 'ignored')
+    ),
+    updated as (
+        update kl_internal.drift as finding
+        set kind = classified.kind
+        from classified
+        where finding.state_id = p_state_id and finding.id = classified.id
+            and classified.kind <> classified.old_kind
+        returning finding.path
     )
-    select count(*) from moved;
+    select count(distinct updated.path) from updated;
 $$;
 
--- Whether rules cover every argument that differs between two objects.
-create or replace function kl_internal.is_ignored(
-    p_state_id uuid,
-    p_address  text,
-    p_old      bigint,
-    p_new      bigint
-)
-returns boolean
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-set enable_nestloop = on  -- the caller may turn it off
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-as $$
-declare
-    v_block   text := regexp_replace(p_address, '\[(-?\d+|"([^"\\]|\\.)*")\]', '', 'g');
-    v_pattern text;
-    v_old     jsonb;
-    v_new     jsonb;
-    v_schema  jsonb;
-    v_rest    jsonb;
-begin
-    select '^(' || string_agg(r.pattern, '|') || ')$' into v_pattern
-    from (
-        select kl_internal.attribute_pattern(r.attribute, r.attribute = '*')
-        from kl_internal.drift_rules as r
-        where r.state_id = p_state_id and r.source = 'configuration' and r.address = v_block
-        union all
-        select kl_internal.attribute_pattern(r.attribute, true)
-        from kl_internal.drift_rules as r
-        -- No regular expression: PostgreSQL keeps only 32 of them compiled.
-        cross join lateral (
-            select replace(replace(replace(replace(
-                r.address, '\', '\\'), '_', '\_'), '%', '\%'), '*', '%'
-            )
-            offset 0
-        ) as p (pattern)
-        where r.state_id = p_state_id and r.source = 'user' and (
-            p_address || '.' like p.pattern || '.%' or p_address like p.pattern || '[%'
-            or v_block || '.' like p.pattern || '.%'
-        )
-    ) as r (pattern);
-    if v_pattern is null then
-        return false;
-    end if;
-
-    select
-        kl_internal.projected(o.body) -> 'attributes',
-        kl_internal.projected(n.body) -> 'attributes',
-        kl_internal.type_block(p_state_id, b.type, coalesce(n.provider, b.provider))
-    into v_old, v_new, v_schema
-    from kl_internal.object_of(p_state_id, p_old) as o
-    cross join kl_internal.object_of(p_state_id, p_new) as n
-    cross join lateral kl_internal.block_of(p_state_id, n.block) as b;
-    v_rest := kl_internal.with_ignored_values(v_old, v_new, '', v_pattern);
-    -- tags_all repeats the tags beside the provider's default tags, so it follows them.
-    if jsonb_typeof(v_rest -> 'tags_all') in ('object', 'null')
-        and v_rest -> 'tags' <> v_old -> 'tags' and v_rest -> 'tags_all' <> v_new -> 'tags_all'
-    then
-        v_rest := jsonb_set(v_rest, '{tags_all}', (
-            select coalesce(jsonb_object_agg(k.key, t.value), '{}')
-            from kl_internal.member_names(v_rest -> 'tags_all', v_new -> 'tags_all') as k (key)
-            cross join lateral (
-                select case
-                    when v_rest -> 'tags' -> k.key is distinct from v_old -> 'tags' -> k.key
-                        then v_new
-                    else v_rest
-                end -> 'tags_all' -> k.key
-            ) as t (value)
-            where t.value is not null
-        ));
-    end if;
-    return coalesce(v_rest <> v_old, false)
-        and kl_internal.value_change(v_rest, v_new, v_schema) is distinct from 'changed';
-end;
-$$;
-
--- p_old, with the values of p_new where the path matches. Each step of a path begins with chr(1).
-create or replace function kl_internal.with_ignored_values(
-    p_old     jsonb,
-    p_new     jsonb,
-    p_path    text,
-    p_pattern text
+-- A value without the members and elements that a pattern matches, or null if it matches the value
+-- itself. Each step of p_path begins with chr(1).
+create or replace function kl_internal.without_ignored(
+    p_value   jsonb,
+    p_pattern text,
+    p_path    text default ''
 )
 returns jsonb
 language plpgsql immutable
 set search_path = pg_catalog, pg_temp
 as $$
-declare
-    v_types text[] := array[
-        coalesce(jsonb_typeof(p_old), 'null'), coalesce(jsonb_typeof(p_new), 'null')
-    ];
 begin
-    if p_old = p_new or p_path ~ p_pattern then
-        return p_new;
-    elsif array['object', 'null'] @> v_types then
+    if p_pattern is null then
+        return p_value;
+    elsif p_path ~ p_pattern then
+        return null;
+    elsif jsonb_typeof(p_value) = 'object' then
         return (
-            select coalesce(jsonb_object_agg(k.key, v.value), case when v_types[1] = 'null'
-                then p_old else '{}'
-            end)
-            from kl_internal.member_names(p_old, p_new) as k (key)
-            cross join kl_internal.with_ignored_values(
-                p_old -> k.key, p_new -> k.key, p_path || chr(1) || k.key, p_pattern
-            ) as v (value)
-            where v.value is not null
+            select coalesce(jsonb_object_agg(member.key, rest.value), '{}')
+            from jsonb_each(p_value) as member
+            cross join kl_internal.without_ignored(
+                member.value, p_pattern, p_path || chr(1) || member.key
+            ) as rest (value)
+            where rest.value is not null
+                and not kl_internal.has_ignored_field(member.value, p_pattern, p_path)
         );
-    elsif v_types <> '{array,array}' then
-        return p_old;
+    elsif jsonb_typeof(p_value) = 'array' then
+        return (
+            select coalesce(jsonb_agg(rest.value order by item.no), '[]')
+            from jsonb_array_elements(p_value) with ordinality as item (value, no)
+            cross join kl_internal.without_ignored(
+                item.value, p_pattern, p_path || chr(1) || item.no - 1
+            ) as rest (value)
+            where rest.value is not null
+                and not kl_internal.has_ignored_field(item.value, p_pattern, p_path)
+        );
     end if;
+    return p_value;
+end;
+$$;
+
+-- Whether a rule such as ingress[description="x"] selects an element of the collection at p_path.
+create or replace function kl_internal.has_ignored_field(
+    p_element jsonb,
+    p_pattern text,
+    p_path    text
+)
+returns boolean
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select exists (
+        select
+        from jsonb_each_text(case when jsonb_typeof(p_element) = 'object' then p_element end)
+            as field
+        where p_path || chr(2) || field.key || chr(1) || field.value ~ p_pattern
+    );
+$$;
+
+-- The regular expression for the paths that are ignored in an object, or null.
+create or replace function kl_internal.ignored_pattern(p_state_id uuid, p_address text)
+returns text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+as $$
+begin
     return (
-        select coalesce(jsonb_agg(v.value order by i.no), '[]')
-        from generate_series(0, greatest(jsonb_array_length(p_old), jsonb_array_length(p_new)) - 1)
-            as i (no)
-        cross join kl_internal.with_ignored_values(
-            p_old -> i.no, p_new -> i.no, p_path || chr(1) || i.no, p_pattern
-        ) as v (value)
-        where v.value is not null
+        select '^(' || string_agg(kl_internal.attribute_pattern(
+            -- Findings have the effective tags under the argument's name (judged_values.sql).
+            case
+                when rule.source = 'configuration' and rule.attribute = 'tags_all' then 'tags_all'
+                else regexp_replace(
+                    rule.attribute, '^(?:(tags)_all|effective_(labels|annotations))\M', '\1\2'
+                )
+            end,
+            rule.source = 'user' or rule.attribute = '*'
+        ), '|') || ')$'
+        from kl_internal.rules_for(p_state_id, p_address) as rule
     );
 end;
 $$;
 
--- The keys of two values, where they are objects.
-create or replace function kl_internal.member_names(p_one jsonb, p_other jsonb)
-returns setof text
-language sql immutable
-set search_path = pg_catalog, pg_temp
+-- The ignore rules that cover an address. Inlined.
+create or replace function kl_internal.rules_for(p_state_id uuid, p_address text)
+returns setof kl_internal.drift_rules
+language sql stable rows 2
 as $$
-    select jsonb_object_keys(case when jsonb_typeof(p_one) = 'object' then p_one end)
-    union
-    select jsonb_object_keys(case when jsonb_typeof(p_other) = 'object' then p_other end);
+    select rule.*
+    from kl_internal.drift_rules as rule
+    where rule.state_id = p_state_id and rule.source = 'configuration'
+        and rule.address = kl_internal.without_keys(p_address)
+    union all
+    select rule.*
+    from kl_internal.drift_rules as rule
+    -- No regular expression: PostgreSQL keeps only 32 of them compiled.
+    cross join lateral (
+        select replace(replace(replace(replace(
+            rule.address, '\', '\\'), '_', '\_'), '%', '\%'), '*', '%'
+        )
+        offset 0
+    ) as escaped (pattern)
+    where rule.state_id = p_state_id and rule.source = 'user' and (
+        p_address || '.' like escaped.pattern || '.%' or p_address like escaped.pattern || '[%'
+        or kl_internal.without_keys(p_address) || '.' like escaped.pattern || '.%'
+    );
 $$;
 
--- The regular expression for an attribute path. tags.a and tags["a"] give the same one.
+-- An address without instance keys. Inlined.
+create or replace function kl_internal.without_keys(p_address text)
+returns text
+language sql immutable parallel safe
+as $$
+    select pg_catalog.regexp_replace(p_address, '\[(-?\d+|"([^"\\]|\\.)*")\]', '', 'g');
+$$;
+
+-- The regular expression for an attribute path. tags.a and tags["a"] give the same one. The name
+-- in [name="value"] follows chr(2).
 create or replace function kl_internal.attribute_pattern(p_attribute text, p_wildcards boolean)
 returns text
 language sql immutable
 set search_path = pg_catalog, pg_temp
 as $$
-    select string_agg(chr(1) || kl_internal.text_pattern(
-        coalesce(regexp_replace(m.parts[1], '\\(["\\])', '\1', 'g'), m.parts[2]),
-        case when p_wildcards then '[^' || chr(1) || ']*' else '\*' end
-    ), '' order by m.no)
-    from regexp_matches(p_attribute, '"((?:[^"\\]|\\.)*)"|([^].["[:space:]]+)', 'g')
-        with ordinality as m (parts, no);
+    select string_agg(
+        case when step.parts[2] is null then chr(1) else chr(2) end || kl_internal.text_pattern(
+            coalesce(
+                regexp_replace(step.parts[1], '\\(["\\])', '\1', 'g'), step.parts[2], step.parts[3]
+            ),
+            case when p_wildcards then '[^' || chr(1) || chr(2) || ']*' else '\*' end
+        ),
+        '' order by step.no
+    )
+    from regexp_matches(
+        p_attribute, '"((?:[^"\\]|\\.)*)"|\[(\w+)=(?=")|([^].["[:space:]]+)', 'g'
+    ) with ordinality as step (parts, no);
 $$;
 
 -- The regular expression for a string, with p_star in place of each *.

@@ -8,14 +8,14 @@ declare
     v_paths    kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
 begin
     return query
-    select
-        drift.address, drift.deposed, drift.kind::text, drift.kind = 'deleted'
-            and drift.after_id is not null
-    from kl_internal.drift as drift
-    where drift.state_id = v_state_id and drift.settled_at is null
-        and drift.kind in ('changed', 'deleted')
-        and v_paths @> drift.path
-    order by drift.path, drift.deposed nulls first;
+    select distinct on (finding.path)
+        finding.address, finding.deposed, finding.kind::text,
+        finding.kind = 'deleted' and finding.after_id is not null
+            and exists (select from kl_internal.open_object(v_state_id, finding.path))
+    from kl_internal.drift as finding
+    where finding.open_state = v_state_id and finding.kind in ('changed', 'deleted')
+        and v_paths @> finding.path
+    order by finding.path, kl_internal.kind_rank(finding.kind);
 end;
 $$;
 

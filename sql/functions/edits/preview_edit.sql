@@ -4,7 +4,7 @@
 --
 -- Example: {"size": 1} may become {"size": 2} or {"size": null}, but neither {"size": "2"} nor
 -- {"sise": 2} (edited_values.sql). What was masked stays masked (edited_masks.sql), and open drift
--- stays open (edited_drift.sql).
+-- stays open (drift/judge_write.sql).
 
 create or replace function kl.preview_edit(p_state text, p_address text, p_version_id uuid)
 returns json
@@ -30,7 +30,9 @@ begin
     -- Only a written version gets all of its masks, such as those for the secrets of other states.
     begin
         v_version := kl_internal.write_edit(v_state.id, v_closed);
-        select kl_internal.value_changes(stored.type, stored.compared, edited.compared)
+        select kl_internal.value_changes(
+            v_state.id, stored.provider, stored.type, stored.compared, edited.compared
+        )
         into v_changes
         from kl_internal.changed_objects(
             v_state.id, v_current.version_no, v_version.version_no

@@ -12,7 +12,7 @@ select
     ) as columns,
     c.relname in (
         'resource_cache', 'identifier_cache', 'cache_backlog',
-        'change_index', 'location_counts', 'change_backlog'
+        'change_index', 'location_counts', 'change_backlog', 'claims', 'claimed_versions'
     ) as is_cache
 from pg_class as c
 join pg_attribute as k

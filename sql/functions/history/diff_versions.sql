@@ -126,7 +126,9 @@ as $$
     select
         changed.parts,
         case when 'attributes' = any (changed.parts) then
-            kl_internal.value_changes(later.type, earlier.compared, later.compared)
+            kl_internal.value_changes(
+                p_state_id, later.provider, later.type, earlier.compared, later.compared
+            )
         end,
         (
             select jsonb_agg(jsonb_strip_nulls(jsonb_build_object(

@@ -60,6 +60,6 @@ as $$
     union all
     select o.*
     from kl_internal.objects as o
-    where o.state_id = p_state_id and o.closed_no is not null
+    where o.state_id = p_state_id and o.closed_no is not null and o.opened_no > 0
         and o.path >= p_path and o.path < p_path || E'\x03';
 $$;

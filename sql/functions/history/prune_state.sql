@@ -145,21 +145,20 @@ as $$
                 where t.state_id = o.state_id
                     and t.version_no >= o.opened_no and t.version_no < o.closed_no
             )
-            -- Open drift still refers to the object's previous content.
+            -- A finding still refers to the object's contents. One of no version stays as long as
+            -- the finding is in the history.
             and o.id not in (
-                select d.before_id from kl_internal.drift as d where d.open_state = p_state.id
-                union all
-                select d.reported_id
-                from kl_internal.drift as d
-                where d.open_state = p_state.id and d.reported_id is not null
-                union all
-                -- The next refresh compares its result with drift that an import has carried.
                 select side.id
                 from kl_internal.drift as d
                 cross join lateral (values (d.before_id), (d.after_id)) as side (id)
-                where d.state_id = p_state.id and d.imported_id is not null
-                    and d.settled_no is null and side.id is not null
+                where d.watched_state = p_state.id and side.id is not null
             )
+            and (o.opened_no > 0 or o.id not in (
+                select side.id
+                from kl_internal.drift as d
+                cross join lateral (values (d.before_id), (d.after_id)) as side (id)
+                where d.state_id = p_state.id and d.settled_no > p_first_no and side.id is not null
+            ))
         )
     );
 $$;
@@ -183,6 +182,7 @@ begin
         delete from kl_internal.slices as s where s.state_id = p_state_id;
         delete from kl_internal.provider_configs as c where c.state_id = p_state_id;
         delete from kl_internal.drift_rules as r where r.state_id = p_state_id;
+        delete from kl_internal.block_arguments as b where b.state_id = p_state_id;
         delete from kl_internal.sensitive_marks as m where m.state_id = p_state_id;
         delete from kl_internal.removed_marks as m where m.state_id = p_state_id;
         perform kl_internal.drop_cache(p_state_id);
@@ -194,7 +194,10 @@ begin
     where s.state_id = p_state_id and s.serial_no < p_first_no;
 
     delete from kl_internal.drift as d
-    where d.state_id = p_state_id and d.before_id = any (p_objects);
+    where d.state_id = p_state_id
+        and (d.before_id = any (p_objects) or d.after_id = any (p_objects));
+    delete from kl_internal.claims as claim
+    where claim.state_id = p_state_id and claim.id = any (p_objects);
     delete from kl_internal.objects as o
     where o.state_id = p_state_id and o.id = any (p_objects);
     delete from kl_internal.known_objects as k

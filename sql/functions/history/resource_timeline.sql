@@ -64,7 +64,7 @@ begin
         o.closed_no, o.closed_at, o.closed_source, o.closed_actor,
         p.parts,
         case when 'attributes' = any (p.parts) then
-            kl_internal.value_changes(o.type, o.last_compared, o.compared)
+            kl_internal.value_changes(v_state.id, o.provider, o.type, o.last_compared, o.compared)
         end,
         o.document @> '{"status": "tainted"}', o.attributes, o.path, c.cut_off
     from ordered as o

@@ -3,24 +3,46 @@
 -- The paths where the attributes differ: [{"path": "a.b[0]", "old": ..., "new": ...}]. old or new
 -- is missing if that side does not have the path. Call it with column compared of
 -- kl_internal.contents, so that it compares the real values, and reports the masked ones.
-create or replace function kl_internal.value_changes(p_type text, p_old jsonb, p_new jsonb)
+create or replace function kl_internal.value_changes(
+    p_state_id uuid,
+    p_provider text,
+    p_type     text,
+    p_old      jsonb,
+    p_new      jsonb
+)
 returns jsonb
-language sql immutable parallel safe
-security definer  -- analysts call it through views, and may not call its helper
+language plpgsql stable parallel safe
+security definer  -- analysts call it through views, and may not call its helpers
 set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
 as $$
-    select kl_internal.changes_below(
-        case p_type when '' then 'value' else '' end, p_old -> 0, p_new -> 0, p_old -> 1, p_new -> 1
+declare
+    v_changes constant jsonb := kl_internal.changes_below(
+        case p_type when '' then 'value' else '' end, p_old -> 0, p_new -> 0, p_old -> 1,
+        p_new -> 1, null
     );
+    v_schema  jsonb;
+begin
+    -- Only a list may be a set, so most changes need no schema.
+    if p_type <> '' and v_changes @? '$[*].path ? (@ like_regex "[[][0-9]")' then
+        v_schema := kl_internal.type_block(p_state_id, p_type, p_provider);
+    end if;
+    if v_schema is null then
+        return v_changes;
+    end if;
+    return kl_internal.changes_below('', p_old -> 0, p_new -> 0, p_old -> 1, p_new -> 1, v_schema);
+end;
 $$;
 
 -- It descends only where both sides are shown, so a path never has a key of a masked value.
+-- p_schema: as for kl_internal.member_schema, or null.
 create or replace function kl_internal.changes_below(
     p_path     text,
     p_real_old jsonb,
     p_real_new jsonb,
     p_old      jsonb,
-    p_new      jsonb
+    p_new      jsonb,
+    p_schema   jsonb
 )
 returns jsonb
 language plpgsql immutable parallel safe
@@ -29,7 +51,8 @@ set plan_cache_mode = force_generic_plan  -- planning would take longer than the
 set jit = off
 as $$
 declare
-    v_type text := jsonb_typeof(p_old);
+    v_type   text := jsonb_typeof(p_old);
+    v_is_set constant boolean := v_type = 'array' and kl_internal.is_set(p_schema);
 begin
     if v_type is distinct from jsonb_typeof(p_new) or v_type not in ('object', 'array') then
         return jsonb_build_array(
@@ -42,7 +65,7 @@ begin
         select coalesce(jsonb_agg(c.change order by m.no, c.no), '[]')
         from (
             select
-                row_number() over (order by k.key collate "C"),
+                row_number() over (order by k.key collate "C"), k.key,
                 p_path || case
                     when k.key !~ '^[A-Za-z_][A-Za-z0-9_-]*$' then '[' || to_json(k.key) || ']'
                     when p_path = '' then k.key
@@ -53,18 +76,71 @@ begin
             where p_real_old -> k.key is distinct from p_real_new -> k.key
             union all
             select
-                i.no, p_path || '[' || i.no || ']',
+                i.no, '0', p_path || '[' || i.no || ']',
                 p_real_old -> i.no, p_real_new -> i.no, p_old -> i.no, p_new -> i.no
-            from generate_series(0, case v_type
-                when 'array' then greatest(jsonb_array_length(p_old), jsonb_array_length(p_new))
+            from generate_series(0, case when v_type = 'array' and not v_is_set
+                then greatest(jsonb_array_length(p_old), jsonb_array_length(p_new))
             end - 1) as i (no)
             where p_real_old -> i.no is distinct from p_real_new -> i.no
-        ) as m (no, path, real_old, real_new, old, new)
-        cross join lateral jsonb_array_elements(
-            kl_internal.changes_below(m.path, m.real_old, m.real_new, m.old, m.new)
-        ) with ordinality as c (change, no)
+            union all
+            select
+                pair.no, '0', p_path || '[' || coalesce(pair.new_no, pair.old_no) || ']',
+                p_real_old -> pair.old_no, p_real_new -> pair.new_no, p_old -> pair.old_no,
+                p_new -> pair.new_no
+            from kl_internal.set_differences(p_real_old, p_real_new, p_schema)
+                with ordinality as pair (old_no, new_no, no)
+            where v_is_set
+        ) as m (no, key, path, real_old, real_new, old, new)
+        cross join lateral jsonb_array_elements(kl_internal.changes_below(
+            m.path, m.real_old, m.real_new, m.old, m.new, kl_internal.member_schema(p_schema, m.key)
+        )) with ordinality as c (change, no)
     );
 end;
+$$;
+
+-- The indexes of the elements that only one of two sets has. If one object has taken the place of
+-- another, and they agree in most fields, they form a pair, so that a diff shows only the rest.
+create or replace function kl_internal.set_differences(p_old jsonb, p_new jsonb, p_schema jsonb)
+returns table (old_no integer, new_no integer)
+language sql immutable parallel safe rows 2
+set search_path = pg_catalog, pg_temp
+as $$
+    with elements as materialized (
+        select
+            side.is_new, item.no::integer - 1 as no,
+            kl_internal.plain_form(
+                item.value, kl_internal.member_schema(p_schema, '0'), false, true
+            ) as form
+        from (values (false, p_old, p_new), (true, p_new, p_old)) as side (is_new, own, other)
+        cross join jsonb_path_query(side.own, '$[*]') with ordinality as item (value, no)
+        where item.value not in (select jsonb_path_query(side.other, '$[*]'))
+    ),
+    unmatched as materialized (
+        select element.*
+        from elements as element
+        where not exists (
+            select
+            from elements as other
+            where other.is_new <> element.is_new
+                and coalesce(other.form, 'null') = coalesce(element.form, 'null')
+        )
+    ),
+    pair as materialized (
+        select old.no as old_no, new.no as new_no
+        from unmatched as old
+        join unmatched as new on new.is_new and not old.is_new
+        where (select count(*) from unmatched) = 2 and (
+            select avg((old.form -> name is not distinct from new.form -> name)::integer) > 0.5
+            from kl_internal.member_names(old.form, new.form) as name
+        )
+    )
+    select pair.old_no, pair.new_no from pair
+    union all
+    select
+        case when not single.is_new then single.no end, case when single.is_new then single.no end
+    from unmatched as single
+    where not exists (select from pair)
+    order by 1, 2;
 $$;
 
 -- The fields that differ: attributes (or the value of an output), status, dependencies and so on.

@@ -1,11 +1,10 @@
--- The rule: a mirrored object that equals the last import has no drift.
+-- The rule: a deleted object of a mirror can exist again without any import.
 --
--- An apply that undoes drift often leaves the source's file as it was, because that file never had
--- the drift. No import follows, so only a refresh can notice the repair:
+-- An apply that creates it again may leave the source's file as it was, because that file never
+-- lost the object. So only a refresh can notice the repair:
 --
 -- 1. It also reads the imported objects that earlier refreshes have removed.
 -- 2. If one exists again, it returns to the state, and is compared with the import.
--- 3. Drift ends when its object has the imported values, even if a user had accepted others.
 
 -- Step 1: the objects of the last import that a version lacks. There are none if the state is not
 -- mirrored, or if that import is newer than the version.
@@ -78,76 +77,6 @@ as $$
         where restored.id not in (select changed.id from changed)
     )
     select array(select restored.id from restored);
-$$;
-
--- Step 2, after the write, which has settled the deletions. If an object has come back with other
--- values, that drift takes the place of its deletion.
-create or replace function kl_internal.compare_restored(
-    p_state_id   uuid,
-    p_version_no bigint,
-    p_restored   bigint[]
-)
-returns void
-language sql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-    with different as (
-        insert into kl_internal.drift (
-            state_id, path, address, deposed, kind, before_id, after_id, found_no
-        )
-        select
-            p_state_id, stored.path, stored.address, stored.deposed, compared.kind, imported.id,
-            stored.id, p_version_no
-        from unnest(p_restored) as given (id)
-        cross join lateral kl_internal.object_of(p_state_id, given.id) as imported
-        cross join lateral kl_internal.objects_at(
-            p_state_id, p_version_no, kl_internal.exact_paths(array[imported.path])
-        ) as stored
-        cross join lateral kl_internal.block_of(p_state_id, stored.block) as block
-        cross join lateral kl_internal.drift_kind(
-            p_state_id, imported.body, stored.body, block.type,
-            coalesce(stored.provider, block.provider)
-        ) as compared (kind)
-        where compared.kind <> 'normalized'
-        returning path
-    )
-    delete from kl_internal.drift as deletion
-    using different
-    where deletion.state_id = p_state_id and deletion.path = different.path
-        and deletion.settled_no = p_version_no;
-$$;
-
--- Step 3, for the paths that a refresh has read and found.
-create or replace function kl_internal.settle_reverted_drift(
-    p_state_id   uuid,
-    p_version_no bigint,
-    p_confirmed  kl_internal.paths
-)
-returns void
-language plpgsql volatile
-set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-as $$
-declare
-    v_import_no constant bigint := kl_internal.mirrored_version(p_state_id);
-begin
-    if v_import_no is null then
-        return;
-    end if;
-    update kl_internal.drift as drift
-    set settled_no = p_version_no, settled_by = 'refresh', settled_at = clock_timestamp()
-    where drift.open_state = p_state_id and drift.kind not in ('deleted', 'normalized')
-        and p_confirmed @> drift.path and kl_internal.have_same_values(
-            p_state_id,
-            (
-                select imported.id
-                from kl_internal.objects_at(
-                    p_state_id, v_import_no, kl_internal.exact_paths(array[drift.path])
-                ) as imported
-            ),
-            drift.after_id
-        );
-end;
 $$;
 
 -- The version of the last import, or null if the state is not mirrored.

@@ -91,10 +91,15 @@ begin
     union all
     select
         'kilolock_state_drift', 'Objects that were changed or deleted outside Terraform',
-        s.labels || jsonb_build_object('kind', k.kind), count(d.id)::float8
+        s.labels || jsonb_build_object('kind', k.kind), count(d.path)::float8
     from states as s
     cross join (values ('changed'), ('deleted')) as k (kind)
-    left join kl_internal.drift as d on d.open_state = s.id and d.kind = k.kind
+    left join lateral (
+        select distinct on (finding.path) finding.path, finding.kind
+        from kl_internal.drift as finding
+        where finding.open_state = s.id and finding.kind in ('changed', 'deleted')
+        order by finding.path, kl_internal.kind_rank(finding.kind)
+    ) as d on d.kind = k.kind
     group by s.labels, k.kind
 
     union all

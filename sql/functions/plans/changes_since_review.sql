@@ -121,7 +121,7 @@ begin
     drifted as materialized (
         select drift.found_no, drift.path
         from kl_internal.drift as drift
-        where drift.state_id = p_state_id and drift.found_no = any (p_versions)
+        where drift.state_id = p_state_id and drift.found_no = any (p_versions) and drift.is_stored
     ),
     suspects as (
         select wanted.address, wanted.paths, later.version_no, later.can_compare
@@ -225,7 +225,10 @@ as $$
     select
         (earlier.body #> '{attributes,id}', earlier.body -> 'status')
             is not distinct from (later.body #> '{attributes,id}', later.body -> 'status')
-        and kl_internal.drift_kind(p_state_id, p_old, p_new, p_type, p_provider) <> 'changed'
+        and kl_internal.value_change(
+            earlier.body -> 'attributes', later.body -> 'attributes',
+            kl_internal.type_block(p_state_id, p_type, p_provider)
+        ) is distinct from 'changed'
     from kl_internal.object_values(p_old) as earlier (body)
     cross join kl_internal.object_values(p_new) as later (body);
 $$;

@@ -77,7 +77,7 @@ begin
         from kl_internal.drift as d
         join kl_internal.objects as o
             on o.state_id = d.state_id and o.path = d.path and o.closed_no is null
-        where d.state_id = p_state_id and d.kind = 'deleted' and d.settled_at is null
+        where d.watched_state = p_state_id and d.kind = 'deleted'
             and p_paths.writes @> d.path
     ) then
         return null;

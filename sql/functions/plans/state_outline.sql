@@ -50,8 +50,7 @@ begin
             from kl_internal.drift as d
             join kl_internal.objects as o
                 on o.state_id = d.state_id and o.path = d.path and o.closed_no is null
-            where d.state_id = v_state.id and d.kind = 'deleted' and d.settled_at is null
-                and v_paths @> d.path
+            where d.watched_state = v_state.id and d.kind = 'deleted' and v_paths @> d.path
             order by d.path
         ),
         'applying', array(

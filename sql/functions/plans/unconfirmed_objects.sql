@@ -25,7 +25,7 @@ as $$
     missing as materialized (
         select drift.path
         from kl_internal.drift as drift
-        where drift.open_state = p_state_id and drift.kind = 'deleted'
+        where drift.watched_state = p_state_id and drift.kind = 'deleted'
     ),
     unconfirmed as (
         select

@@ -24,6 +24,7 @@ begin
         p_folder, p_slice, p_dry_run
     )
     returning id into run_id;
+    perform kl_internal.index_claims(v_state.id);  -- now, while it holds no lock
     version_no := v_version.version_no;
     serial := v_version.serial;
 end;

@@ -8,12 +8,13 @@
 --
 --     object  the provider returns   result
 --     a       [] instead of null     unchanged, because only the form differs
---     b       another size           stored, with drift of the kind "changed" (settle_drift.sql)
+--     b       another size           stored, with drift of the kind "changed"
 --     c       nothing: it is gone    removed, with the kind "deleted" (unconfirmed_deletions.sql)
 --     d       another size           superseded: the apply's object stays
 --
--- A refresh that finds no change also writes a version, but keeps the serial. A dry run or a failed
--- refresh writes the version too, reads the changes from it, and rolls it back.
+-- A refresh that finds no change also writes a version, but keeps the serial. A failed refresh
+-- writes none, but keeps the findings of the objects that it has read (drift/about_drift.sql).
+-- A dry run does the same, reads the changes, and rolls everything back.
 
 create or replace function kl.commit_refresh(
     p_state            text,
@@ -28,7 +29,10 @@ create or replace function kl.commit_refresh(
     p_providers        jsonb default null,
     p_doubtful         bigint[] default '{}',
     p_skipped          bigint[] default '{}',
-    p_ignore_changes   jsonb default null
+    p_ignore_changes   jsonb default null,
+    p_blocks           jsonb default null,
+    p_plan             jsonb default null,
+    p_unread           bigint[] default null
 )
 returns table (version_no bigint, serial numeric, changes json, superseded bigint)
 language plpgsql volatile security definer
@@ -43,89 +47,76 @@ declare
     v_base        kl_internal.state_versions%rowtype := kl_internal.native_version(v_state.id);
     v_writes      boolean := p_failed = 0 and not p_dry_run;
     v_paths       kl_internal.paths := (kl_internal.find_slice(v_state.id, v_run.slice)).writes;
+    v_unread      bigint[] := p_skipped || case
+        when p_unread is not null or p_failed = 0 then p_unread
+        else kl_internal.unreported_objects(v_state.id, v_run.from_no, v_paths, p_gone)
+    end;
     v_unconfirmed bigint[] := '{}';  -- gone objects that stay in the state
-    v_confirmed   kl_internal.paths;  -- the paths that the providers have read and found
     v_removed     bigint[] := array(  -- a mirror's refresh reads these too (restored_objects.sql)
         select removed.id
         from kl_internal.removed_imports(v_state.id, v_run.from_no, v_paths) as removed
     );
-    v_restored    bigint[] := '{}';
+    v_restored    bigint[];
     v_closed      bigint[];
     v_conflicts   kl_internal.conflict[];
     v_head        kl_internal.document_head;
     v_version     kl_internal.state_versions%rowtype;
+    v_origin      kl_internal.reading_origin;
+    v_read_ids    bigint[];
 begin
     -- Choose the objects to restore, replace or remove.
-    if p_failed = 0 then  -- otherwise an object that is not reported as gone may be unread
-        v_restored := kl_internal.stage_restored(
-            v_state.id, array(select unnest(v_removed) except select unnest(p_gone || p_skipped))
-        );
-    end if;
+    v_restored := kl_internal.stage_restored(
+        v_state.id, array(select unnest(v_removed) except select unnest(p_gone || v_unread))
+    );
     if not p_accept_deletions then
         v_unconfirmed := kl_internal.unconfirmed_deletions(
-            v_state.id, v_run.from_no, v_paths, p_gone, p_doubtful, p_skipped
+            v_state.id, v_run.from_no, v_paths, p_gone, p_doubtful, v_unread
         );
     end if;
-    v_confirmed := kl_internal.confirmed_paths(v_state.id, v_paths, p_skipped || v_unconfirmed);
     select refreshed.closed, refreshed.superseded into v_closed, superseded
     from kl_internal.refreshed_objects(
         v_state.id, v_run.from_no,
         array(select unnest(p_gone) except select unnest(v_unconfirmed || v_removed)), v_restored
     ) as refreshed;
+    -- An apply that is under way may be the cause of what a failed refresh has read, too.
     v_conflicts := kl_internal.operation_conflicts(v_state.id, v_closed);
-    if v_writes and cardinality(v_conflicts) > 0 then
+    if not p_dry_run and cardinality(v_conflicts) > 0 then
         perform kl_internal.raise_conflict(v_conflicts);
     end if;
+    v_read_ids := array(
+        select stored.id
+        from kl_internal.open_objects(v_state.id, v_paths) as stored
+        where stored.opened_no <= v_run.from_no
+        except
+        select unnest(v_unread)
+    ) || v_restored || array(select unnest(v_removed) intersect select unnest(p_gone));
 
     -- A new serial makes saved plans stale, so it rises only if an object changes.
     if v_closed = '{}' and v_restored = '{}' then
         v_head.serial := v_base.serial;
     end if;
     begin
-        v_version := kl_internal.write_version(
-            v_state.id, ('refresh', null, p_run_id::text, null), v_closed,
-            p_scopes => '{}', p_head => v_head
-        );
-        perform kl_internal.compare_restored(v_state.id, v_version.version_no, v_restored);
-
-        -- write_version has recorded the drift. Correct its kinds with what only this run knows.
-        update kl_internal.drift as drift
-        set kind = 'normalized'
-        where drift.state_id = v_state.id and drift.found_no = v_version.version_no
-            and (drift.before_id in (select unnest(p_upgraded))) is true;  -- keeps it hashed
-        perform kl_internal.record_unconfirmed(
-            v_state.id, v_version.version_no, v_run.from_no, v_paths, v_unconfirmed, p_doubtful,
-            p_skipped
-        );
-        if v_state.origin is not null then
-            perform kl_internal.rejoin_drift(
-                v_state.id, v_version.version_no, v_run.from_no, v_paths, p_skipped
+        if v_writes then
+            v_version := kl_internal.write_version(
+                v_state.id, ('refresh', null, p_run_id::text, null), v_closed,
+                p_scopes => '{}', p_head => v_head
             );
-            perform kl_internal.settle_reverted_drift(
-                v_state.id, v_version.version_no, v_confirmed
-            );
+            version_no := v_version.version_no;
+            serial := v_version.serial;
         end if;
-        perform kl_internal.confirm_edited_drift(
-            v_state.id, v_version.version_no, v_run.from_no, v_confirmed
-        );
-        -- kl apply may have found drift before the provider's schema was cached.
-        perform kl_internal.classify_again(v_state.id, 'apply');
-        perform kl_internal.explain_drift(v_state.id);
         if p_ignore_changes is not null then
             perform kl_internal.record_ignore_changes(v_state.id, v_paths, p_ignore_changes);
         end if;
-        perform kl_internal.apply_drift_rules(v_state.id);
-
-        changes := kl_internal.refresh_changes(
-            v_state.id, v_version.version_no, v_paths, p_skipped
+        v_origin := kl_internal.judge_refresh(
+            v_run, version_no, v_read_ids, p_gone, v_unconfirmed, p_doubtful, p_upgraded, p_blocks,
+            p_plan
         );
-        if not v_writes then
+        changes := kl_internal.refresh_changes(v_origin, v_unconfirmed);
+        if p_dry_run then
             raise exception using errcode = 'KL999';
         end if;
-        version_no := v_version.version_no;
-        serial := v_version.serial;
     exception
-        when sqlstate 'KL999' then  -- rolls the version back, but keeps the variables
+        when sqlstate 'KL999' then  -- rolls the findings back, but keeps the variables
             perform kl_internal.clear_stage();
     end;
 
@@ -135,7 +126,10 @@ begin
         resources_checked = p_checked, resources_failed = p_failed,
         resources_changed = json_array_length(changes),
         resources_superseded = superseded, providers = p_providers,
-        confirmed = case when v_writes then v_confirmed end
+        had_configuration = case when not p_dry_run then p_blocks is not null end,
+        confirmed = case when v_writes then
+            kl_internal.confirmed_paths(v_state.id, v_paths, p_skipped || v_unconfirmed)
+        end
     where run.state_id = v_state.id and run.id = p_run_id;
     return next;
 end;
@@ -143,17 +137,21 @@ $$;
 
 comment on function kl.commit_refresh(
     text, uuid, bigint[], bigint[], integer, integer, text, boolean, boolean, jsonb, bigint[],
-    bigint[], jsonb
+    bigint[], jsonb, jsonb, jsonb, bigint[]
 ) is
 'Save the results of a refresh as a new version, and end the refresh.
 
 First stage the objects that providers returned, in the same transaction. Over HTTP, they are in the
 field "resources", as in a state document. p_gone, p_upgraded: IDs of objects that no longer exist,
 and of those that only a newer schema changed. p_checked, p_failed: how many objects were read or
-failed. If one failed, or with p_dry_run, nothing is written and version_no is null; the other
-columns are the same. p_providers: the version of each provider that ran, for the history.
-p_ignore_changes: the ignore_changes of the root module, as {"aws_instance.web": ["tags"]}; null
-keeps the recorded ones.
+failed. If one failed, or with p_dry_run, no version is written and version_no is null; the other
+columns are the same. p_unread: the objects that failed or were not reached; a failed refresh keeps
+the drift of the others. p_providers: the version of each provider that ran, for the history.
+
+These come from the root module, and null keeps what is recorded. p_ignore_changes:
+{"aws_instance.web": ["tags"]}. p_blocks: the arguments that each resource block sets, in the same
+form. p_plan: {"objects": {ADDRESS: ATTRIBUTES}, "problems": {ADDRESS: TEXT}} for the rows of
+kl.drift_to_plan; ATTRIBUTES is null if the configuration has no such instance.
 
 With the wrong region or account, a provider reports everything as gone. So an object leaves the
 state only if the same refresh found another one of its type under the same provider address and in
@@ -168,41 +166,30 @@ written since; they are left unchanged.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL204, KL205, KL206, KL301,
 KL303, KL306.';
 
--- The column "changes" of kl.commit_refresh.
-create or replace function kl_internal.refresh_changes(
-    p_state_id   uuid,
-    p_version_no bigint,
-    p_paths      kl_internal.paths,
-    p_skipped    bigint[]
+-- For a client that does not say which objects failed: all that it reports neither as changed nor
+-- as gone.
+create or replace function kl_internal.unreported_objects(
+    p_state_id uuid,
+    p_from_no  bigint,
+    p_paths    kl_internal.paths,
+    p_gone     bigint[]
 )
-returns json
-language sql stable
+returns bigint[]
+language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
-    select coalesce(json_agg(json_build_object(
-        'address', drift.address, 'deposed', drift.deposed, 'is_kept', deletion.is_kept,
-        'kind', case
-            when drift.settled_no is not null then 'settled'
-            -- Drift that was reported before is not new if only ignored values have changed since.
-            when drift.kind = 'changed' and (
-                select kl_internal.is_ignored(p_state_id, drift.address, closed.id, drift.after_id)
-                from kl_internal.objects as closed
-                where closed.state_id = p_state_id and closed.path = drift.path
-                    and closed.closed_no is not null
-                    and closed.closed_no + 0 = p_version_no  -- + 0 forces the index on the path
-                    and closed.id <> drift.before_id
-            ) then 'ignored'
-            else drift.kind
-        end
-    ) order by drift.path), '[]')
-    from kl_internal.drift as drift
-    cross join lateral (
-        select drift.settled_at is null and drift.kind = 'deleted' and drift.after_id is not null
-    ) as deletion (is_kept)
-    where drift.state_id = p_state_id and (
-        p_version_no in (drift.found_no, drift.settled_no)
-        or deletion.is_kept and p_paths @> drift.path
-        and drift.after_id not in (select unnest(p_skipped))
+    select array(
+        select object.id
+        from (
+            select * from kl_internal.objects_at(p_state_id, p_from_no, p_paths)
+            union all
+            select * from kl_internal.removed_imports(p_state_id, p_from_no, p_paths)
+        ) as object
+        where object.id not in (select unnest(p_gone)) and object.path not in (
+            select kl_internal.object_path(staged.address, staged.deposed)
+            from kl_internal.staged_objects as staged
+            where staged.xact = pg_current_xact_id()
+        )
     );
 $$;
 

@@ -81,9 +81,7 @@ begin
         if found then
             perform kl_internal.follow_schemas(v_state_id, v_types);
         end if;
-        perform kl_internal.classify_again(v_state_id);
-        perform kl_internal.explain_drift(v_state_id);
-        perform kl_internal.apply_drift_rules(v_state_id);
+        perform kl_internal.classify_findings(v_state_id);
         return;
     end if;
     perform kl_internal.require_permission('state:write', p_everywhere => true);
@@ -162,29 +160,4 @@ as $$
     where kl_internal.common_name(c.source) = kl_internal.provider_source(p_provider)
     order by c.fetched_at desc
     limit 1;
-$$;
-
--- Drift that was found without a schema has the kind "changed", even if its values are computed.
--- p_source: only the drift that versions of this source have found.
-create or replace function kl_internal.classify_again(p_state_id uuid, p_source text default null)
-returns void
-language sql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-    update kl_internal.drift as d
-    set kind = 'computed'
-    where d.open_state = p_state_id and d.kind = 'changed' and case
-        when p_source is null or p_source = (
-            select version.source
-            from kl_internal.state_versions as version
-            where version.state_id = p_state_id and version.version_no = d.found_no
-        ) then (
-            select kl_internal.drift_kind(
-                p_state_id, o.body, n.body, b.type, coalesce(n.provider, b.provider)
-            )
-            from kl_internal.object_of(p_state_id, d.before_id) as o
-            cross join kl_internal.object_of(p_state_id, coalesce(d.reported_id, d.after_id)) as n
-            cross join lateral kl_internal.block_of(p_state_id, n.block) as b
-        ) = 'computed'
-    end;
 $$;

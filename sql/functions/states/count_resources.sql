@@ -27,8 +27,7 @@ begin
         left join (
             select distinct d.path
             from kl_internal.drift as d
-            where d.open_state = v_state.id and d.left_no is null
-                and d.kind in ('changed', 'deleted')
+            where d.open_state = v_state.id and d.kind in ('changed', 'deleted')
         ) as d on d.path = o.path
         left join kl_internal.reservations as r
             on r.state_id = o.state_id and not r.waits and r.writes @> o.path

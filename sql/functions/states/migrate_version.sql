@@ -19,7 +19,6 @@ declare
     v_lock_id constant text := kl_internal.import_lock_id();
     v_state   kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, true);
     v_before  kl_internal.state_versions%rowtype := kl_internal.current_version(v_state.id);
-    v_drift   constant kl_internal.drift[] := kl_internal.drift_to_carry(v_state.id);
     v_written record;
 begin
     perform kl_internal.lock_for_import(p_state, p_origin, p_revision, p_after);
@@ -41,11 +40,6 @@ begin
         from kl_internal.write_version(
             v_state.id, ('import', 'migrate', null, null), '{}', '{}', (p_serial, null, null, null)
         ) as w;
-    end if;
-    if cardinality(v_drift) > 0 then
-        perform kl_internal.carry_drift(v_state.id, i.version_no, v_written.version_no, v_drift)
-        from kl_internal.last_imports as i
-        where i.state_id = v_state.id;
     end if;
     if v_written.version_no > v_state.version_no then
         perform kl_internal.date_import(v_state.id, p_written_at);
@@ -69,8 +63,8 @@ comment on function kl.migrate_version(
 'Import a version from another backend with its original date, unless the state has advanced in
 Kilolock.
 
-Versions that only refreshes wrote do not block the import. Their drift stays open, unless the
-object differs from the previous import.
+Versions that only refreshes wrote do not block the import. Their drift stays open, unless
+Terraform has given the argument a new value since the previous import.
 The document is staged as for kl.write_state. p_origin: its location. p_revision: its ID there.
 p_after: the revision that was imported last. The state stays locked until p_is_latest, so that
 Terraform cannot plan from a partial history.

@@ -74,3 +74,24 @@ as $$
     where b.state_id = p_state_id and b.digest = p_digest
     offset 0;
 $$;
+
+-- Forces an index lookup, whatever the row estimates. Inlined.
+create or replace function kl_internal.object_of(p_state_id uuid, p_id bigint)
+returns setof kl_internal.objects
+language sql stable rows 1
+as $$
+    select object.*
+    from kl_internal.objects as object
+    where object.state_id = p_state_id and object.id = p_id offset 0;
+$$;
+
+-- The current object at a path. Forces an index lookup, whatever the row estimates. Inlined.
+create or replace function kl_internal.open_object(p_state_id uuid, p_path text)
+returns setof kl_internal.objects
+language sql stable rows 1
+as $$
+    select object.*
+    from kl_internal.objects as object
+    where object.state_id = p_state_id and object.path = p_path and object.closed_no is null
+    offset 0;
+$$;

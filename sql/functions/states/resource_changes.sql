@@ -200,18 +200,20 @@ set enable_hashjoin = off  -- likewise
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 declare
-    v_type  text;
-    v_sides jsonb[];
+    v_type     text;
+    v_provider text;
+    v_sides    jsonb[];
 begin
     -- One scan for both sides: starting it takes longer than masking an object.
-    select min(content.type), array_agg(content.compared order by side.number)
-    into v_type, v_sides
+    select
+        min(content.type), min(content.provider), array_agg(content.compared order by side.number)
+    into v_type, v_provider, v_sides
     from (values (1, p_old_id), (2, p_new_id)) as side (number, id)
     cross join lateral kl_internal.content_of(p_state_id, side.id) as content;
     if v_sides[1] -> 0 = v_sides[2] -> 0 then
         return null;
     end if;
-    return kl_internal.value_changes(v_type, v_sides[1], v_sides[2]);
+    return kl_internal.value_changes(p_state_id, v_provider, v_type, v_sides[1], v_sides[2]);
 end;
 $$;
 

@@ -85,8 +85,11 @@ begin
         'to_state', v_target #> '{preview,state}',
         'to_conflicts', v_target #> '{preview,conflicts}',
         'warnings', (v_preview -> 'warnings') || (v_target #> '{preview,warnings}')
-            || kl_internal.left_behind(v_from.id, v_moved.ids)
+            || kl_internal.left_behind(v_from.id)
     );
+    if v_target ->> 'new_version_id' is not null then
+        perform kl_internal.carry_findings(v_from.id, v_moved.ids, v_to.id, v_moved.addresses);
+    end if;
     v_source := kl_internal.finish_operation(v_from, 'move', v_moved.ids, p_apply, v_preview);
     if v_target ->> 'new_version_id' is not null then
         perform kl_internal.record_arrivals(
@@ -112,25 +115,14 @@ state:read is enough. p_create: create p_to_state if it does not exist. See also
 Locks: state rows. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL203, KL206, KL301, KL303.';
 
 -- Warnings about the data that does not follow objects into another state.
-create or replace function kl_internal.left_behind(p_state_id uuid, p_ids bigint[])
+create or replace function kl_internal.left_behind(p_state_id uuid)
 returns jsonb
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select to_jsonb(array(
-        select format(
-            'the drift recorded for %s of the objects does not move with them, so kl drift no '
-                'longer lists it; terraform plan still shows differences from the configuration',
-            count(*)
-        )
-        from kl_internal.drift as d
-        where d.open_state = p_state_id and d.kind in ('changed', 'deleted')
-            and (d.after_id in (select unnest(p_ids))) is true  -- keeps the lookup hashed
-        having count(*) > 0
-        union all
-        select 'drift rules and stored provider configurations stay in the source state'
-        where exists (select from kl_internal.drift_rules as r where r.state_id = p_state_id)
-            or exists (select from kl_internal.provider_configs as c where c.state_id = p_state_id)
+        select 'stored provider configurations stay in the source state'
+        where exists (select from kl_internal.provider_configs as c where c.state_id = p_state_id)
     ));
 $$;
 

@@ -57,7 +57,7 @@ begin
     perform kl_internal.keep_encrypted(p_state_id, v_version_no);
     update kl_internal.states as state set version_no = v_version_no where state.id = p_state_id;
 
-    -- Update all that derives from the objects: statistics, masks, drift, history and the caches.
+    -- Update all that derives from the objects: statistics, masks, history, drift and the caches.
     perform kl_internal.refresh_statistics(
         p_state_id, v_version_no, v_opened.instances, coalesce(v_base.object_count, 0),
         v_version.object_count
@@ -65,8 +65,8 @@ begin
     perform kl_internal.mask_version(
         v_version, p_scopes, p_closed, v_opened.ids, v_opened.remote_state_ids
     );
-    perform kl_internal.settle_drift(p_state_id, v_version_no, p_origin.source, p_scopes);
     perform kl_internal.record_predecessors(v_version);
+    perform kl_internal.settle_drift(v_version, p_scopes);
     perform kl_internal.invalidate_versions(
         p_state_id, int8multirange(int8range(v_version_no, v_version_no, '[]'))
     );

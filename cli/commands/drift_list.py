@@ -1,0 +1,99 @@
+"""Print drift: a table with one row for each finding, or JSON and CSV with one for each object."""
+
+from collections.abc import Sequence
+from datetime import datetime
+from itertools import groupby, islice
+from typing import Any, Final
+
+import click
+
+from cli.output import kl_command, print_csv, print_json, print_notice, print_table, title
+from pyengine.quoting import quoted
+from pyengine.wording import age, count, seconds_since
+
+# A row of kl.list_drift or kl.list_findings.
+Row = dict[str, Any]
+
+_CSV_HEADINGS: Final = ("state", "address", "kind", "changed", "serial", "detected")
+_HEADINGS: Final = ("state", "address", "kind", "age", "changed")
+_OLDER: Final = "older drift, not reverted by a later apply:"
+
+
+def limited(rows: Sequence[Row], limit: int | None, *, with_notice: bool) -> list[Row]:
+    """Return the rows of at most `limit` objects per state. An object's rows are adjacent."""
+    kept: list[Row] = []
+    for _, of_state in groupby(rows, lambda row: row["state_id"]):
+        for _, of_object in islice(groupby(of_state, lambda row: row["path"]), limit):
+            kept += of_object
+    if with_notice and len(kept) < len(rows):
+        shown, total = (
+            len({(row["state_id"], row["path"]) for row in some}) for some in (kept, rows)
+        )
+        print_notice(f"listing {shown:,} of {count(total, 'object')} (-limit)")
+    return kept
+
+
+def print_objects_as_json(rows: Sequence[Row]) -> None:
+    """Print the rows of kl.list_drift, with the fields that earlier releases had."""
+    print_json([row | {"state": row["state_name"], "acknowledged_reason": None} for row in rows])
+
+
+def print_objects_as_csv(rows: Sequence[Row], *, exact: bool) -> None:
+    """Print the rows of kl.list_drift, older drift last."""
+    lines = []
+    for row in sorted(rows, key=lambda row: row["is_older"]):
+        fields = [row["state_name"], title(row), row["drift_kind"], _paths(row)]
+        fields += [row["detected_at_serial"], row["detected_at"]]
+        lines.append([None if field is None else str(field) for field in fields])
+    print_csv(_CSV_HEADINGS, lines, exact=exact)
+
+
+def print_findings(rows: Sequence[Row]) -> None:
+    """Print the recent findings, then the older ones."""
+    recent = [_table_row(row) for row in rows if not row["is_older"]]
+    older = [_table_row(row) for row in rows if row["is_older"]]
+    if recent:
+        print_table(_HEADINGS, recent)
+    if older:
+        click.echo(_OLDER)
+        print_table(_HEADINGS, older)
+
+
+def advise(rows: Sequence[Row], state: str | None) -> list[str]:
+    """Return the commands that accept or ignore a finding. They name it if there is only one."""
+    listed = [row for row in rows if row["drift_kind"] in ("changed", "deleted")]
+    if not listed:
+        return []
+    address, attribute = "ADDRESS", "ATTRIBUTE"
+    if len(listed) == 1:
+        address, attribute = listed[0]["address"], _rule_for(listed[0]) or attribute
+    place = ("-state", state or "STATE", address)
+    lines = [f"to accept a change: {kl_command('drift', 'accept', *place, '-reason', 'TEXT')}"]
+    if any(row["drift_kind"] == "changed" for row in listed):
+        command = kl_command("drift", "ignore", *place, attribute, "-reason", "TEXT")
+        lines.append(f"to ignore such changes: {command}")
+    return lines
+
+
+def _rule_for(row: Row) -> str | None:
+    """Return the attribute of an ignore rule that covers a finding, and little else."""
+    paths = [change["path"] for change in row["changes"] or ()]
+    if row.get("element") and row["element"] != "(sensitive value)":
+        return f"{row['argument']}[{quoted(row['element'])}]"
+    if len(paths) == 1 and "[" not in paths[0].replace('["', ""):  # an index may change
+        return str(paths[0])
+    return row.get("argument")
+
+
+def _table_row(row: Row) -> list[object]:
+    changed = row.get("summary") or _paths(row)  # an older server has no summary
+    if row.get("is_hidden_from_plan"):
+        changed = f"{changed} (no plan will show this)"
+    if row.get("plan_problem"):
+        changed = f"{changed or 'deleted'} (not checked for adoption: {row['plan_problem']})"
+    seconds = seconds_since(datetime.fromisoformat(row["detected_at"]))
+    return [row["state_name"], title(row), row["drift_kind"], age(seconds), changed]
+
+
+def _paths(row: Row) -> str | None:
+    return ", ".join(change["path"] for change in row["changes"] or ()) or None

@@ -1,0 +1,33 @@
+-- Drift is a set of findings. A finding is one changed argument, one element of a shared
+-- collection, or a deletion. It is a row of kl_internal.drift, and holds no values: before_id names
+-- the object with the intended value, and after_id the object as its provider last returned it. So
+-- the views mask a finding as they mask those objects.
+--
+-- 1. Only a provider's read opens a finding (judge_readings.sql): in a refresh, in kl apply
+--    (announce_drift.sql), or in a pushed document. A failed refresh opens them, too.
+-- 2. A read ends a finding if it shows the intended value. Storing the drifted value is no repair,
+--    so a write ends a finding only by giving it a new value (judge_write.sql). Otherwise an apply
+--    makes the finding older.
+-- 3. A finding also ends if the configuration adopts it, which takes a plan (drift_to_plan.sql).
+-- 4. The elements of a shared argument (shared_arguments.sql) belong to the objects that claim
+--    them, in any state (claims.sql). If the block does not set the argument (block_arguments.sql),
+--    each element without an owner is a finding, whether it is stored or not.
+-- 5. A finding is announced once (drift_news.sql). An accepted one is no longer listed, but it is
+--    still watched, so that no later read finds the same value anew.
+--
+-- Example: a security group without inline rules, and a rule resource for port 443.
+--
+--     event                        live ports  stored   findings
+--     an apply creates both        443         none
+--     a refresh                    443         443      none: the rule resource owns 443
+--     port 22 is opened by hand    22, 443     443
+--     a refresh                    22, 443     22, 443  ingress + tcp 22
+--     an unrelated apply           22, 443     22, 443  the same one, now older
+--     the rule resource is removed 22          22, 443  the same one
+--     a refresh                    22          22       the same one: 443 was its owner's business
+--     port 22 is closed by hand    none        22
+--     a refresh                    none        none     ended by "refresh"
+--
+-- The table also has rows that need no attention: of the kinds computed and normalized
+-- (compare_values.sql), and ignored (ignored_values.sql). findings.sql shows each row, and
+-- drift.sql one row for each object.

@@ -1,0 +1,79 @@
+-- A state cannot tell an inline rule from one that was added by hand. So kl reads, in the root
+-- module, which arguments each resource block sets. Without such a record, every argument counts as
+-- set. The clients send {"aws_security_group.web": ["name", "egress"], ...}.
+
+-- p_is_complete: the blocks are all that the state has, so the records of others are outdated.
+create or replace function kl_internal.record_block_arguments(
+    p_state_id    uuid,
+    p_blocks      jsonb,
+    p_is_complete boolean
+)
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+    with given as materialized (
+        select distinct on (1)
+            kl_internal.address_path(block.key) as config_path,
+            array(select jsonb_array_elements_text(block.value) order by 1) as names
+        from jsonb_each(p_blocks) as block
+    ),
+    outdated as (
+        delete from kl_internal.block_arguments as known
+        where p_is_complete and known.state_id = p_state_id
+            and known.config_path not in (select given.config_path from given)
+    )
+    insert into kl_internal.block_arguments as known (state_id, config_path, names)
+    select p_state_id, given.config_path, given.names
+    from given
+    where (given.config_path, given.names) not in (
+        select same.config_path, same.names
+        from kl_internal.block_arguments as same
+        where same.state_id = p_state_id
+    )
+    on conflict (state_id, config_path) do update set names = excluded.names;
+$$;
+
+-- The arguments that the block of an address sets, or null if they are unknown.
+create or replace function kl_internal.arguments_set_for(p_state_id uuid, p_address text)
+returns text[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+as $$
+begin
+    return (
+        select known.names
+        from kl_internal.block_arguments as known
+        where known.state_id = p_state_id and known.config_path = kl_internal.config_path(p_address)
+    );
+end;
+$$;
+
+-- Whether a block that sets p_names is known to leave an argument unset. Inlined.
+create or replace function kl_internal.is_unset(p_names text[], p_argument text, p_shared jsonb)
+returns boolean
+language sql immutable
+as $$
+    select coalesce(not p_names && array[p_argument, p_shared -> p_argument ->> 'set_by'], false);
+$$;
+
+-- Whether no plan shows a change of an argument: the block leaves it to the provider. A provider's
+-- default tags manage the tags of every block.
+create or replace function kl_internal.is_hidden_from_plan(
+    p_names    text[],
+    p_argument text,
+    p_schema   jsonb,
+    p_shared   jsonb
+)
+returns boolean
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select p_argument not in ('', 'tags') and kl_internal.is_unset(p_names, p_argument, p_shared)
+        and (
+            p_shared ? p_argument
+            or kl_internal.member_schema(p_schema, p_argument) @> '{"computed": true}'
+        ) is true;
+$$;

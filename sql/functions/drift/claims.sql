@@ -1,0 +1,234 @@
+-- The rule: each current managed object of an environment claims what it manages in another
+-- object's shared argument (shared_arguments.sql). A claim is made of real values, so masks do not
+-- matter, and only digests are stored.
+--
+-- A write does not pay for claims. Instead, whoever needs them first indexes the objects that all
+-- states have gained since the last time. An object never changes, so its rows stay right, and
+-- whether it is current is looked up when they are read. Two transactions may index the same
+-- object. That does no harm, and so neither waits for the other.
+
+-- Bring the claims of a state's environment up to date, if the state has any shared argument.
+create or replace function kl_internal.index_claims(p_state_id uuid)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+declare
+    v_state record;
+    v_types text[];
+begin
+    if not exists (
+        select
+        from kl_internal.blocks as block
+        where block.state_id = p_state_id and block.type = any (array(
+            select distinct shared.type from kl_internal.shared_arguments as shared
+        ))
+    ) then
+        return;
+    end if;
+    v_types := array(select distinct owner.type from kl_internal.shared_owners as owner);
+    for v_state in
+        select state.id, state.version_no, indexed.version_no as indexed_no
+        from kl_internal.states as own
+        join kl_internal.states as state on state.environment_id = own.environment_id
+        cross join lateral (
+            select coalesce(max(claimed.version_no), 0)
+            from kl_internal.claimed_versions as claimed
+            where claimed.state_id = state.id
+        ) as indexed (version_no)
+        where own.id = p_state_id and state.deleted_at is null
+            and state.version_no > indexed.version_no
+    loop
+        perform kl_internal.insert_claims(v_state.id, array(
+            select object.id
+            from kl_internal.objects as object
+            where object.state_id = v_state.id
+                and object.opened_no > v_state.indexed_no and object.opened_no <= v_state.version_no
+                -- Keeps the lookup hashed, and reads no blocks if the state has no new objects.
+                and (object.block in (
+                    select block.digest
+                    from kl_internal.blocks as block
+                    where block.state_id = v_state.id and block.type = any (v_types)
+                )) is true
+        ));
+        delete from kl_internal.claimed_versions as claimed
+        where claimed.ctid = any (array(
+            select older.ctid
+            from kl_internal.claimed_versions as older
+            where older.state_id = v_state.id and older.version_no < v_state.version_no
+            for update skip locked
+        ));
+        insert into kl_internal.claimed_versions values (v_state.id, v_state.version_no);
+    end loop;
+end;
+$$;
+
+create or replace function kl_internal.insert_claims(p_state_id uuid, p_ids bigint[])
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+begin
+    if cardinality(p_ids) = 0 then
+        return;
+    end if;
+    with owners as materialized (table kl_internal.shared_owners),
+    objects as materialized (
+        select object.id, block.type, kl_internal.projected(object.body) -> 'attributes' as fields
+        from unnest(p_ids) as given (id)
+        cross join lateral kl_internal.object_of(p_state_id, given.id) as object
+        cross join lateral kl_internal.block_of(p_state_id, object.block) as block
+        where block.mode = 'managed' and block.type in (select owner.type from owners as owner)
+    )
+    insert into kl_internal.claims (state_id, id, argument, element)
+    select
+        p_state_id, object.id, kl_internal.argument_digest(owner.name, named.link #>> '{}'),
+        kl_internal.text_digest(claimed.key)
+    from objects as object
+    join owners as owner on owner.type = object.type
+    cross join jsonb_path_query(
+        case owner.link
+            when '..' then to_jsonb(regexp_replace(object.fields ->> 'id', '(/[^/]*){2}$', ''))
+            else object.fields -> owner.link
+        end,
+        '$[*] ? (@ > "")'
+    ) as named (link)
+    cross join unnest(case
+        when owner.key is null then '{null}'
+        else kl_internal.element_keys(object.fields, owner.key, named.link #>> '{}')
+    end) as claimed (key)
+    where owner.condition is null
+        -- An unset Boolean is false.
+        or coalesce(object.fields ->> split_part(owner.condition, '=', 1), 'false')
+            = split_part(owner.condition, '=', 2);
+end;
+$$;
+
+-- What identifies the shared argument p_name of one object. Azure ignores case in its IDs. Inlined.
+create or replace function kl_internal.argument_digest(p_name text, p_link text)
+returns uuid
+language sql immutable
+as $$
+    select kl_internal.text_digest(
+        p_name || ' ' || case when p_link ^@ '/' then pg_catalog.lower(p_link) else p_link end
+    );
+$$;
+
+-- The claims on one shared argument of the object p_id. ended_at: when the owner was removed or
+-- changed, or 'infinity' if it is current. A null element stands for the whole argument.
+create or replace function kl_internal.claims_on(
+    p_state_id   uuid,
+    p_id         bigint,
+    p_attributes jsonb,
+    p_shared     jsonb
+)
+returns table (element uuid, ended_at timestamptz)
+language plpgsql stable rows 10
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set jit = off
+as $$
+declare
+    v_environment_id constant uuid := (
+        select state.environment_id from kl_internal.states as state where state.id = p_state_id
+    );
+begin
+    return query
+    select claim.element, least(coalesce(closing.created_at, 'infinity'), state.deleted_at)
+    from (
+        select distinct p_attributes ->> name
+        from unnest(array['id', 'arn', p_shared ->> 'known_as']) as name
+    ) as known (link)
+    cross join lateral (
+        select claim.*
+        from kl_internal.claims as claim
+        where claim.argument = kl_internal.argument_digest(p_shared ->> 'name', known.link)
+        offset 0  -- forces an index lookup, whatever the row estimates
+    ) as claim
+    cross join lateral (
+        select state.deleted_at
+        from kl_internal.states as state
+        where state.id = claim.state_id and state.environment_id = v_environment_id
+        offset 0
+    ) as state
+    cross join lateral kl_internal.object_of(claim.state_id, claim.id) as owner
+    left join lateral kl_internal.version_of(claim.state_id, owner.closed_no) as closing on true
+    where not p_shared ? 'is_name'
+        or kl_internal.may_share_account(p_state_id, p_id, owner.state_id, owner.id);
+end;
+$$;
+
+-- False if two objects are known to be in different accounts. An attachment names no account, so
+-- the other objects of its provider configuration tell.
+create or replace function kl_internal.may_share_account(
+    p_state_id       uuid,
+    p_id             bigint,
+    p_other_state_id uuid,
+    p_other_id       bigint
+)
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_one   record;
+    v_other record;
+begin
+    select block.type, coalesce(object.provider, block.provider) as provider into v_one
+    from kl_internal.object_of(p_state_id, p_id) as object
+    cross join lateral kl_internal.block_of(p_state_id, object.block) as block;
+    select coalesce(object.provider, block.provider) as provider into v_other
+    from kl_internal.object_of(p_other_state_id, p_other_id) as object
+    cross join lateral kl_internal.block_of(p_other_state_id, object.block) as block;
+    if (p_state_id, v_one.provider) = (p_other_state_id, v_other.provider) then
+        return true;
+    end if;
+    return coalesce(
+        kl_internal.object_account(
+            'managed', v_one.type, kl_internal.real_attributes(p_state_id, p_id)
+        ) = coalesce(
+            -- Only a policy of the role's own account can be attached to it.
+            substring(
+                kl_internal.real_attributes(p_other_state_id, p_other_id) ->> 'policy_arn'
+                from '^arn:[\w-]+:iam::(\d+):'
+            ),
+            kl_internal.provider_account(p_other_state_id, v_other.provider)
+        ),
+        true
+    );
+end;
+$$;
+
+-- The first account that the current objects of a provider configuration name, or null. A data
+-- source may describe another account's object, unless it is the caller or a role.
+create or replace function kl_internal.provider_account(p_state_id uuid, p_provider text)
+returns text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return (
+        select named.account
+        from kl_internal.objects as object
+        cross join lateral kl_internal.block_of(p_state_id, object.block) as block
+        cross join kl_internal.object_account(
+            case block.type when 'aws_iam_role' then 'managed' else block.mode end, block.type,
+            kl_internal.projected(object.body) -> 'attributes'
+        ) as named (account)
+        where object.state_id = p_state_id and object.closed_no is null
+            and coalesce(object.provider, block.provider) = p_provider and named.account is not null
+        order by object.path
+        limit 1
+    );
+end;
+$$;

@@ -1,0 +1,104 @@
+-- An element's key is how an object and its owner name the same thing, and how a person reads it.
+-- shared_arguments.sql gives a pattern for each side. The words of a pattern are:
+--
+--     a|b      each value of these fields, or of the lists in them
+--     a:b:c    a protocol and its ports
+--     .        the element itself
+--
+-- Providers merge rules that differ only in their source, so an element can have several keys. For
+-- example, {"protocol": "6", "from": 22, "to": 22, "cidrs": ["::/0"], "self": true} has the keys
+-- "tcp 22 ::/0" and "tcp 22 self" for the pattern "protocol:from:to cidrs|self".
+
+-- p_id: the ID of the object that has the shared argument. It is written as "self".
+create or replace function kl_internal.element_keys(p_element jsonb, p_pattern text, p_id text)
+returns text[]
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_keys   text[] := '{null}';
+    v_word   text;
+    v_fields text[];
+begin
+    foreach v_word in array string_to_array(p_pattern, ' ') loop
+        v_fields := string_to_array(v_word, ':');
+        if cardinality(v_fields) = 3 then
+            v_keys := array[kl_internal.port_range(
+                p_element ->> v_fields[1], p_element ->> v_fields[2], p_element ->> v_fields[3]
+            )];
+            continue;
+        end if;
+        -- A word without any value is left out.
+        select coalesce(array_agg(concat_ws(' ', earlier.key, case
+            when item = 'true' or named.text = p_id and v_word like '%|%' then 'self'
+            else named.text
+        end)), v_keys)
+        into v_keys
+        from unnest(v_keys) as earlier (key)
+        cross join string_to_table(v_word, '|') as field
+        cross join jsonb_path_query(
+            case field when '.' then p_element else p_element -> field end, '$[*]'
+        ) as item
+        -- Only some types put the account before the ID of a security group.
+        cross join regexp_replace(item #>> '{}', '^\d{12}/(?=sg-)', '') as named (text)
+        where item not in ('null', 'false', '""');
+    end loop;
+    return array_remove(v_keys, null);
+end;
+$$;
+
+-- For example "tcp 22", "udp 1000-2000", "icmp 8/0" or "all". Other protocols have no ports.
+create or replace function kl_internal.port_range(p_protocol text, p_from text, p_to text)
+returns text
+language sql immutable parallel safe
+as $$
+    select case
+        when pg_catalog.lower(p_protocol) in ('-1', 'all') then 'all'
+        when pg_catalog.lower(p_protocol) in ('6', 'tcp', '17', 'udp') then
+            case when pg_catalog.lower(p_protocol) in ('6', 'tcp') then 'tcp ' else 'udp ' end
+                || coalesce(p_from, '0') || coalesce('-' || nullif(p_to, p_from), '')
+        when pg_catalog.lower(p_protocol) in ('1', 'icmp', '58', 'icmpv6') then
+            case when pg_catalog.lower(p_protocol) in ('1', 'icmp') then 'icmp ' else 'icmpv6 ' end
+                || coalesce(p_from, '-1') || '/' || coalesce(p_to, '-1')
+        else p_protocol
+    end;
+$$;
+
+-- The keys of a shared collection, without those of exempt elements. no: the element's index.
+-- value: its key as "(key)", and its other fields that are not empty.
+-- p_shared: the argument's entry in kl_internal.shared_arguments_of.
+create or replace function kl_internal.elements_of(
+    p_attributes jsonb,
+    p_argument   text,
+    p_shared     jsonb
+)
+returns table (no integer, key text, value jsonb)
+language plpgsql immutable parallel safe rows 5
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_elements constant jsonb := p_attributes -> p_argument;
+    v_exempt   constant jsonpath := p_shared ->> 'exempt';
+    v_in_key   constant text[] := string_to_array(translate(p_shared ->> 'key', ':|', '  '), ' ');
+begin
+    if jsonb_typeof(v_elements) is distinct from 'array' or v_elements = '[]' then
+        return;
+    end if;
+    return query
+    select element.no::integer - 1, named.key, jsonb_build_object('(key)', named.key) || (
+        select coalesce(jsonb_object_agg(field.key, field.value), '{}')
+        from jsonb_each(case when jsonb_typeof(element.value) = 'object' then element.value end)
+            as field
+        where field.key <> all (v_in_key) and not kl_internal.is_empty(field.value)
+    )
+    from jsonb_array_elements(v_elements) with ordinality as element (value, no)
+    cross join unnest(
+        kl_internal.element_keys(element.value, p_shared ->> 'key', p_attributes ->> 'id')
+    ) as named (key)
+    where jsonb_path_match(
+        element.value, v_exempt, jsonb_build_object('all', v_elements), silent => true
+    ) is not true;
+end;
+$$;

@@ -1,0 +1,246 @@
+-- The rule: a provider's read opens a finding for each part of an object that differs from its
+-- intended value, and ends the findings of the parts that do not. A part is an argument, or one
+-- element of a shared collection.
+--
+-- The intended value is the stored one, unless the part has a finding already: a refresh stores
+-- what it reads, so only the finding still knows it. judge_part.sql has those steps.
+
+-- p_planned: see kl.drift_to_plan.
+create or replace function kl_internal.judge_readings(
+    p_origin   kl_internal.reading_origin,
+    p_readings kl_internal.reading[],
+    p_planned  jsonb default null
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+declare
+    v_state_id constant uuid := p_origin.state_id;
+    v_item     record;
+    v_kind     text[];
+    v_schema   jsonb;
+    v_shared   jsonb;
+    -- The last refresh has stored the effects of the owners that had ended before it.
+    v_last_at  constant timestamptz := (
+        select run.started_at
+        from kl_internal.refresh_runs as run
+        where run.state_id = v_state_id and run.status = 'succeeded' and run.to_no is not null
+            and run.slice = ''
+        order by run.finished_at desc
+        limit 1
+    );
+begin
+    perform kl_internal.index_claims(v_state_id);
+    for v_item in
+        select
+            reading, object, array[block.type, coalesce(object.provider, block.provider)] as kind
+        from unnest(p_readings) as reading
+        cross join lateral kl_internal.object_of(
+            v_state_id, coalesce(reading.live_id, reading.stored_id)
+        ) as object
+        cross join lateral kl_internal.block_of(v_state_id, object.block) as block
+        where block.mode = 'managed' and (
+            reading.live_id is distinct from reading.stored_id
+            or block.type in (
+                select shared.type
+                from kl_internal.shared_arguments as shared
+                where shared.key is not null
+            )
+            or (select count(*) > 0 from kl_internal.watched_findings(v_state_id, object.path))
+        )
+        order by kind
+    loop
+        if (v_item.reading).live_id is null then
+            perform kl_internal.judge_deletion(p_origin, v_item.reading, v_item.object);
+            continue;
+        end if;
+        if v_item.kind is distinct from v_kind then
+            v_kind := v_item.kind;
+            v_schema := kl_internal.type_block(v_state_id, v_kind[1], v_kind[2]);
+            v_shared := kl_internal.shared_arguments_of(v_kind[1]);
+        end if;
+        perform kl_internal.judge_object(
+            p_origin, v_item.reading, v_item.object, v_schema, v_shared,
+            p_planned -> (v_item.object).address, v_last_at
+        );
+    end loop;
+end;
+$$;
+
+-- Judge an object that its provider has found. p_planned: its planned arguments, or null.
+create or replace function kl_internal.judge_object(
+    p_origin  kl_internal.reading_origin,
+    p_reading kl_internal.reading,
+    p_live    kl_internal.objects,
+    p_schema  jsonb,
+    p_shared  jsonb,
+    p_planned jsonb,
+    p_last_at timestamptz
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_state_id   constant uuid := p_origin.state_id;
+    v_is_same    constant boolean := p_reading.stored_id = p_reading.live_id;
+    v_live       constant jsonb := kl_internal.real_attributes(v_state_id, p_reading.live_id);
+    v_stored     constant jsonb := case
+        when v_is_same then v_live
+        else kl_internal.real_attributes(v_state_id, p_reading.stored_id)
+    end;
+    v_ignored    constant text := kl_internal.ignored_pattern(v_state_id, p_live.address);
+    v_part       kl_internal.part;
+    v_is_covered boolean := v_is_same;
+begin
+    perform kl_internal.end_findings(p_origin, array(
+        select finding.id
+        from kl_internal.watched_findings(v_state_id, p_live.path) as finding
+        where finding.kind = 'deleted'
+    ));
+    for v_part in
+        select part.*
+        from kl_internal.parts_to_judge(
+            p_origin, p_reading, p_live, v_stored, v_live, p_planned, p_schema, p_shared, p_last_at
+        ) as part
+        where p_reading.arguments is null
+            or kl_internal.effective_name(v_live, part.argument) = any (p_reading.arguments)
+    loop
+        if kl_internal.judge_part(
+            p_origin, p_reading, p_live, v_part, p_schema, p_shared, v_ignored
+        ) then
+            v_is_covered := v_is_covered or v_part.stored <> v_part.live;
+        end if;
+    end loop;
+    if not v_is_covered and p_reading.arguments is null then
+        perform kl_internal.note_harmless_change(p_origin, p_reading, p_live, case
+            when kl_internal.value_change(v_stored, v_live, p_schema) is null then 'normalized'
+            else 'computed'
+        end);
+    end if;
+end;
+$$;
+
+-- Record a change that is no finding, such as a new schema version, or a rule that has an owner. An
+-- object has one such row, for its last change.
+create or replace function kl_internal.note_harmless_change(
+    p_origin  kl_internal.reading_origin,
+    p_reading kl_internal.reading,
+    p_live    kl_internal.objects,
+    p_kind    text
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    delete from kl_internal.drift as note
+    where note.open_state = p_origin.state_id and note.path = p_live.path
+        and note.argument = '' and note.kind <> 'deleted';
+    insert into kl_internal.drift (
+        state_id, path, address, deposed, kind, before_id, after_id, found_no, found_at, run_id,
+        is_stored
+    )
+    values (
+        p_origin.state_id, p_live.path, p_live.address, p_live.deposed, p_kind, p_reading.stored_id,
+        p_reading.live_id, p_origin.version_no, p_origin.judged_at, p_origin.run_id,
+        p_origin.is_stored
+    );
+end;
+$$;
+
+-- Judge an object that is gone. The finding has an after_id while the object stays in the state.
+create or replace function kl_internal.judge_deletion(
+    p_origin  kl_internal.reading_origin,
+    p_reading kl_internal.reading,
+    p_stored  kl_internal.objects
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_kept_id constant bigint := case when p_reading.is_kept then p_stored.id end;
+begin
+    -- An earlier refresh that found the object changed had the right place.
+    if p_reading.is_kept and p_reading.is_doubtful and exists (
+        select
+        from kl_internal.watched_findings(p_origin.state_id, p_stored.path) as finding
+        where finding.kind = 'changed' and finding.settled_at is null
+    ) then
+        return;
+    end if;
+    if not p_reading.is_kept then
+        perform kl_internal.end_findings(p_origin, array(
+            select finding.id
+            from kl_internal.watched_findings(p_origin.state_id, p_stored.path) as finding
+            where finding.kind <> 'deleted'
+        ));
+    end if;
+
+    update kl_internal.drift as finding
+    set after_id = v_kept_id,
+        -- The refresh that confirms a deletion reports it again.
+        run_id = case
+            when finding.after_id is not null and v_kept_id is null then p_origin.run_id
+            else finding.run_id
+        end
+    where finding.watched_state = p_origin.state_id and finding.path = p_stored.path
+        and finding.kind = 'deleted';
+    if not found then
+        insert into kl_internal.drift (
+            state_id, path, address, deposed, kind, before_id, after_id, found_no, found_at, run_id,
+            is_stored
+        )
+        values (
+            p_origin.state_id, p_stored.path, p_stored.address, p_stored.deposed, 'deleted',
+            p_stored.id, v_kept_id, p_origin.version_no, p_origin.judged_at, p_origin.run_id,
+            p_origin.is_stored
+        );
+    end if;
+end;
+$$;
+
+-- An accepted finding keeps its time and its reason, but is no longer watched.
+-- p_by: what ended them, for the history.
+create or replace function kl_internal.end_findings(
+    p_origin kl_internal.reading_origin,
+    p_ids    bigint[],
+    p_by     text default 'refresh'
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+as $$
+declare
+    v_id bigint;
+begin
+    foreach v_id in array p_ids loop  -- a generic plan for "= any" may scan the whole state
+        update kl_internal.drift as finding
+        set settled_no = p_origin.version_no, settled_by = coalesce(finding.settled_by, p_by),
+            settled_at = coalesce(finding.settled_at, p_origin.judged_at)
+        where finding.state_id = p_origin.state_id and finding.id = v_id;
+    end loop;
+end;
+$$;
+
+-- The findings of an object that are open, or accepted and not yet over. Inlined.
+create or replace function kl_internal.watched_findings(p_state_id uuid, p_path text)
+returns setof kl_internal.drift
+language sql stable rows 1
+as $$
+    select finding.*
+    from kl_internal.drift as finding
+    where finding.watched_state = p_state_id and finding.path = p_path
+    offset 0;  -- forces an index lookup, whatever the row estimates
+$$;

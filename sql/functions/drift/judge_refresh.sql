@@ -1,0 +1,180 @@
+-- What kl.commit_refresh does about drift: it turns its arguments into readings, has them judged,
+-- and reports what that has changed.
+
+-- p_version_no: the version that the refresh has written. Null: what it has read is still staged.
+-- p_read: the stored objects that it has read. p_kept: the gone ones that stay in the state. The
+-- other arguments are those of kl.commit_refresh. Returns the origin of the readings.
+create or replace function kl_internal.judge_refresh(
+    p_run        kl_internal.refresh_runs,
+    p_version_no bigint,
+    p_read       bigint[],
+    p_gone       bigint[],
+    p_kept       bigint[],
+    p_doubtful   bigint[],
+    p_upgraded   bigint[],
+    p_blocks     jsonb,
+    p_plan       jsonb
+)
+returns kl_internal.reading_origin
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+declare
+    v_state_id constant uuid := p_run.state_id;
+    v_origin   constant kl_internal.reading_origin := (
+        v_state_id, coalesce(p_version_no, (kl_internal.current_version(v_state_id)).version_no),
+        p_version_no is not null, p_run.id,
+        -- Only a refresh that knows the configuration can tell what nothing manages.
+        not exists (
+            select
+            from kl_internal.refresh_runs as earlier
+            where earlier.state_id = v_state_id and earlier.slice = p_run.slice
+                and earlier.had_configuration >= (p_blocks is not null)
+        ),
+        p_run.started_at, clock_timestamp()
+    );
+    v_live_ids bigint[];
+    v_readings kl_internal.reading[];
+    v_upgraded kl_internal.reading;
+begin
+    if p_blocks is not null then
+        perform kl_internal.record_block_arguments(v_state_id, p_blocks, p_run.slice = '');
+    end if;
+    if p_version_no is null then
+        v_live_ids := kl_internal.keep_staged_unstored(v_state_id);
+        perform kl_internal.insert_claims(v_state_id, v_live_ids);
+    else
+        v_live_ids := kl_internal.opened_ids(kl_internal.current_version(v_state_id));
+    end if;
+    v_readings := kl_internal.refresh_readings(
+        v_state_id, p_read, v_live_ids, p_gone, p_kept, p_doubtful
+    );
+
+    -- A new schema version may rename anything, but the provider has found nothing changed.
+    for v_upgraded in
+        select reading.*
+        from unnest(v_readings) as reading
+        where reading.stored_id in (select unnest(p_upgraded))
+            and reading.live_id <> reading.stored_id
+    loop
+        perform kl_internal.note_harmless_change(v_origin, v_upgraded, live, 'normalized')
+        from kl_internal.object_of(v_state_id, v_upgraded.live_id) as live;
+    end loop;
+    perform kl_internal.judge_readings(v_origin, array(
+        select case
+            when reading.stored_id in (select unnest(p_upgraded))
+                then (reading.live_id, reading.live_id, null, false, false)::kl_internal.reading
+            else reading
+        end
+        from unnest(v_readings) as reading
+    ), p_plan -> 'objects');
+
+    if p_blocks is not null then
+        perform kl_internal.finish_adoption(
+            v_origin, kl_internal.configured_paths(v_state_id, p_run.slice), p_blocks, p_plan,
+            p_gone
+        );
+    end if;
+    if p_version_no is null then
+        delete from kl_internal.claims as claim
+        where claim.state_id = v_state_id and claim.id = any (v_live_ids);
+    end if;
+    perform kl_internal.forget_unstored(v_state_id);
+    return v_origin;
+end;
+$$;
+
+-- Pair the stored objects p_read with those that the providers have returned in their place.
+create or replace function kl_internal.refresh_readings(
+    p_state_id uuid,
+    p_read     bigint[],
+    p_live     bigint[],
+    p_gone     bigint[],
+    p_kept     bigint[],
+    p_doubtful bigint[]
+)
+returns kl_internal.reading[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+    select array(
+        select (
+            -- A mirror's removed object may have returned unchanged.
+            case when live.digest = stored.digest then live.id else stored.id end,
+            case when stored.id not in (select unnest(p_gone)) then
+                coalesce(live.id, stored.id)
+            end,
+            null, stored.id in (select unnest(p_kept)), stored.id in (select unnest(p_doubtful))
+        )::kl_internal.reading
+        from (
+            select object.id, object.path, object.digest
+            from unnest(p_read) as given (id)
+            cross join lateral kl_internal.object_of(p_state_id, given.id) as object
+        ) as stored
+        full join (  -- only a full join is never a nested loop
+            select object.id, object.path, object.digest
+            from unnest(p_live) as given (id)
+            cross join lateral kl_internal.object_of(p_state_id, given.id) as object
+        ) as live on live.path = stored.path
+        where (stored.id is null) is false  -- unlike "is not null", this keeps the full join
+    );
+$$;
+
+-- The paths that the root module of a state or a slice declares. A permanent slice has its own.
+create or replace function kl_internal.configured_paths(p_state_id uuid, p_slice text)
+returns kl_internal.paths
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select (kl_internal.find_slice(p_state_id, p_slice)).writes - coalesce(
+        range_agg((kl_internal.find_slice(p_state_id, slice.name)).writes), '{}'
+    )
+    from kl_internal.slices as slice
+    where slice.state_id = p_state_id and slice.permanent and p_slice = '';
+$$;
+
+-- The column "changes" of kl.commit_refresh: each object for which the refresh has opened, updated
+-- or ended a row, or whose deletion is still not confirmed.
+create or replace function kl_internal.refresh_changes(
+    p_origin kl_internal.reading_origin,
+    p_kept   bigint[]
+)
+returns json
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with touched as (
+        select distinct on (finding.path)
+            finding.path, finding.address, finding.deposed, judged.is_kept, case
+                when finding.settled_at is null then finding.kind
+                -- An object is settled only once nothing of it is listed.
+                else coalesce((
+                    select min(other.kind)
+                    from kl_internal.sibling_findings(p_origin.state_id, finding.path, null)
+                        as other
+                    where other.kind in ('changed', 'deleted')
+                ), 'settled')
+            end as kind
+        from kl_internal.drift as finding
+        cross join lateral (
+            select finding.kind = 'deleted' and finding.settled_at is null
+                and (finding.after_id in (select unnest(p_kept))) is true
+        ) as judged (is_kept)
+        where finding.state_id = p_origin.state_id
+            and (
+                finding.run_id = p_origin.run_id and finding.settled_at is null
+                or finding.settled_at = p_origin.judged_at or judged.is_kept
+            )
+        order by
+            finding.path, finding.kind not in ('changed', 'deleted'),
+            finding.settled_at is not null, kl_internal.kind_rank(finding.kind)
+    )
+    select coalesce(json_agg(json_build_object(
+        'address', touched.address, 'deposed', touched.deposed, 'is_kept', touched.is_kept,
+        'kind', touched.kind
+    ) order by touched.path), '[]')
+    from touched;
+$$;

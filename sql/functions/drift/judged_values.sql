@@ -1,0 +1,148 @@
+-- The values that findings are about. They are an object's real attributes, with two differences:
+--
+-- 1. Tags have their effective value. A provider derives `tags` from the cloud's tags and its own
+--    default tags, so `tags` can change while the cloud does not.
+-- 2. A shared collection is a map from each element's key to the element.
+--
+-- Example: {"tags": {}, "tags_all": {"a": "b"}, "route": [{"cidr_block": "::/0", "via": "x"}]}
+-- becomes {"tags": {"a": "b"}, "route": {"::/0": {"(key)": "::/0", "via": "x"}}}.
+
+-- p_shared: the result of kl_internal.shared_arguments_of for the object's type.
+create or replace function kl_internal.judged_values(p_attributes jsonb, p_shared jsonb)
+returns jsonb
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_values jsonb := p_attributes;
+    v_name   text;
+    v_source text;
+begin
+    if jsonb_typeof(p_attributes) is distinct from 'object' then
+        return '{}';
+    end if;
+    foreach v_name in array '{tags,labels,annotations}'::text[] loop
+        v_source := kl_internal.effective_name(p_attributes, v_name);
+        if v_source <> v_name then
+            v_values := v_values - v_source || jsonb_build_object(v_name, p_attributes -> v_source);
+        elsif v_name = 'tags' then
+            v_values := v_values - 'tags_all';
+        end if;
+    end loop;
+    if p_shared is null then
+        return v_values;
+    end if;
+    return v_values || (
+        select coalesce(jsonb_object_agg(shared.key, (
+            select coalesce(jsonb_object_agg(element.key, element.value order by element.no), '{}')
+            from kl_internal.elements_of(p_attributes, shared.key, shared.value) as element
+        )), '{}')
+        from jsonb_each(p_shared) as shared
+        where shared.value ? 'key' and p_attributes ? shared.key
+    );
+end;
+$$;
+
+-- The attribute that has the cloud's value of an argument. Inlined.
+create or replace function kl_internal.effective_name(p_attributes jsonb, p_argument text)
+returns text
+language sql immutable parallel safe
+as $$
+    select case
+        when p_argument = 'tags' and jsonb_typeof(p_attributes -> 'tags_all') = 'object'
+            then 'tags_all'
+        when p_argument in ('labels', 'annotations')
+            and jsonb_typeof(p_attributes -> ('effective_' || p_argument)) = 'object'
+            then 'effective_' || p_argument
+        else p_argument
+    end;
+$$;
+
+-- One argument or element of judged values, as {argument: value}. An element keeps its key.
+create or replace function kl_internal.part_of(p_values jsonb, p_argument text, p_element uuid)
+returns jsonb
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select jsonb_build_object(p_argument, case
+        when p_element is null then p_values -> p_argument
+        else (
+            select jsonb_object_agg(element.key, element.value)
+            from jsonb_each(nullif(p_values -> p_argument, 'null')) as element
+            where kl_internal.text_digest(element.key) = p_element
+        )
+    end);
+$$;
+
+-- A finding's part of the object p_id, which is its before_id or its after_id.
+create or replace function kl_internal.finding_value(
+    p_finding kl_internal.drift,
+    p_id      bigint,
+    p_shared  jsonb
+)
+returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return kl_internal.part_of(
+        kl_internal.judged_values(kl_internal.real_attributes(p_finding.state_id, p_id), p_shared),
+        p_finding.argument, p_finding.element
+    );
+end;
+$$;
+
+-- The value that a finding's part had, or should have.
+create or replace function kl_internal.intended_value(p_finding kl_internal.drift, p_shared jsonb)
+returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if p_finding.is_added then
+        return jsonb_build_object(p_finding.argument, null);
+    end if;
+    return kl_internal.finding_value(p_finding, p_finding.before_id, p_shared);
+end;
+$$;
+
+-- The unmasked attributes of an object.
+create or replace function kl_internal.real_attributes(p_state_id uuid, p_id bigint)
+returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+as $$
+begin
+    return (
+        select coalesce(object.abbreviated, kl_internal.projected(object.body)) -> 'attributes'
+        from kl_internal.object_of(p_state_id, p_id) as object
+    );
+end;
+$$;
+
+-- What is needed to compare two contents of an object, which now has the address p_address.
+-- ignored: see kl_internal.ignored_pattern.
+create or replace function kl_internal.comparison_for(
+    p_state_id  uuid,
+    p_id        bigint,
+    p_address   text,
+    out schema  jsonb,
+    out shared  jsonb,
+    out ignored text
+)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+as $$
+begin
+    select
+        kl_internal.type_block(p_state_id, block.type, coalesce(object.provider, block.provider)),
+        kl_internal.shared_arguments_of(block.type)
+    into schema, shared
+    from kl_internal.object_of(p_state_id, p_id) as object
+    cross join lateral kl_internal.block_of(p_state_id, object.block) as block;
+    ignored := kl_internal.ignored_pattern(p_state_id, p_address);
+end;
+$$;

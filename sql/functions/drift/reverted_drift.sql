@@ -1,0 +1,261 @@
+-- The rule: a planned value overwrites drift if it changes a part in which the current value
+-- differs from its origin, the one before the drift. Maps and JSON documents are compared by key.
+-- Lists and sets are compared by their elements, because a new one shifts the others' indexes.
+--
+-- Example: the origin is {"owner": "ops", "team": "web"}, and owner has drifted to "oncall". A plan
+-- for {"owner": "oncall", "team": "api"} keeps the drift. One for "ops", or for a third owner,
+-- overwrites it.
+--
+-- A planned value that is unknown is written as {"(unknown)": true}.
+
+create or replace function kl.reverted_drift(p_state text, p_changes jsonb, p_slice text default '')
+returns table (address text, attribute text)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state_id uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
+    v_paths    kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
+begin
+    return query
+    select distinct change.address, origin.argument
+    from jsonb_to_recordset(p_changes) as change (
+        address text, type text, unrefreshed jsonb, current jsonb, planned jsonb, arguments text[]
+    )
+    cross join kl_internal.shared_arguments_of(change.type) as shared (arguments)
+    cross join kl_internal.judged_values(change.current, shared.arguments) as current (arguments)
+    cross join kl_internal.planned_arguments(change.planned, shared.arguments)
+        as planned (arguments)
+    cross join lateral (
+        select unrefreshed.key, null::uuid, jsonb_build_object(unrefreshed.key, unrefreshed.value)
+        from jsonb_each(kl_internal.judged_values(change.unrefreshed, shared.arguments))
+            as unrefreshed
+        union all
+        select
+            finding.argument, finding.element,
+            kl_internal.intended_value(finding, shared.arguments)
+        from kl_internal.watched_findings(v_state_id, kl_internal.object_path(change.address, null))
+            as finding
+        where finding.settled_at is null and finding.kind = 'changed' and v_paths @> finding.path
+    ) as origin (argument, element, value)
+    where planned.arguments ? origin.argument and kl_internal.overwrites(
+        origin.value, kl_internal.part_of(current.arguments, origin.argument, origin.element),
+        case
+            when kl_internal.is_unknown(planned.arguments -> origin.argument)
+                then jsonb_build_object(origin.argument, planned.arguments -> origin.argument)
+            else kl_internal.part_of(planned.arguments, origin.argument, origin.element)
+        end,
+        null, origin.argument = any (change.arguments)
+    )
+    order by 1, 2;
+end;
+$$;
+
+comment on function kl.reverted_drift(text, jsonb, text) is
+'Find the attributes in which planned changes overwrite a change made outside Terraform.
+
+p_changes: [{"address", "type", "unrefreshed", "current", "planned", "arguments"}]. address: where
+the state has the object. unrefreshed, current: its attributes before and after the plan''s refresh.
+planned: those that the plan changes, with {"(unknown)": true} for an unknown value. arguments: the
+names that its block sets. The drift is that refresh''s, or an open finding. Nothing is stored.
+Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+
+-- The judged values of planned attributes. A shared collection with unknown keys is unknown.
+create or replace function kl_internal.planned_arguments(p_planned jsonb, p_shared jsonb)
+returns jsonb
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce(jsonb_object_agg(judged.key, case
+        when p_shared -> judged.key ? 'key' and (
+            kl_internal.is_unknown(p_planned -> judged.key)
+            or judged.value @? '$.*."(key)" ? (@ like_regex "[(]unknown[)]")'
+        ) then '{"(unknown)": true}'
+        else judged.value
+    end), '{}')
+    from jsonb_each(kl_internal.judged_values(
+        -- Where the effective tags are unknown, the block's own tags still tell.
+        p_planned - array(
+            select name
+            from unnest('{tags_all,effective_labels,effective_annotations}'::text[]) as name
+            where kl_internal.is_unknown(p_planned -> name)
+        ),
+        p_shared
+    )) as judged;
+$$;
+
+-- Whether p_planned changes a part in which the other two differ. An unknown value counts only if
+-- p_is_argument. Otherwise the provider computes it, like an ETag.
+create or replace function kl_internal.overwrites(
+    p_origin      jsonb,
+    p_current     jsonb,
+    p_planned     jsonb,
+    p_schema      jsonb,
+    p_is_argument boolean
+)
+returns boolean
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select kl_internal.overwrites_form(
+        kl_internal.overwritten_form(kl_internal.plain_form(p_origin, p_schema, false)),
+        kl_internal.overwritten_form(kl_internal.plain_form(p_current, p_schema, false)),
+        kl_internal.overwritten_form(kl_internal.plain_form(p_planned, p_schema, false)),
+        p_schema, p_is_argument
+    );
+$$;
+
+-- The same for values in the form of kl_internal.overwritten_form.
+create or replace function kl_internal.overwrites_form(
+    p_origin      jsonb,
+    p_current     jsonb,
+    p_planned     jsonb,
+    p_schema      jsonb,
+    p_is_argument boolean
+)
+returns boolean
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_types constant text[] := array_remove(
+        array[jsonb_typeof(p_origin), jsonb_typeof(p_current), jsonb_typeof(p_planned)], null
+    );
+begin
+    if p_origin is not distinct from p_current or kl_internal.is_computed(p_schema) then
+        return false;
+    elsif kl_internal.is_unknown(p_planned) then
+        return p_is_argument;
+    elsif v_types <@ '{object}' then
+        return exists (
+            select
+            from kl_internal.member_names(p_origin, p_current) as name
+            where kl_internal.overwrites_form(
+                p_origin -> name, p_current -> name, p_planned -> name,
+                kl_internal.member_schema(p_schema, name), p_is_argument
+            )
+        );
+    elsif v_types <@ '{array}' then
+        return kl_internal.overwrites_list(
+            coalesce(p_origin, '[]'), coalesce(p_current, '[]'), coalesce(p_planned, '[]'),
+            p_schema, p_is_argument
+        );
+    end if;
+    return p_planned is distinct from p_current;
+end;
+$$;
+
+create or replace function kl_internal.overwrites_list(
+    p_origin      jsonb,
+    p_current     jsonb,
+    p_planned     jsonb,
+    p_schema      jsonb,
+    p_is_argument boolean
+)
+returns boolean
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_added     constant jsonb[] := kl_internal.elements_only_in(p_current, p_origin);
+    v_removed   constant jsonb[] := kl_internal.elements_only_in(p_origin, p_current);
+    v_to_add    constant jsonb[] := kl_internal.elements_only_in(p_planned, p_current);
+    v_to_remove constant jsonb[] := kl_internal.elements_only_in(p_current, p_planned);
+    v_length    constant integer := jsonb_array_length(p_current);
+begin
+    if v_added = '{}' and v_removed = '{}' then
+        -- Only the order has drifted. For objects, a refresh may just have sorted a set anew.
+        return jsonb_typeof(p_current -> 0) <> 'object' and array(
+            select item from jsonb_array_elements(p_current) as item where item <> all (v_to_remove)
+        ) <> array(
+            select item from jsonb_array_elements(p_planned) as item where item <> all (v_to_add)
+        );
+    elsif v_removed && v_to_add then
+        return true;
+    elsif v_added && v_to_remove then
+        -- The plan may edit another argument of a drifted block.
+        return v_length <> jsonb_array_length(p_origin) or v_length <> jsonb_array_length(p_planned)
+            or exists (
+                select
+                from generate_series(0, v_length - 1) as no
+                where kl_internal.overwrites_form(
+                    nullif(p_origin -> no, 'null'), nullif(p_current -> no, 'null'),
+                    nullif(p_planned -> no, 'null'), kl_internal.member_schema(p_schema, '0'),
+                    p_is_argument
+                )
+            );
+    end if;
+    -- A removed element may return in another form: as an edited block, or as an unknown value.
+    return v_length < least(jsonb_array_length(p_origin), jsonb_array_length(p_planned))
+        and exists (select from unnest(v_to_add) as item where jsonb_typeof(item) = 'object');
+end;
+$$;
+
+-- A plain form in one spelling, whether it comes from a state or from a plan: with the content of
+-- each JSON document, without the type beside a dynamic value, and with numbers as strings. Outside
+-- a document, a number has 15 digits, and the zero of a type counts as unset.
+create or replace function kl_internal.overwritten_form(
+    p_value          jsonb,
+    p_is_in_document boolean default false
+)
+returns jsonb
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if jsonb_typeof(p_value) = 'array' then
+        if p_is_in_document and jsonb_array_length(p_value) = 1
+            and jsonb_typeof(p_value -> 0) = 'string'
+        then
+            return p_value -> 0;  -- as in kl_internal.document_form
+        end if;
+        return (
+            select jsonb_agg(kl_internal.overwritten_form(item, p_is_in_document))
+            from jsonb_array_elements(p_value) as item
+        );
+    elsif jsonb_typeof(p_value) = 'object' then
+        if not p_is_in_document and p_value ? 'type' and p_value - 'type' - 'value' = '{}'
+            and p_value ? 'value'
+        then
+            return kl_internal.overwritten_form(p_value -> 'value');
+        end if;
+        return (
+            select jsonb_object_agg(member.key, form.value)
+            from jsonb_each(p_value) as member
+            cross join kl_internal.overwritten_form(member.value, p_is_in_document) as form (value)
+            where form.value is not null
+        );
+    elsif p_is_in_document then
+        return p_value;
+    elsif p_value in ('null', 'false', '0') then
+        return null;
+    elsif jsonb_typeof(p_value) = 'number' and p_value::text ~ '^-?\d{1,200}\.\d{1,200}$' then
+        return to_jsonb(p_value::text::float8::numeric::text);
+    elsif jsonb_typeof(p_value) = 'number' then
+        return to_jsonb(p_value::text);
+    end if;
+    return coalesce(
+        kl_internal.overwritten_form(kl_internal.parsed_document(p_value), true),
+        case when kl_internal.parsed_document(p_value) is null then p_value end
+    );
+end;
+$$;
+
+-- The elements of one array that the other lacks, as often as they are lacking.
+create or replace function kl_internal.elements_only_in(p_one jsonb, p_other jsonb)
+returns jsonb[]
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select array(
+        select jsonb_array_elements(p_one) except all select jsonb_array_elements(p_other)
+    );
+$$;
+
+-- Inlined.
+create or replace function kl_internal.is_unknown(p_value jsonb)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select p_value is not distinct from '{"(unknown)": true}';
+$$;

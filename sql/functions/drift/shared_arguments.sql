@@ -1,0 +1,278 @@
+-- A shared argument reports what other resources, its owners, manage. For example, a security
+-- group's ingress lists the rules of all rule resources. This table is all that Kilolock knows of
+-- such pairs. A row has:
+--
+-- - the types, and their arguments;
+-- - the key that tells the elements apart (element_keys.sql), or '' for a single value;
+-- - the owners. Each has a type, its attribute that names the object, and the key of the elements
+--   that it claims, or '' for the whole argument. The attribute ".." is the parent of an Azure ID.
+--   NAME=VALUE after the attribute is a condition.
+-- - options:
+--     known_as      the object's attribute that an owner may name, besides id and arn
+--     is_name       owners use a name, which is unique only within an account
+--     set_by        another argument that sets this one, too
+--     has_defaults  the cloud adds elements that nothing claims, so only new ones are findings
+--     exempt        a JSON path predicate for elements that are no finding; $all has all elements
+create or replace view kl_internal.shared_arguments as
+select
+    type, argument, split_part(shared.types, ' ', 1) || '.' || argument as name,
+    nullif(shared.key, '') as key, shared.owners, shared.options
+from (
+    -- Security groups.
+    select
+        'aws_security_group aws_default_security_group', direction,
+        'protocol:from_port:to_port '
+            'cidr_blocks|ipv6_cidr_blocks|prefix_list_ids|security_groups|self',
+        array[
+            [
+                'aws_vpc_security_group_' || direction || '_rule', 'security_group_id',
+                'ip_protocol:from_port:to_port '
+                    'cidr_ipv4|cidr_ipv6|prefix_list_id|referenced_security_group_id'
+            ],
+            [
+                'aws_security_group_rule', 'security_group_id type=' || direction,
+                'protocol:from_port:to_port '
+                    'cidr_blocks|ipv6_cidr_blocks|prefix_list_ids|source_security_group_id|self'
+            ]
+        ],
+        '{}'::jsonb
+    from unnest('{ingress,egress}'::text[]) as direction
+
+    -- Network ACLs. Their default entries deny the rest.
+    union all
+    select
+        'aws_network_acl', direction, 'rule_no',
+        array[[
+            'aws_network_acl_rule', 'network_acl_id egress=' || (direction = 'egress'),
+            'rule_number'
+        ]],
+        '{"exempt": "$.rule_no >= 32767"}'
+    from unnest('{ingress,egress}'::text[]) as direction
+
+    -- The single values of a bucket that have a type of their own.
+    union all
+    select
+        'aws_s3_bucket', bucket.arguments, '',
+        array[['aws_s3_bucket_' || bucket.owner, 'bucket', '']], '{}'
+    from (values
+        ('acceleration_status', 'accelerate_configuration'),
+        ('logging', 'logging'),
+        ('object_lock_configuration object_lock_enabled', 'object_lock_configuration'),
+        ('policy', 'policy'),
+        ('replication_configuration', 'replication_configuration'),
+        ('request_payer', 'request_payment_configuration'),
+        ('server_side_encryption_configuration', 'server_side_encryption_configuration'),
+        ('versioning', 'versioning'),
+        ('website', 'website_configuration')
+    ) as bucket (arguments, owner)
+
+    -- The same for queues and storage accounts, whose types are named after the argument.
+    union all
+    select object.type, argument, '', array[[object.type || '_' || argument, object.link, '']], '{}'
+    from (values
+        ('aws_sqs_queue', 'queue_url', '{policy,redrive_policy,redrive_allow_policy}'::text[]),
+        (
+            'azurerm_storage_account', 'storage_account_id',
+            '{customer_managed_key,network_rules,queue_properties,static_website}'
+        )
+    ) as object (type, link, arguments)
+    cross join unnest(object.arguments) as argument
+
+    union all
+    values
+    -- Local and endpoint routes are no findings. The provider leaves out propagated routes itself.
+    ('aws_route_table aws_default_route_table', 'route',
+        'cidr_block|ipv6_cidr_block|destination_prefix_list_id',
+        array[[
+            'aws_route', 'route_table_id',
+            'destination_cidr_block|destination_ipv6_cidr_block|destination_prefix_list_id'
+        ]],
+        jsonb_build_object('exempt', '
+            $.gateway_id == "local" || $.gateway_id starts with "vpce-"
+            || $.vpc_endpoint_id > "" && $.destination_prefix_list_id > ""
+        ')),
+    ('aws_route_table aws_default_route_table', 'propagating_vgws', '.',
+        '{{aws_vpn_gateway_route_propagation, route_table_id, vpn_gateway_id}}', '{}'),
+
+    -- The rest of a VPC.
+    ('aws_network_acl', 'subnet_ids', '.',
+        '{{aws_network_acl_association, network_acl_id, subnet_id}}', '{}'),
+    ('aws_ec2_managed_prefix_list', 'entry', 'cidr',
+        '{{aws_ec2_managed_prefix_list_entry, prefix_list_id, cidr}}', '{}'),
+    ('aws_vpc_endpoint', 'route_table_ids', '.',
+        '{{aws_vpc_endpoint_route_table_association, vpc_endpoint_id, route_table_id}}', '{}'),
+    ('aws_vpc_endpoint', 'subnet_ids', '.',
+        '{{aws_vpc_endpoint_subnet_association, vpc_endpoint_id, subnet_id}}',
+        '{"set_by": "subnet_configuration"}'),
+    ('aws_vpc_endpoint', 'subnet_configuration', '',
+        '{{aws_vpc_endpoint_subnet_association, vpc_endpoint_id, ""}}', '{}'),
+    ('aws_vpc_endpoint', 'security_group_ids', '.',
+        '{{aws_vpc_endpoint_security_group_association, vpc_endpoint_id, security_group_id}}',
+        '{"has_defaults": true}'),
+    ('aws_vpc_endpoint_service', 'allowed_principals', '.',
+        '{{aws_vpc_endpoint_service_allowed_principal, vpc_endpoint_service_id, principal_arn}}',
+        '{}'),
+    ('aws_internet_gateway', 'vpc_id', '',
+        '{{aws_internet_gateway_attachment, internet_gateway_id, ""}}', '{}'),
+    ('aws_vpn_gateway', 'vpc_id', '', '{{aws_vpn_gateway_attachment, vpn_gateway_id, ""}}', '{}'),
+    ('aws_vpc_peering_connection', 'accepter requester', '', '{
+        {aws_vpc_peering_connection_options, vpc_peering_connection_id, ""},
+        {aws_vpc_peering_connection_accepter, vpc_peering_connection_id, ""}
+    }', '{}'),
+    ('aws_eip', 'instance network_interface', '',
+        '{{aws_eip_association, allocation_id, ""}, {aws_nat_gateway, allocation_id, ""}}', '{}'),
+    ('aws_network_interface', 'attachment', '', '{
+        {aws_network_interface_attachment, network_interface_id, ""},
+        {aws_instance, primary_network_interface_id, ""}
+    }', '{}'),
+    ('aws_network_interface', 'security_groups', '.',
+        '{{aws_network_interface_sg_attachment, network_interface_id, security_group_id}}',
+        '{"has_defaults": true}'),
+
+    -- Roles.
+    ('aws_iam_role', 'managed_policy_arns', '.', '{
+        {aws_iam_role_policy_attachment, role, policy_arn},
+        {aws_iam_policy_attachment, roles, policy_arn},
+        {aws_iam_role_policy_attachments_exclusive, role_name, policy_arns}
+    }', '{"is_name": true}'),
+    ('aws_iam_role', 'inline_policy', 'name', '{
+        {aws_iam_role_policy, role, name},
+        {aws_iam_role_policies_exclusive, role_name, policy_names}
+    }', '{"is_name": true}'),
+
+    -- The collections of a bucket. If one account alone has full control, it is the owner.
+    ('aws_s3_bucket', 'grant', 'id|uri', '{{aws_s3_bucket_acl, bucket, ""}}',
+        jsonb_build_object('set_by', 'acl', 'exempt', '
+            $.id > "" && $.permissions[*] == "FULL_CONTROL" && !exists(
+                $all[*] ? (@.id > "" && @.id != $.id && @.permissions[*] == "FULL_CONTROL")
+            )
+        ')),
+    ('aws_s3_bucket', 'lifecycle_rule', 'id',
+        '{{aws_s3_bucket_lifecycle_configuration, bucket, ""}}', '{}'),
+    ('aws_s3_bucket', 'cors_rule', 'allowed_methods allowed_origins',
+        '{{aws_s3_bucket_cors_configuration, bucket, ""}}', '{}'),
+
+    -- Other resource policies.
+    ('aws_api_gateway_rest_api', 'policy', '',
+        '{{aws_api_gateway_rest_api_policy, rest_api_id, ""}}', '{}'),
+    ('aws_kms_key aws_kms_external_key aws_kms_replica_key aws_kms_replica_external_key', 'policy',
+        '', '{{aws_kms_key_policy, key_id, ""}}', '{}'),
+    ('aws_opensearch_domain aws_elasticsearch_domain', 'access_policies', '', '{
+        {aws_opensearch_domain_policy, domain_name, ""},
+        {aws_elasticsearch_domain_policy, domain_name, ""}
+    }', '{"known_as": "domain_name", "is_name": true}'),
+    ('aws_s3_access_point', 'policy', '',
+        '{{aws_s3control_access_point_policy, access_point_arn, ""}}', '{}'),
+    ('aws_secretsmanager_secret', 'policy', '',
+        '{{aws_secretsmanager_secret_policy, secret_arn, ""}}', '{}'),
+    ('aws_sns_topic', 'policy', '', '{{aws_sns_topic_policy, arn, ""}}', '{}'),
+    ('aws_vpc_endpoint', 'policy', '', '{{aws_vpc_endpoint_policy, vpc_endpoint_id, ""}}', '{}'),
+
+    -- Servers and databases.
+    ('aws_instance', 'ebs_block_device', 'device_name',
+        '{{aws_volume_attachment, instance_id, device_name}}', '{"has_defaults": true}'),
+    ('aws_instance', 'vpc_security_group_ids', '.',
+        '{{aws_network_interface_sg_attachment, network_interface_id, security_group_id}}',
+        '{"known_as": "primary_network_interface_id", "has_defaults": true}'),
+    ('aws_instance', 'security_groups', '',
+        '{{aws_network_interface_sg_attachment, network_interface_id, ""}}',
+        '{"known_as": "primary_network_interface_id"}'),
+    ('aws_instance', 'associate_public_ip_address', '',
+        '{{aws_eip, instance, ""}, {aws_eip_association, instance_id, ""}}', '{}'),
+    ('aws_autoscaling_group', 'target_group_arns load_balancers', '.', '{
+        {
+            aws_autoscaling_attachment, autoscaling_group_name,
+            lb_target_group_arn|alb_target_group_arn|elb
+        },
+        {aws_autoscaling_traffic_source_attachment, autoscaling_group_name, ""}
+    }', '{"set_by": "traffic_source", "is_name": true}'),
+    ('aws_autoscaling_group', 'traffic_source', '', '{
+        {aws_autoscaling_attachment, autoscaling_group_name, ""},
+        {aws_autoscaling_traffic_source_attachment, autoscaling_group_name, ""}
+    }', '{"is_name": true}'),
+    ('aws_elb', 'instances', '.',
+        '{{aws_elb_attachment, elb, instance}, {aws_autoscaling_group, load_balancers, ""}}',
+        '{"is_name": true}'),
+    ('aws_rds_cluster aws_docdb_cluster', 'cluster_members', '.', '{
+        {aws_rds_cluster_instance, cluster_identifier, identifier},
+        {aws_docdb_cluster_instance, cluster_identifier, identifier}
+    }', '{"is_name": true}'),
+    ('aws_rds_cluster', 'iam_roles', '.',
+        '{{aws_rds_cluster_role_association, db_cluster_identifier, role_arn}}',
+        '{"is_name": true}'),
+    ('aws_redshift_cluster', 'iam_roles default_iam_role_arn', '',
+        '{{aws_redshift_cluster_iam_roles, cluster_identifier, ""}}', '{"is_name": true}'),
+
+    -- Azure.
+    ('azurerm_network_security_group', 'security_rule', 'name',
+        '{{azurerm_network_security_rule, .., name}}', '{}'),
+    ('azurerm_route_table', 'route', 'name', '{{azurerm_route, .., name}}', '{}'),
+    ('azurerm_virtual_hub_route_table', 'route', 'name',
+        '{{azurerm_virtual_hub_route_table_route, route_table_id, name}}', '{}'),
+    ('azurerm_virtual_network', 'subnet', 'name', '{{azurerm_subnet, .., name}}', '{}'),
+    ('azurerm_virtual_network', 'dns_servers', '',
+        '{{azurerm_virtual_network_dns_servers, virtual_network_id, ""}}', '{}'),
+    ('azurerm_key_vault', 'access_policy', 'object_id application_id',
+        '{{azurerm_key_vault_access_policy, key_vault_id, object_id application_id}}', '{}'),
+    ('azurerm_management_group', 'subscription_ids', '.',
+        '{{azurerm_management_group_subscription_association, management_group_id, ""}}', '{}'),
+
+    -- Google. Every security policy has a default rule.
+    ('google_compute_security_policy', 'rule', 'priority',
+        '{{google_compute_security_policy_rule, security_policy, priority}}',
+        '{"known_as": "name", "is_name": true, "exempt": "$.priority == 2147483647"}')
+) as shared (types, arguments, key, owners, options)
+cross join string_to_table(shared.types, ' ') as type
+cross join string_to_table(shared.arguments, ' ') as argument;
+
+-- One row for each type that owns something of a shared argument, which is given by its name.
+create or replace view kl_internal.shared_owners as
+select distinct
+    shared.name, shared.owners[no][1] as type, split_part(shared.owners[no][2], ' ', 1) as link,
+    nullif(split_part(shared.owners[no][2], ' ', 2), '') as condition,
+    nullif(shared.owners[no][3], '') as key
+from kl_internal.shared_arguments as shared
+cross join generate_subscripts(shared.owners, 1) as no;
+
+-- The shared arguments of a type, each with its name, its key and its options. Null if it has none.
+create or replace function kl_internal.shared_arguments_of(p_type text)
+returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return (
+        select jsonb_object_agg(shared.argument, shared.options || jsonb_strip_nulls(
+            jsonb_build_object('name', shared.name, 'key', shared.key)
+        ))
+        from kl_internal.shared_arguments as shared
+        where shared.type = p_type
+    );
+end;
+$$;
+
+create or replace function kl.list_shared_arguments()
+returns table (type text, argument text, is_collection boolean, owner_types text[])
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    perform kl_internal.require_permission('state:read');
+    return query
+    select
+        shared.type, shared.argument, shared.key is not null,
+        array_agg(distinct owner.type order by owner.type)
+    from kl_internal.shared_arguments as shared
+    join kl_internal.shared_owners as owner on owner.name = shared.name
+    group by shared.type, shared.argument, shared.key
+    order by shared.type collate "C", shared.argument collate "C";
+end;
+$$;
+
+comment on function kl.list_shared_arguments() is
+'List the arguments that report what other resources manage, such as a security group''s ingress.
+
+What an object of one of the owner_types manages is no drift of the object that reports it.
+is_collection: each element is judged by itself.
+Raises: KL101, KL102.';

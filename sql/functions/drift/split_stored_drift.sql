@@ -1,0 +1,95 @@
+-- Before 0.10, a row of kl_internal.drift was about a whole object. The installer divides the open
+-- and the accepted rows into findings, once. Settled rows stay as they are.
+create or replace function kl_internal.split_stored_drift()
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_row  kl_internal.drift%rowtype;
+    v_with record;
+begin
+    for v_row in
+        select old.*
+        from kl_internal.drift as old
+        where old.settled_no is null and old.kind in ('changed', 'ignored') and old.argument = ''
+        order by old.id
+    loop
+        v_with := kl_internal.comparison_for(v_row.state_id, v_row.after_id, v_row.address);
+        insert into kl_internal.drift (
+            state_id, path, address, deposed, kind, argument, element, is_added, before_id,
+            after_id, found_no, found_at, run_id, left_no, is_announced, settled_by, settled_at,
+            reason, actor
+        )
+        select
+            v_row.state_id, v_row.path, v_row.address, v_row.deposed, judged.kind, name.argument,
+            part.element, part.element is not null and kl_internal.is_empty(
+                kl_internal.part_of(old.values, name.argument, part.element) -> name.argument
+            ),
+            v_row.before_id, v_row.after_id, v_row.found_no, v_row.found_at, v_row.run_id,
+            v_row.left_no, true, v_row.settled_by, v_row.settled_at, v_row.reason, v_row.actor
+        from kl_internal.judged_values(
+            kl_internal.real_attributes(v_row.state_id, v_row.before_id), v_with.shared
+        ) as old (values)
+        cross join kl_internal.judged_values(
+            kl_internal.real_attributes(v_row.state_id, v_row.after_id), v_with.shared
+        ) as new (values)
+        cross join kl_internal.member_names(old.values, new.values) as name (argument)
+        left join lateral (
+            select kl_internal.text_digest(key)
+            from kl_internal.member_names(old.values -> name.argument, new.values -> name.argument)
+                as key
+            where v_with.shared -> name.argument ? 'key'
+        ) as part (element) on true
+        cross join kl_internal.part_change(
+            kl_internal.part_of(old.values, name.argument, part.element),
+            kl_internal.part_of(new.values, name.argument, part.element),
+            v_with.schema, v_with.ignored
+        ) as judged (kind)
+        where judged.kind in ('changed', 'ignored');
+        if found then
+            delete from kl_internal.drift as old
+            where old.state_id = v_row.state_id and old.id = v_row.id;
+        elsif v_row.settled_at is null then  -- such as a change of the default tags
+            update kl_internal.drift as old
+            set kind = 'computed'
+            where old.state_id = v_row.state_id and old.id = v_row.id;
+        end if;
+    end loop;
+
+    update kl_internal.drift as accepted
+    set settled_no = accepted.found_no
+    where accepted.settled_no is null and accepted.settled_at is not null
+        and not kl_internal.still_holds(accepted);
+end;
+$$;
+
+-- Whether an acceptance from an earlier release is about the object as it now is. An added element
+-- is covered until a refresh finds it gone. The state may have the value before the drift only if
+-- an import has put it back.
+create or replace function kl_internal.still_holds(p_accepted kl_internal.drift)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce((
+        select case
+            when p_accepted.kind = 'deleted' then kl_internal.value_change(
+                kl_internal.real_attributes(p_accepted.state_id, p_accepted.before_id),
+                kl_internal.real_attributes(p_accepted.state_id, stored.id)
+            ) is null
+            when p_accepted.argument = '' then false
+            when p_accepted.is_added then true
+            when kl_internal.is_mirrored(p_accepted.state_id) then present.value in (
+                kl_internal.intended_value(p_accepted, comparison.shared),
+                kl_internal.finding_value(p_accepted, p_accepted.after_id, comparison.shared)
+            )
+            else stored.id = p_accepted.after_id
+        end
+        from kl_internal.open_object(p_accepted.state_id, p_accepted.path) as stored
+        cross join kl_internal.comparison_for(p_accepted.state_id, stored.id, stored.address)
+            as comparison
+        cross join kl_internal.finding_value(p_accepted, stored.id, comparison.shared)
+            as present (value)
+    ), p_accepted.kind = 'deleted');
+$$;

@@ -1,0 +1,288 @@
+"""The elements of a shared argument are judged by their owners, in any state."""
+
+from uuid import uuid4
+
+import pytest
+
+from tests.support.findings import ANYWHERE, Team, aws, port
+
+SSH = f"ingress + tcp 22 {ANYWHERE}"
+ADMIN = "arn:aws:iam::aws:policy/AdministratorAccess"
+GROUPS = "/subscriptions/1/resourceGroups/main/providers/Microsoft.Network"
+
+
+@pytest.fixture
+def team(backend):
+    return Team(backend)
+
+
+@pytest.fixture
+def key():
+    """An ID that no other test's objects claim."""
+    return f"sg-{uuid4().hex[:8]}"
+
+
+def group(key, *ingress, **more):
+    return aws("aws_security_group.web", id=key, ingress=list(ingress), egress=[], **more)
+
+
+def rule(key, number, **more):
+    fields = {"ip_protocol": "tcp", "from_port": number, "to_port": number, "cidr_ipv4": ANYWHERE}
+    address = f"aws_vpc_security_group_ingress_rule.p{number}"
+    return aws(address, security_group_id=key, **fields | more)
+
+
+def test_a_rule_that_an_apply_has_stored_is_found_and_outlasts_applies(team, key):
+    team.apply(group(key), rule(key, 443))
+    assert team.refresh(group(key, port(443))) == {"aws_security_group.web": "computed"}
+    team.apply(group(key, port(22), port(443)), rule(key, 443))
+    team.refresh()
+    assert team.findings() == [SSH]
+    assert team.news() == [SSH]
+    (row,) = team.call("list_findings")
+    assert row["is_older"]
+    assert row["is_hidden_from_plan"]
+
+    team.apply(group(key, port(22), port(443)), rule(key, 80))
+    team.refresh(group(key, port(22), port(80)))
+    assert team.findings() == [SSH]
+    assert team.news() == []
+    assert team.refresh(group(key, port(80))) == {"aws_security_group.web": "settled"}
+    assert team.findings() == []
+
+
+def test_a_first_refresh_only_counts_what_was_stored(team, key):
+    team.apply(group(key, port(22)))
+    team.refresh(in_root=False)
+    assert team.findings() == []
+    team.refresh(group(key, port(22), port(23)))
+    assert team.news() == ["counted", f"ingress + tcp 23 {ANYWHERE}"]
+
+
+def test_a_masked_owner_in_another_state_counts_until_that_state_is_deleted(team, service, key):
+    other = Team(service.backend())
+    team.apply(group(key, port(22)))
+    team.refresh()
+    other.apply(rule(key, 22, marks=["cidr_ipv4", "security_group_id"]))
+    team.refresh()
+    assert team.findings() == []
+    other.backend.delete().raise_for_status()
+    team.refresh()
+    assert team.findings() == [SSH]
+
+
+@pytest.mark.slow
+def test_an_owner_in_another_environment_does_not_count(team, service, key):
+    workspace = uuid4().hex
+    service.rows("select kl.create_workspace(%(name)s)", name=workspace)
+    ((place,),) = service.rows("select kl.create_environment(%(name)s, 'own')", name=workspace)
+    Team(service.backend(f"{place}/app")).apply(rule(key, 22))
+    team.apply(group(key, port(22)))
+    team.refresh()
+    assert team.findings() == [SSH]
+
+
+@pytest.mark.parametrize(
+    ("account", "findings"),
+    [(None, []), ("111111111111", []), ("222222222222", [f"managed_policy_arns + {ADMIN}"])],
+)
+def test_a_name_counts_only_within_its_account(team, service, key, account, findings):
+    beside = [aws("data.aws_caller_identity.own", account_id=account)] if account else []
+    attachment = aws("aws_iam_role_policy_attachment.admin", role=key, policy_arn=ADMIN)
+    Team(service.backend()).apply(attachment, *beside)
+    arn = f"arn:aws:iam::111111111111:role/{key}"
+    team.apply(aws("aws_iam_role.api", id=key, arn=arn, managed_policy_arns=[ADMIN]))
+    team.refresh()
+    assert team.findings() == findings
+
+
+@pytest.mark.parametrize("in_root", [True, False])
+def test_what_a_removed_owner_takes_away_is_no_finding(team, key, in_root):
+    def bucket(enabled):
+        return aws("aws_s3_bucket.files", id=key, versioning=[{"enabled": enabled}])
+
+    versioning = aws("aws_s3_bucket_versioning.files", bucket=key)
+    team.apply(group(key, port(80)), rule(key, 80), bucket(enabled=True), versioning)
+    team.refresh(in_root=in_root)
+    team.apply(group(key, port(80)), bucket(enabled=True))
+    team.refresh(group(key), bucket(enabled=False), in_root=in_root)
+    assert team.findings() == []
+    team.refresh(bucket(enabled=True), in_root=in_root)
+    assert team.findings() == ["versioning[0].enabled false -> true"]
+
+
+def test_inline_rules_are_compared_one_by_one(team, key):
+    team.blocks["aws_security_group.web"] = ["ingress"]
+    inline = port(25), port(80), port(443)
+    team.apply(group(key, *inline))
+    team.refresh(group(key, port(22), port(80, description="web"), port(443, ANYWHERE, "::/0")))
+    assert team.findings() == [
+        SSH,
+        "ingress + tcp 443 ::/0",
+        f"ingress - tcp 25 {ANYWHERE}",
+        f'ingress["tcp 80 {ANYWHERE}"].description "" -> "web"',
+    ]
+    assert len(team.call("list_drift")) == 1
+    team.apply(group(key, *inline))
+    assert team.findings() == []
+
+
+def test_a_plan_can_show_that_a_dynamic_block_is_empty(team, key):
+    team.blocks["aws_security_group.web"] = ["ingress"]
+    team.apply(group(key, port(22)))
+    team.refresh(group(key, port(22), port(23)))
+    team.apply(group(key, port(22), port(23)), aws("aws_vpc.other"))
+    wanted = team.call("drift_to_plan", blocks=team.blocks)
+    assert wanted == [{"address": "aws_security_group.web", "attributes": {"ingress": []}}]
+    team.refresh(plan={"objects": {"aws_security_group.web": {"ingress": []}}})
+    assert team.findings() == [SSH, f"ingress + tcp 23 {ANYWHERE}"]
+    team.refresh(plan={"objects": {"aws_security_group.web": {"ingress": [port(23)]}}})
+    assert team.findings() == [SSH]
+
+
+@pytest.mark.parametrize("attribute", ['ingress[description="k8s*"]', 'ingress["tcp 3*"]'])
+def test_a_rule_ignores_only_the_elements_that_it_selects(team, key, attribute):
+    team.apply(group(key))
+    team.call("ignore_drift", address="*", attribute=attribute, reason="controller")
+    team.refresh(group(key, port(22), port(30080, description="k8s.io/rule")))
+    assert team.findings() == [SSH]
+    assert team.news() == [SSH]
+
+
+def test_a_masked_element_does_not_show_its_key(team, key):
+    team.apply(group(key, marks=["ingress"]))
+    team.refresh(group(key, port(22, "192.0.2.7/32"), marks=["ingress"]))
+    assert team.findings() == ["ingress + (sensitive value)"]
+    assert team.news() == ["ingress + (sensitive value)"]
+    assert "192.0.2.7" not in str(team.call("list_drift"))
+
+
+def _acl_entry(number):
+    return {"rule_no": number, "action": "allow", "cidr_block": ANYWHERE}
+
+
+def _grant(who, *permissions):
+    return {"id": who, "uri": "", "permissions": list(permissions)}
+
+
+# The type, its argument, the elements that are no finding, the element that is one with its key,
+# and the owners. KEY stands for the object's ID.
+SHAPES = [
+    (
+        "aws_security_group",
+        "egress",
+        [
+            port(0, protocol="-1"),
+            port(8, protocol="icmp", to_port=-1),
+            port(1, cidr_blocks=[], self=True, security_groups=["sg-1"]),
+        ],
+        (port(53, protocol="udp", to_port=54), f"udp 53-54 {ANYWHERE}"),
+        [
+            ("aws_vpc_security_group_egress_rule", {"ip_protocol": "-1", "cidr_ipv4": ANYWHERE}),
+            ("aws_security_group_rule", port(8, protocol="1", to_port=-1, type="egress")),
+            ("aws_security_group_rule", port(53, protocol="udp", to_port=54, type="ingress")),
+            *(
+                (
+                    "aws_vpc_security_group_egress_rule",
+                    {
+                        "ip_protocol": "6",
+                        "from_port": 1,
+                        "to_port": 1,
+                        "referenced_security_group_id": source,
+                    },
+                )
+                for source in ("KEY", "111111111111/sg-1")
+            ),
+        ],
+        "security_group_id",
+    ),
+    (
+        "aws_route_table",
+        "route",
+        [
+            {"cidr_block": "10.0.0.0/16", "gateway_id": "local"},
+            {"destination_prefix_list_id": "pl-1", "gateway_id": "vpce-1"},
+            {"cidr_block": "", "ipv6_cidr_block": "::/0", "gateway_id": "igw-1"},
+        ],
+        ({"cidr_block": ANYWHERE, "gateway_id": "igw-1"}, ANYWHERE),
+        [("aws_route", {"destination_ipv6_cidr_block": "::/0"})],
+        "route_table_id",
+    ),
+    (
+        "aws_network_acl",
+        "ingress",
+        [_acl_entry(100), _acl_entry(32767)],
+        (_acl_entry(90), "90"),
+        [
+            ("aws_network_acl_rule", {"rule_number": 100, "egress": None}),
+            ("aws_network_acl_rule", {"rule_number": 90, "egress": True}),
+        ],
+        "network_acl_id",
+    ),
+    (
+        "aws_iam_role",
+        "inline_policy",
+        [{"name": "", "policy": ""}, {"name": "own", "policy": "{}"}],
+        ({"name": "debug", "policy": "{}"}, "debug"),
+        [("aws_iam_role_policy", {"name": "own"})],
+        "role",
+    ),
+    (
+        "aws_s3_bucket",
+        "grant",
+        [_grant("owner", "FULL_CONTROL")],
+        (_grant("partner", "READ"), "partner"),
+        [],
+        "bucket",
+    ),
+    *(
+        (
+            type_,
+            argument,
+            [{"name": "own"}],
+            ({"name": "by-hand"}, "by-hand"),
+            [(owner, {"id": "UPPER/children/own", "name": "own"})],
+            "unused",
+        )
+        for type_, argument, owner in [
+            ("azurerm_network_security_group", "security_rule", "azurerm_network_security_rule"),
+            ("azurerm_route_table", "route", "azurerm_route"),
+            ("azurerm_virtual_network", "subnet", "azurerm_subnet"),
+        ]
+    ),
+    (
+        "azurerm_key_vault",
+        "access_policy",
+        [{"object_id": "app", "application_id": ""}],
+        ({"object_id": "ann", "application_id": ""}, "ann"),
+        [("azurerm_key_vault_access_policy", {"object_id": "app", "application_id": None})],
+        "key_vault_id",
+    ),
+]
+
+
+@pytest.mark.parametrize("shape", SHAPES, ids=lambda shape: shape[0])
+def test_only_the_element_without_an_owner_is_a_finding(team, key, shape):
+    type_, argument, harmless, (element, name), owners, link = shape
+    if type_.startswith("azurerm"):
+        key = f"{GROUPS}/things/{key}"
+
+    def filled(value):
+        is_text = isinstance(value, str)
+        return value.replace("KEY", key).replace("UPPER", key.upper()) if is_text else value
+
+    blocks = [
+        aws(f"{owner}.o{no}", **{link: key} | {field: filled(fields[field]) for field in fields})
+        for no, (owner, fields) in enumerate(owners)
+    ]
+    team.apply(aws(f"{type_}.a", id=key, **{argument: [*harmless, element]}), *blocks)
+    team.refresh()
+    assert team.findings() == [f"{argument} + {name}"]
+
+
+@pytest.mark.parametrize(("has_owner", "count"), [(True, 0), (False, 1)])
+def test_a_resource_policy_is_its_owners_business(team, key, has_owner, count):
+    owner = [aws("aws_sqs_queue_policy.a", queue_url=key)] if has_owner else []
+    team.apply(aws("aws_sqs_queue.a", id=key, policy='{"Action": "a"}'), *owner)
+    team.refresh(aws("aws_sqs_queue.a", id=key, policy='{"Action": "*"}'))
+    assert team.findings() == ['policy.Action "a" -> "*"'] * count
