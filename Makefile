@@ -92,7 +92,7 @@ demo: $(PROGRAMS) ## start a server, apply a configuration, run queries, and sto
 big-demo: $(PROGRAMS) ## let several engineers change one state of 5,000 resources at once
 	@PATH="$(CURDIR)/$(BIN):$$PATH" examples/big-state/demo.sh
 
-drift-demo: $(PROGRAMS) ## find drift with curl and jq, and with one SELECT
+drift-demo: $(PROGRAMS) ## find drift with one SELECT, and a hand-made rule that outlasts an apply
 	@PATH="$(CURDIR)/$(BIN):$$PATH" examples/drift/demo.sh
 
 roots-demo: $(PROGRAMS) ## plan a repository of root modules, with the effects downstream

@@ -34,3 +34,18 @@ time kl query "select address, jsonb_path_query_array(changes, '\$[*].path') as 
 
 say "The same, without SQL."
 kl drift drift-demo
+
+say "A security group has a rule resource for port 443. Port 22 is then opened by hand."
+network=$examples/drift/network.tfstate
+rule() { echo "{\"protocol\": \"tcp\", \"from_port\": $1, \"to_port\": $1, \"cidr_blocks\": [\"0.0.0.0/0\"]}"; }
+kl state push "$network" -state network
+sed "s|\"serial\": 1,|\"serial\": 2,|; s|\"ingress\": \[\]|\"ingress\": [$(rule 22), $(rule 443)]|" \
+    "$network" >"$work/found.tfstate"
+kl state push "$work/found.tfstate" -state network -source refresh
+kl drift network
+
+say "An unrelated apply stores the open port. No plan shows it, but it stays listed."
+sed 's/"serial": 2,/"serial": 3,/; s/"HTTPS"/"HTTPS for the shop"/' "$work/found.tfstate" \
+    >"$work/applied.tfstate"
+kl state push "$work/applied.tfstate" -state network -source apply
+kl drift network

@@ -50,7 +50,10 @@ def test_demo() -> None:
 
 @pytest.mark.costly
 def test_drift_demo() -> None:
-    assert 'random_pet.web  ["keepers.image"]' in _run("drift")
+    printed = _run("drift")
+    assert 'random_pet.web  ["keepers.image"]' in printed
+    assert "ingress + tcp 22 0.0.0.0/0" in printed.partition("older drift")[2]
+    assert "tcp 443" not in printed
 
 
 @pytest.mark.costly

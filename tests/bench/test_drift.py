@@ -1,53 +1,196 @@
-"""What it costs to tell echoes from drift, when every security group reports its rules."""
+"""What findings and their owners cost, in CPU time with PostgreSQL, beside release 0.9.5."""
 
-import time
+import os
+import resource as usage
+import statistics
+import subprocess
+import sys
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
 
+import boto3
+import httpx
+import psutil
 import pytest
 
+from pyengine.provider.discovery import SearchPath
 from tests.bench.table import SizeTable
-from tests.support.documents import instance, resource, state
-from tests.support.measuring import sizes
-from tests.support.writing import put
+from tests.provider_stub.install import install_program
+from tests.support import releases
+from tests.support.cloud import find_mirror, running_cloud
+from tests.support.clusters import Database, running_cluster
+from tests.support.company import cloud_variables
+from tests.support.documents import encoded, instance, resource, state
+from tests.support.findings import ANYWHERE, AWS
+from tests.support.live_cloud import PROVIDER
+from tests.support.measuring import settle, sizes
+from tests.support.service import running_server
+from tests.support.terraform import Terraform, environment, programs
 
 pytestmark = pytest.mark.bench
 
+_BEFORE_FINDINGS = "1139e41"
 _PORTS = range(1, 10)
+_ROUNDS = 3
+_LIMITS = {
+    "refresh / 0.9.5": 1.15,
+    "refresh beside 20,000 / 2,000 rules": 1.1,
+    "upload / 0.9.5": 1.05,
+}
+_BLOCKS = """
+resource "aws_security_group" "a" { count = %d }
+resource "aws_vpc_security_group_ingress_rule" "a" {
+  count             = %d
+  security_group_id = aws_security_group.a[floor(count.index / 9)].id
+  ip_protocol       = "tcp"
+}
+"""
 
 
-def test_echoes(service):
-    table = SizeTable("seconds")
-    for size in sizes(1_000, larger=[10_000]):
-        groups, seconds = size // (len(_PORTS) + 1), {}
-        for kind, dependencies in (("changed", []), ("computed", ["x_group.a"])):
-            name = f"{kind}-{size}"
-            put(service.database, name, _document(1, groups, (), dependencies))
-            refreshed = _document(2, groups, _PORTS, dependencies)
-            start = time.perf_counter()
-            put(service.database, name, refreshed, source="refresh")
-            seconds[kind] = time.perf_counter() - start
-            query = (
-                "select drift_kind, count(*) from kl.drift where state_name = %(name)s group by 1"
-            )
-            assert service.rows(query, name=name) == [(kind, groups)]
-        table.add(size, seconds | {"computed / changed": seconds["computed"] / seconds["changed"]})
+@dataclass
+class Release:
+    """A server of one release, and its kl."""
+
+    kl: tuple[str, ...]
+    url: str
+    database: Database
+
+    def upload(self, name, document):
+        """Return the CPU seconds of the upload."""
+        body = encoded(document)
+        with self.database.connect("postgres") as conn:
+            before = _cpu_seconds()
+            httpx.post(f"{self.url}/v1/states/{name}", content=body, timeout=600).raise_for_status()
+            settle(conn)
+            return _cpu_seconds() - before
+
+    def refresh(self, terraform):
+        """Return the CPU seconds of a refresh in the root module."""
+        env = environment(**terraform.variables)
+        before = _cpu_seconds()
+        subprocess.run(
+            [*self.kl, "refresh"], cwd=terraform.folder, env=env, check=True, capture_output=True
+        )
+        return _cpu_seconds() - before
+
+
+def test_findings(tmp_path):
+    mirror = find_mirror()
+    if mirror is None:
+        pytest.skip("this machine has no AWS provider; set KL_TEST_PROVIDER_MIRROR")
+    # Behind a script, the plugin need not be hashed, which would hide all other costs.
+    plugin = SearchPath.from_environment([mirror]).find("hashicorp/aws").executable
+    install_program(tmp_path / "plugins", [str(plugin)], source="hashicorp/aws")
+    table = SizeTable("CPU seconds", _LIMITS)
+    for size in sizes(300, larger=[3_000]):
+        with running_cloud() as cloud, _releases(tmp_path / f"old-{size}") as (old, new):
+            table.add(size, _measure(old, new, cloud, tmp_path / str(size), size))
     table.show()
 
 
-def _document(serial, groups, reported, dependencies):
-    def rule(port):
-        return {"from_port": port, "to_port": port, "protocol": "tcp", "cidrs": ["10.0.0.0/8"]}
+def _measure(old, new, cloud, directory, size):
+    document, roots = _create_groups(cloud, size // 10), {}
+    for name, release in (("old", old), ("new", new)):
+        release.upload("app", document)
+        release.upload("few", _rules("few", 2_000))
+        roots[name] = _root_module(directory / name, release, cloud, size // 10)
+        release.refresh(roots[name])  # it stores all attributes, and the schema
+    pairs = [(old.refresh(roots["old"]), new.refresh(roots["new"])) for _ in range(_ROUNDS)]
+    before, few = map(statistics.median, zip(*pairs, strict=True))
 
-    parents = [
-        instance({"id": f"g{no}", "ingress": list(map(rule, reported))}, index_key=no)
-        for no in range(groups)
+    uploads = [
+        (old.upload(f"many{no}", rules), new.upload(f"many{no}", rules))
+        for no in range(9)
+        for rules in [_rules(f"many{no}", 2_000)]
     ]
+    first = new.refresh(roots["new"])
+    many = statistics.median(new.refresh(roots["new"]) for _ in range(_ROUNDS))
+    with new.database.connect("postgres") as conn:
+        assert conn.execute("select from kl.list_findings()").fetchall() == []
+    return {
+        "refresh": few,
+        "refresh / 0.9.5": few / before,
+        "refresh beside 20,000 / 2,000 rules": many / few,
+        "the first refresh after 18,000 new rules": first,
+        "upload / 0.9.5": statistics.median(now / earlier for earlier, now in uploads),
+    }
+
+
+@contextmanager
+def _releases(directory):
+    directory.mkdir()
+    checkout = releases.Checkout(_BEFORE_FINDINGS, directory)
+    with running_cluster() as cluster, cluster.empty_database() as empty, cluster.clone() as own:
+        checkout.run("kld migrate", directory, KL_DATABASE_URL=empty.conninfo("postgres"))
+        with checkout.serving(empty) as url, running_server(own) as server:
+            kl = (sys.executable, "-c", "from cli.main import main; main()")
+            yield Release(checkout.kl, url, empty), Release(kl, server.url, own)
+
+
+def _cpu_seconds():
+    """Return the CPU time of kl with its providers, of the servers, and of PostgreSQL."""
+    ended = usage.getrusage(usage.RUSAGE_CHILDREN)
+    seconds = ended.ru_utime + ended.ru_stime
+    for process in psutil.Process().children(recursive=True):
+        try:
+            if "serial_moto" not in " ".join(process.cmdline()):
+                seconds += sum(process.cpu_times()[:4])
+        except psutil.NoSuchProcess:
+            continue
+    return seconds
+
+
+def _create_groups(cloud, groups):
+    """Create security groups with nine rules each, and return a state that has them."""
+    keys = {"aws_access_key_id": "test", "aws_secret_access_key": "test"}
+    ec2 = boto3.client("ec2", "eu-west-1", endpoint_url=cloud, **keys)
+    permissions = [
+        {"IpProtocol": "tcp", "FromPort": no, "ToPort": no, "IpRanges": [{"CidrIp": ANYWHERE}]}
+        for no in _PORTS
+    ]
+    parents, rules = [], []
+    for number in range(groups):
+        group = ec2.create_security_group(GroupName=f"g{number}", Description="g")["GroupId"]
+        ec2.revoke_security_group_egress(
+            GroupId=group, IpPermissions=[{"IpProtocol": "-1", "IpRanges": [{"CidrIp": ANYWHERE}]}]
+        )
+        parents.append(instance({"id": group}, index_key=number, schema_version=1))
+        created = ec2.authorize_security_group_ingress(GroupId=group, IpPermissions=permissions)
+        for rule in created["SecurityGroupRules"]:
+            rules.append(instance({"id": rule["SecurityGroupRuleId"]}, index_key=len(rules)))
+    return state(
+        1,
+        resource("a", *parents, type="aws_security_group", provider=AWS),
+        resource("a", *rules, type="aws_vpc_security_group_ingress_rule", provider=AWS),
+    )
+
+
+def _rules(name, number):
+    """Return a state whose rules belong to other groups."""
     rules = [
         instance(
-            rule(port) | {"group_id": f"g{no}"}, index_key=f"{no}-{port}", dependencies=dependencies
+            {
+                "id": f"sgr-{name}-{no}",
+                "security_group_id": f"sg-{name}-{no // 10}",
+                "ip_protocol": "tcp",
+                "from_port": no,
+                "to_port": no,
+                "cidr_ipv4": ANYWHERE,
+            },
+            index_key=no,
         )
-        for no in range(groups)
-        for port in _PORTS
+        for no in range(number)
     ]
-    return state(
-        serial, resource("a", *parents, type="x_group"), resource("a", *rules, type="x_group_rule")
-    )
+    return state(1, resource("a", *rules, type="aws_vpc_security_group_ingress_rule", provider=AWS))
+
+
+def _root_module(directory: Path, release, cloud, groups):
+    terraform = Terraform(directory, next(iter(programs().values())))
+    terraform.point_at(f"{release.url}/v1/states/app")
+    terraform.find_providers_in(directory.parents[1] / "plugins")
+    terraform.variables |= cloud_variables(cloud)
+    terraform.variables["TF_CLI_CONFIG_FILE"] = os.fspath(directory / "cli.tfrc")
+    terraform.write(PROVIDER + _BLOCKS % (groups, groups * len(_PORTS)))
+    terraform("init")
+    return terraform
