@@ -16,6 +16,7 @@ from tests.support import sample
 from tests.support.buckets import Bucket, aws_variables, use_cloud
 from tests.support.cloud import running_cloud
 from tests.support.documents import instance, lock_info, output, remote_state, resource, state
+from tests.support.findings import ANYWHERE
 from tests.support.reader import reading
 from tests.support.service import running_server
 from tests.support.switching import block, having_read
@@ -164,7 +165,7 @@ def _add_related_states(server):
         server.backend("app").post(state(serial, _aws("aws_security_group.api", group)))
 
 
-HTTPS = {"from_port": 443, "to_port": 443}
+HTTPS = {"ip_protocol": "tcp", "from_port": 443, "to_port": 443, "cidr_ipv4": ANYWHERE}
 GROUP = "aws_security_group.web"
 RULE = "aws_vpc_security_group_ingress_rule.https"
 # The objects of `prod` before any drift.
@@ -194,7 +195,7 @@ def test_refresh_rules(reader, server, tmp_path):
         "settled-drift": lambda: aws.change("aws_db_instance.main", publicly_accessible=False),
         "drift-that-an-apply-stores": lambda: aws.change("aws_s3_bucket.assets", tags=tags),
         "unconfirmed-deletions": lambda: aws.delete("aws_sqs_queue.orders"),
-        "changes-that-other-resources-explain": lambda: aws.change(GROUP, ingress=[HTTPS]),
+        "shared-arguments": lambda: aws.change(GROUP, ingress=[_open(22), _open(443)]),
         "failures": lambda: aws.deny("aws_db_instance.main"),
     }
     reader.read("docs/refresh-rules.md", before)
@@ -243,14 +244,19 @@ class SimulatedAws:
 
     def _save(self):
         ports = {"from_port": "number", "to_port": "number"}
+        rule = {"protocol": "string", "cidr_blocks": ["list", "string"], **ports}
         schemas = {
             "aws_db_instance": _schema(id="string", publicly_accessible="bool"),
             "aws_instance": _schema(id="string", public_ip="string"),
             "aws_s3_bucket": _schema(id="string", arn="string", tags=["map", "string"]),
-            "aws_security_group": _schema(id="string", ingress=["set", ["object", ports]]),
+            "aws_security_group": _schema(id="string", ingress=["set", ["object", rule]]),
             "aws_sqs_queue": _schema(id="string"),
             "aws_vpc_security_group_ingress_rule": _schema(
-                id="string", security_group_id="string", **ports
+                id="string",
+                security_group_id="string",
+                ip_protocol="string",
+                cidr_ipv4="string",
+                **ports,
             ),
         }
         scenario = {
@@ -260,6 +266,10 @@ class SimulatedAws:
             "reads_by_id": self._responses,
         }
         self._scenario.write_text(json.dumps(scenario))
+
+
+def _open(port):
+    return {"protocol": "tcp", "from_port": port, "to_port": port, "cidr_blocks": [ANYWHERE]}
 
 
 def _schema(**types):

@@ -41,7 +41,8 @@ _MIRROR: Final = 'provider_installation {{\n  filesystem_mirror {{\n    path = "
 # What is different each time: times, ages, IDs, tokens.
 _CHANGING: Final = re.compile(
     r"\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b"  # first: 1234567d is also a duration
-    r"|\d{4}-\d\d-\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(?:\.\d+Z)?)?|\b(?:\d+(?:ms|[smhd])\b ?)+"
+    r"|\d{4}-\d\d-\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(?:\.\d+Z)?)?"
+    r"|\b\d+(?:ms|[smhd])\b(?: \d+(?:ms|[smhd])\b)*"
     r"|\b\d+(?:\.\d+)? [KMG]i?B\b|(?<=PostgreSQL )\d+\.\d+"
     r"|\b(?:kl|ws|env)_[0-9a-f]{12,}\b"
 )
