@@ -91,15 +91,27 @@ def _plan(
     for address, doubt in problems.items():
         addresses_by_message[doubt].append(address)
     objects = {}
-    try:
-        if origins:
-            objects = plan_origins(module, origins, flags)
-    except NoPlanError as exc:
-        problems |= dict.fromkeys(origins, exc.reason)
-        addresses_by_message[exc.message] = list(origins)
+    waiting = [origins] if origins else []
+    while waiting:
+        together = waiting.pop()
+        try:
+            objects |= plan_origins(module, together, flags)
+        except NoPlanError as exc:
+            if len(apart := _by_block(together)) > 1:  # one block must not hold up the others
+                waiting += apart
+            else:
+                problems |= dict.fromkeys(together, exc.reason)
+                addresses_by_message[exc.message] += together
     for message, addresses in addresses_by_message.items():
         print_notice(
             f"cannot tell whether the configuration has adopted the drift of {shorten(addresses)}:"
             f" {message}"
         )
     return AdoptionPlan(objects, problems)
+
+
+def _by_block(origins: dict[str, dict[str, Raw]]) -> list[dict[str, dict[str, Raw]]]:
+    groups: dict[Node, dict[str, dict[str, Raw]]] = defaultdict(dict)
+    for address, attributes in origins.items():
+        groups[node_of(address)][address] = attributes
+    return list(groups.values())

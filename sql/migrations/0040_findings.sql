@@ -1,12 +1,16 @@
 -- A row of the table drift becomes one finding. functions/drift/about_drift.sql has the model.
 -- The installer divides the open and the accepted rows of earlier releases (split_stored_drift).
+-- reported_id and imported_id are now unused. They stay, because the old views still depend on them
+-- here, and dropping those would drop the views that analysts have built on them.
 update kl_internal.drift as drift
-set after_id = drift.reported_id
-where drift.reported_id is not null and drift.kind <> 'deleted';
+set after_id = case
+        when drift.kind = 'deleted' then drift.after_id
+        else coalesce(drift.reported_id, drift.after_id)
+    end,
+    reported_id = null, imported_id = null
+where drift.reported_id is not null or drift.imported_id is not null;
 
 alter table kl_internal.drift
-    drop column reported_id,
-    drop column imported_id,
     -- Empty if the row is about the whole object.
     add column argument text not null default '',
     -- The digest of an element's key, or null.
@@ -52,7 +56,7 @@ create index drift_settled_idx on kl_internal.drift (state_id, path, settled_at)
 -- The digests of the refreshed attributes that differ from the stored ones, by name.
 alter table kl_internal.found_drift add column arguments jsonb;
 
--- Whether the refresh knew the configuration. Null: it has judged no findings.
+-- Whether the refresh knew the configuration. Null: it has judged no object.
 alter table kl_internal.refresh_runs add column had_configuration boolean;
 
 -- The names of the arguments that a resource block sets, as kl last read them in its root module.
@@ -66,12 +70,14 @@ create table kl_internal.block_arguments (
 );
 
 -- The object id owns an element of another object's shared argument, or all of it if element is
--- null. Both are digests. This and the next table are only a cache: see functions/drift/claims.sql.
+-- null. Both are digests. account: the object's, if it is known and matters. This and the next
+-- table are only a cache: see functions/drift/claims.sql.
 create table kl_internal.claims (
     state_id  uuid not null,
     id        bigint not null,
     argument  uuid not null,
-    element   uuid
+    element   uuid,
+    account   text
 );
 
 create index claims_argument_idx on kl_internal.claims (argument);

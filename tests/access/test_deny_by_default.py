@@ -24,7 +24,7 @@ HARMLESS = {
 # They read through views, which check the caller only once there is a row.
 FILTERED = {
     "find_resources", "output_consumers", "search_resources", "list_drift", "last_refreshes",
-    "inventory_at", "inventory_gaps",
+    "inventory_at", "inventory_gaps", "list_findings",
 }  # fmt: skip
 VIEW = {
     "blast_radius", "changed_modules", "count_resources", "dependencies_of", "dependency_graph",
@@ -40,6 +40,7 @@ SLICE = {
     "unconfigured_resources", "unlock_state", "open_drift", "pending_moves", "settle_moves",
     "record_inventory", "changes_since_review", "current_version_id", "record_apply_result",
     "overlapping_changes", "plan_conflicts", "same_objects", "drift_origins", "secret_outputs",
+    "drift_news", "reverted_drift",
 }  # fmt: skip
 PUBLIC = ("/healthz", "/readyz", "/versionz", "/v1/openapi.json", "/v1/token", "/ui/sign-in")
 BY_TYPE = {
@@ -50,7 +51,7 @@ BY_NAME = {
     "state": STATE, "address": MINE, "apply_id": RUN, "version": "current", "from": "v1",
     "to": "v2", "permission": "state:read", "lock_info": lock_info("walk"), "status": "failed",
     "lane": "full-trunk-fallback", "moves": [{"address": MINE, "to": "terraform_data.b"}],
-    "want": [{"address_glob": MINE, "mode": "write"}],
+    "want": [{"address_glob": MINE, "mode": "write"}], "changes": [],
 }  # fmt: skip
 
 

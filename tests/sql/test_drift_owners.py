@@ -149,6 +149,36 @@ def test_a_rule_ignores_only_the_elements_that_it_selects(team, key, attribute):
     assert team.news() == [SSH]
 
 
+def test_an_index_in_a_rule_means_any_element(team, key):
+    team.blocks["aws_security_group.web"] = ["ingress"]
+    team.apply(group(key, port(80), port(443)))
+    team.call("ignore_drift", address="*", attribute="ingress[0].description", reason="audit")
+    team.refresh(group(key, port(22), port(80), port(443, description="checked")))
+    assert team.findings() == [SSH]
+
+
+@pytest.mark.parametrize(
+    ("planned", "is_listed"),
+    [({"gateway_id": "igw-1"}, False), ({"nat_gateway_id": "nat-1"}, True)],
+)
+def test_a_block_adopts_an_element_only_with_its_fields(team, key, planned, is_listed):
+    address, target = "aws_route_table.main", {"cidr_block": "0.0.0.0/0"}
+    drifted = aws(address, id=key, route=[target | {"gateway_id": "igw-1", "origin": "manual"}])
+    team.blocks[address] = ["route"]
+    team.apply(aws(address, id=key, route=[]))
+    team.refresh(drifted)
+    team.apply(drifted)
+    team.refresh(plan={"objects": {address: {"route": [target | planned]}}})
+    assert bool(team.findings()) == is_listed
+
+
+def test_a_refresh_that_reads_nothing_is_not_the_first(team, key):
+    team.apply(group(key, port(22)))
+    team.refresh(unread=["aws_security_group.web"])
+    team.refresh()
+    assert team.news() == ["counted"]
+
+
 def test_a_masked_element_does_not_show_its_key(team, key):
     team.apply(group(key, marks=["ingress"]))
     team.refresh(group(key, port(22, "192.0.2.7/32"), marks=["ingress"]))
@@ -234,6 +264,32 @@ SHAPES = [
         (_grant("partner", "READ"), "partner"),
         [],
         "bucket",
+    ),
+    (
+        "aws_autoscaling_group",
+        "target_group_arns",
+        ["arn:own"],
+        ("arn:by-hand", "arn:by-hand"),
+        [
+            (
+                "aws_autoscaling_traffic_source_attachment",
+                {"traffic_source": [{"identifier": "arn:own"}]},
+            )
+        ],
+        "autoscaling_group_name",
+    ),
+    (
+        "azurerm_management_group",
+        "subscription_ids",
+        ["1"],
+        ("2", "2"),
+        [
+            (
+                "azurerm_management_group_subscription_association",
+                {"subscription_id": "/subscriptions/1"},
+            )
+        ],
+        "management_group_id",
     ),
     *(
         (

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.support.documents import lock_info
 from tests.support.findings import Team, aws
 
 A, B = "x_thing.a", "x_thing.b"
@@ -94,6 +95,30 @@ def test_only_a_plan_for_the_drifted_value_adopts_it(team, planned, findings):
     assert team.findings() == findings
 
 
+@pytest.mark.parametrize(("operation", "count"), [("Plan", 0), ("Apply", 1)])
+def test_adoption_waits_for_an_apply_even_one_without_changes(team, operation, count):
+    team.refresh(thing(size=2))
+    lock = lock_info("other", f"OperationType{operation}")
+    team.backend.lock(lock).raise_for_status()
+    team.backend.unlock(lock).raise_for_status()
+    assert len(team.call("drift_to_plan", blocks=team.blocks)) == count
+
+
+@pytest.mark.parametrize(("planned", "is_listed"), [("ab", True), ("ba", False)])
+def test_a_plan_adopts_a_list_only_in_its_new_order(team, planned, is_listed):
+    def rules(order):
+        return [{"path": path} for path in order]
+
+    attributes = [{"name": "rules", "type": ["list", ["object", {}]], "optional": True}]
+    schemas = {"x_thing": {"version": 0, "block": {"attributes": attributes}}}
+    source = "registry.terraform.io/hashicorp/aws"
+    team.call("cache_provider_schema", source=source, hash="1", provider={}, resources=schemas)
+    team.apply(thing(rules=rules("ab")), thing(B))
+    team.refresh(thing(rules=rules("ba")))
+    team.refresh(plan={"objects": {A: {"rules": rules(planned)}}})
+    assert bool(team.findings()) == is_listed
+
+
 def test_a_failed_refresh_keeps_findings_but_no_version(team):
     team.refresh(thing(B, size=2))
     before = team.backend.get().json()
@@ -125,6 +150,22 @@ def test_tags_count_by_their_effective_value(team):
     assert team.findings() == []
     team.refresh(thing(tags={}, tags_all={"commit": "b"}))
     assert team.findings() == ['tags.commit "a" -> "b"']
+
+
+@pytest.mark.parametrize(
+    ("stored", "live"),
+    [
+        ({"protocol": "-1", "to_port": 65535}, {"protocol": "-1", "to_port": 0}),
+        ({"force": None}, {"force": False}),
+        (
+            {"policy": '{"Statement": [{"Action": ["a"], "AWS": ["x", "y"]}]}'},
+            {"policy": '{"Statement":[{"AWS":["y","x"],"Action":"a"}]}'},
+        ),
+    ],
+)
+def test_another_spelling_is_no_finding(team, stored, live):
+    team.apply(thing(**stored), thing(B))
+    assert team.refresh(thing(**live)) == {A: "computed"}
 
 
 def test_a_set_has_no_order_in_findings_and_in_diffs(team):

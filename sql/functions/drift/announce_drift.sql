@@ -179,6 +179,7 @@ begin
     end if;
     -- The plan has read the objects while those that this run removes were still their owners.
     p_origin.read_at := v_run.started_at;
+    p_origin.is_first := kl_internal.is_first_reading(v_state_id, '', true);
     perform kl_internal.judge_readings(p_origin, v_readings);
     return true;
 end;

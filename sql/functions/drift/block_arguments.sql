@@ -72,8 +72,14 @@ language sql immutable
 set search_path = pg_catalog, pg_temp
 as $$
     select p_argument not in ('', 'tags') and kl_internal.is_unset(p_names, p_argument, p_shared)
-        and (
-            p_shared ? p_argument
-            or kl_internal.member_schema(p_schema, p_argument) @> '{"computed": true}'
-        ) is true;
+        and coalesce(
+            (
+                select described.schema @> '{"computed": true}'
+                from kl_internal.member_schema(p_schema, p_argument) as described (schema)
+                where not described.schema ? 'block'
+            ),
+            -- A schema does not say whether a provider computes a nested block.
+            not p_shared -> p_argument ? 'has_defaults' and p_shared -> p_argument ? 'key',
+            false
+        );
 $$;

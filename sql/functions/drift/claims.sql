@@ -78,33 +78,55 @@ begin
     end if;
     with owners as materialized (table kl_internal.shared_owners),
     objects as materialized (
-        select object.id, block.type, kl_internal.projected(object.body) -> 'attributes' as fields
+        select
+            object.id, block.type, coalesce(object.provider, block.provider) as provider,
+            kl_internal.projected(object.body) -> 'attributes' as fields
         from unnest(p_ids) as given (id)
         cross join lateral kl_internal.object_of(p_state_id, given.id) as object
         cross join lateral kl_internal.block_of(p_state_id, object.block) as block
         where block.mode = 'managed' and block.type in (select owner.type from owners as owner)
+    ),
+    -- An attachment names no account, so the other objects of its provider configuration tell.
+    accounts as materialized (
+        select object.provider, kl_internal.provider_account(p_state_id, object.provider) as account
+        from objects as object
+        join owners as owner on owner.type = object.type
+        where owner.name in (
+            select shared.name
+            from kl_internal.shared_arguments as shared
+            where shared.options ? 'is_name'
+        )
+        group by object.provider
     )
-    insert into kl_internal.claims (state_id, id, argument, element)
+    insert into kl_internal.claims (state_id, id, argument, element, account)
     select
-        p_state_id, object.id, kl_internal.argument_digest(owner.name, named.link #>> '{}'),
-        kl_internal.text_digest(claimed.key)
+        p_state_id, object.id, kl_internal.argument_digest(owner.name, named.link),
+        kl_internal.text_digest(claimed.key), coalesce(
+            -- Only a policy of the role's own account can be attached to it.
+            substring(object.fields ->> 'policy_arn' from '^arn:[\w-]+:iam::(\d+):'),
+            (select known.account from accounts as known where known.provider = object.provider)
+        )
     from objects as object
     join owners as owner on owner.type = object.type
     cross join jsonb_path_query(
-        case owner.link
-            when '..' then to_jsonb(regexp_replace(object.fields ->> 'id', '(/[^/]*){2}$', ''))
-            else object.fields -> owner.link
-        end,
-        '$[*] ? (@ > "")'
+        object.fields, kl_internal.field_path(replace(owner.link, '..', 'id'))
+    ) as given (link)
+    cross join lateral (
+        select case owner.link
+            when '..' then regexp_replace(given.link #>> '{}', '(/[^/]*){2}$', '')
+            else given.link #>> '{}'
+        end
     ) as named (link)
     cross join unnest(case
         when owner.key is null then '{null}'
-        else kl_internal.element_keys(object.fields, owner.key, named.link #>> '{}')
+        else kl_internal.element_keys(object.fields, owner.key, named.link)
     end) as claimed (key)
-    where owner.condition is null
+    where named.link <> '' and (
+        owner.condition is null
         -- An unset Boolean is false.
         or coalesce(object.fields ->> split_part(owner.condition, '=', 1), 'false')
-            = split_part(owner.condition, '=', 2);
+            = split_part(owner.condition, '=', 2)
+    );
 end;
 $$;
 
@@ -138,6 +160,10 @@ declare
     v_environment_id constant uuid := (
         select state.environment_id from kl_internal.states as state where state.id = p_state_id
     );
+    -- A name is unique only within its account.
+    v_account        constant text := case when p_shared ? 'is_name' then
+        kl_internal.object_account('managed', kl_internal.type_of(p_state_id, p_id), p_attributes)
+    end;
 begin
     return query
     select claim.element, least(coalesce(closing.created_at, 'infinity'), state.deleted_at)
@@ -159,52 +185,24 @@ begin
     ) as state
     cross join lateral kl_internal.object_of(claim.state_id, claim.id) as owner
     left join lateral kl_internal.version_of(claim.state_id, owner.closed_no) as closing on true
-    where not p_shared ? 'is_name'
-        or kl_internal.may_share_account(p_state_id, p_id, owner.state_id, owner.id);
+    where case
+        when claim.account <> v_account then claim.state_id = p_state_id
+            and kl_internal.provider_of(p_state_id, p_id)
+                = kl_internal.provider_of(p_state_id, owner.id)
+        else true
+    end;
 end;
 $$;
 
--- False if two objects are known to be in different accounts. An attachment names no account, so
--- the other objects of its provider configuration tell.
-create or replace function kl_internal.may_share_account(
-    p_state_id       uuid,
-    p_id             bigint,
-    p_other_state_id uuid,
-    p_other_id       bigint
-)
-returns boolean
-language plpgsql stable
+-- The provider configuration of an object.
+create or replace function kl_internal.provider_of(p_state_id uuid, p_id bigint)
+returns text
+language sql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
-declare
-    v_one   record;
-    v_other record;
-begin
-    select block.type, coalesce(object.provider, block.provider) as provider into v_one
+    select coalesce(object.provider, block.provider)
     from kl_internal.object_of(p_state_id, p_id) as object
     cross join lateral kl_internal.block_of(p_state_id, object.block) as block;
-    select coalesce(object.provider, block.provider) as provider into v_other
-    from kl_internal.object_of(p_other_state_id, p_other_id) as object
-    cross join lateral kl_internal.block_of(p_other_state_id, object.block) as block;
-    if (p_state_id, v_one.provider) = (p_other_state_id, v_other.provider) then
-        return true;
-    end if;
-    return coalesce(
-        kl_internal.object_account(
-            'managed', v_one.type, kl_internal.real_attributes(p_state_id, p_id)
-        ) = coalesce(
-            -- Only a policy of the role's own account can be attached to it.
-            substring(
-                kl_internal.real_attributes(p_other_state_id, p_other_id) ->> 'policy_arn'
-                from '^arn:[\w-]+:iam::(\d+):'
-            ),
-            kl_internal.provider_account(p_other_state_id, v_other.provider)
-        ),
-        true
-    );
-end;
 $$;
 
 -- The first account that the current objects of a provider configuration name, or null. A data

@@ -79,7 +79,7 @@ begin
             when not p_arguments_only then p_value
             -- Older providers turn an unset argument into its type's zero.
             when p_value in ('false', '0') and not p_is_element then null
-            else kl_internal.document_form(p_value)
+            else coalesce(to_jsonb(kl_internal.document_form(p_value)::text), p_value)
         end;
     end if;
 
@@ -104,18 +104,40 @@ begin
 end;
 $$;
 
--- One spelling for equal JSON documents. As in a policy, ["a"] means "a". Other values are kept.
+-- The content of a string that is a JSON document, or null. Equal policies get the same.
 create or replace function kl_internal.document_form(p_value jsonb)
 returns jsonb
 language sql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
-    select coalesce(
-        to_jsonb(regexp_replace(
-            kl_internal.parsed_document(p_value)::text, '\[("[^"\\]*")\]', '\1', 'g'
-        )),
-        p_value
+    select case when document ? 'Statement' then kl_internal.policy_form(document) else document end
+    from kl_internal.parsed_document(p_value) as document;
+$$;
+
+-- In a policy of AWS, a list has no order, and a list of one means its element.
+create or replace function kl_internal.policy_form(p_value jsonb)
+returns jsonb
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if jsonb_typeof(p_value) = 'object' then
+        return (
+            select coalesce(jsonb_object_agg(member.key, form.value), '{}')
+            from jsonb_each(p_value) as member
+            cross join kl_internal.policy_form(member.value) as form (value)
+        );
+    elsif jsonb_typeof(p_value) <> 'array' then
+        return p_value;
+    elsif jsonb_array_length(p_value) = 1 then
+        return kl_internal.policy_form(p_value -> 0);
+    end if;
+    return (
+        select coalesce(jsonb_agg(form.value order by form.value), '[]')
+        from jsonb_array_elements(p_value) as item
+        cross join kl_internal.policy_form(item) as form (value)
     );
+end;
 $$;
 
 -- The object or array that a string holds as JSON, or null.

@@ -17,12 +17,11 @@ begin
         case
             when finding.kind = 'deleted' and finding.after_id is null then 'deleted'
             when finding.kind = 'deleted' then 'deleted (not confirmed)'
-            when not finding.is_inherited
-                then kl_internal.public_change(finding.argument, shown.changes)
+            when not finding.is_inherited then
+                kl_internal.public_change(finding.argument, kl_internal.finding_changes(finding))
         end,
         finding.is_inherited
     from kl_internal.drift as finding
-    cross join lateral kl_internal.finding_changes(finding) as shown (changes)
     where finding.open_state = v_state_id and not finding.is_announced
         and finding.kind in ('changed', 'deleted') and v_paths @> finding.path
     order by finding.path, finding.argument collate "C", finding.id;

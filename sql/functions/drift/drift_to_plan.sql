@@ -67,16 +67,10 @@ as $$
     ) as block (names)
     where finding.open_state = p_state_id and p_paths @> finding.path and finding.deposed is null
         and finding.kind in ('changed', 'deleted')
-        -- An apply without changes writes no version, and kl does not even start it.
-        and (finding.left_no is not null or finding.found_at < (
-            select event.occurred_at
-            from kl_internal.events as event
-            where event.state_id = p_state_id and event.kind = 'lock'
-                and event.detail #>> '{lock,Operation}'
-                    in ('OperationTypeApply', 'OperationTypePlan')
-            order by event.id desc
-            limit 1
-        ))
+        and (
+            finding.left_no is not null
+            or finding.found_at < (select kl_internal.last_apply_at(p_state_id))
+        )
         and case
             when finding.kind = 'deleted'
                 then strpos(finding.address, '[') > 0 or block.names && '{count,for_each}'
@@ -99,6 +93,30 @@ as $$
         end;
 $$;
 
+-- When a state's last apply began. One without changes writes no version, and kl does not even
+-- start Terraform for it.
+create or replace function kl_internal.last_apply_at(p_state_id uuid)
+returns timestamptz
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select greatest(
+        (
+            select event.occurred_at
+            from kl_internal.events as event
+            where event.state_id = p_state_id and event.kind = 'lock'
+                and event.detail #>> '{lock,Operation}' = 'OperationTypeApply'
+            order by event.id desc
+            limit 1
+        ),
+        (
+            select max(run.started_at)
+            from kl_internal.apply_runs as run
+            where run.state_id = p_state_id and run.status = 'committed'
+        )
+    );
+$$;
+
 -- Whether a plan from the intended value gives a part its live value.
 create or replace function kl_internal.is_adopted(
     p_part     kl_internal.part,
@@ -111,9 +129,21 @@ set search_path = pg_catalog, pg_temp
 as $$
     select case
         when p_part.planned is null then false
-        -- The key says which element it is. A plan spells its other fields as the block does.
+        -- An added element. The provider may fill in the fields that the block leaves out.
         when p_part.element is not null and kl_internal.is_empty(p_intended -> p_part.argument)
-            then not kl_internal.is_empty(p_part.planned -> p_part.argument)
+            then not kl_internal.is_empty(p_part.planned -> p_part.argument) and not exists (
+                select
+                from jsonb_each(p_part.planned -> p_part.argument) as element
+                cross join jsonb_each(element.value) as field
+                where not field.value @? '$.**."(unknown)"' and not coalesce(
+                    kl_internal.overwritten_form(
+                        p_part.live -> p_part.argument -> element.key -> field.key
+                    ) @> kl_internal.overwritten_form(
+                        kl_internal.plain_form(field.value, null, false)
+                    ),
+                    field.value in ('false', '0')
+                )
+            )
         else not kl_internal.overwrites(
             p_intended, p_part.live, p_part.planned, p_schema, p_is_argument => true
         )

@@ -1,7 +1,7 @@
 -- An element's key is how an object and its owner name the same thing, and how a person reads it.
 -- shared_arguments.sql gives a pattern for each side. The words of a pattern are:
 --
---     a|b      each value of these fields, or of the lists in them
+--     a|b.c    each value of these fields, or of the lists in them
 --     a:b:c    a protocol and its ports
 --     .        the element itself
 --
@@ -37,15 +37,22 @@ begin
         into v_keys
         from unnest(v_keys) as earlier (key)
         cross join string_to_table(v_word, '|') as field
-        cross join jsonb_path_query(
-            case field when '.' then p_element else p_element -> field end, '$[*]'
-        ) as item
-        -- Only some types put the account before the ID of a security group.
-        cross join regexp_replace(item #>> '{}', '^\d{12}/(?=sg-)', '') as named (text)
+        cross join jsonb_path_query(p_element, kl_internal.field_path(field)) as item
+        -- Only some types put an account before a security group, or a path before a subscription.
+        cross join regexp_replace(item #>> '{}', '^\d{12}/(?=sg-)|^/subscriptions/(?!.*/)', '')
+            as named (text)
         where item not in ('null', 'false', '""');
     end loop;
     return array_remove(v_keys, null);
 end;
+$$;
+
+-- Inlined.
+create or replace function kl_internal.field_path(p_field text)
+returns jsonpath
+language sql immutable parallel safe
+as $$
+    select (case p_field when '.' then '$' else '$.' || p_field end || '[*]')::jsonpath;
 $$;
 
 -- For example "tcp 22", "udp 1000-2000", "icmp 8/0" or "all". Other protocols have no ports.

@@ -33,16 +33,27 @@ language sql volatile
 set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
-    with classified as materialized (
+    with objects as materialized (
+        select object.path, comparison.schema, comparison.ignored,
+            kl_internal.watched_values(p_state_id, object.path, comparison.shared) as values
+        from (
+            select finding.path, finding.address, max(finding.after_id) as id
+            from kl_internal.drift as finding
+            where finding.open_state = p_state_id and finding.argument <> ''
+                and finding.kind in ('changed', 'ignored')
+            group by finding.path, finding.address
+        ) as object
+        cross join kl_internal.comparison_for(p_state_id, object.id, object.address) as comparison
+    ),
+    classified as materialized (
         select finding.id, coalesce(kl_internal.part_change(
-            kl_internal.intended_value(finding, comparison.shared),
-            kl_internal.finding_value(finding, finding.after_id, comparison.shared),
-            comparison.schema, comparison.ignored
+            kl_internal.intended_value(finding, object.values),
+            kl_internal.finding_value(finding, finding.after_id, object.values),
+            object.schema, object.ignored
         ), 'computed') as kind, finding.kind as old_kind
-        from kl_internal.drift as finding
-        cross join kl_internal.comparison_for(p_state_id, finding.after_id, finding.address)
-            as comparison
-        where finding.open_state = p_state_id and finding.argument <> ''
+        from objects as object
+        cross join lateral kl_internal.watched_findings(p_state_id, object.path) as finding
+        where finding.settled_at is null and finding.argument <> ''
             and finding.kind in ('changed', 'ignored')
     ),
     updated as (
@@ -57,7 +68,7 @@ as $$
 $$;
 
 -- A value without the members and elements that a pattern matches, or null if it matches the value
--- itself. Each step of p_path begins with chr(1).
+-- itself. Each step of p_path begins with chr(1), and chr(3) marks the key of an element.
 create or replace function kl_internal.without_ignored(
     p_value   jsonb,
     p_pattern text,
@@ -77,7 +88,8 @@ begin
             select coalesce(jsonb_object_agg(member.key, rest.value), '{}')
             from jsonb_each(p_value) as member
             cross join kl_internal.without_ignored(
-                member.value, p_pattern, p_path || chr(1) || member.key
+                member.value, p_pattern,
+                concat(p_path, chr(1), case when member.value ? '(key)' then chr(3) end, member.key)
             ) as rest (value)
             where rest.value is not null
                 and not kl_internal.has_ignored_field(member.value, p_pattern, p_path)
@@ -173,24 +185,31 @@ as $$
 $$;
 
 -- The regular expression for an attribute path. tags.a and tags["a"] give the same one. The name
--- in [name="value"] follows chr(2).
+-- in [name="value"] follows chr(2). The elements of a shared collection have no order, so
+-- rule[0].days means the days of any rule.
 create or replace function kl_internal.attribute_pattern(p_attribute text, p_wildcards boolean)
 returns text
 language sql immutable
 set search_path = pg_catalog, pg_temp
 as $$
-    select string_agg(
-        case when step.parts[2] is null then chr(1) else chr(2) end || kl_internal.text_pattern(
-            coalesce(
-                regexp_replace(step.parts[1], '\\(["\\])', '\1', 'g'), step.parts[2], step.parts[3]
-            ),
-            case when p_wildcards then '[^' || chr(1) || chr(2) || ']*' else '\*' end
+    select string_agg(case
+        when step.parts[2] is not null then chr(2) || name.pattern
+        when step.parts[3] ~ '^\d+$' and step.no < step.count
+            then format('%1$s(%2$s?%3$s|%2$s[^%1$s]*)', chr(1), chr(3), name.pattern)
+        else chr(1) || chr(3) || '?' || name.pattern
+    end, '' order by step.no)
+    from (
+        select found.parts, found.no, count(*) over ()
+        from regexp_matches(
+            p_attribute, '"((?:[^"\\]|\\.)*)"|\[(\w+)=(?=")|([^].["[:space:]]+)', 'g'
+        ) with ordinality as found (parts, no)
+    ) as step (parts, no, count)
+    cross join kl_internal.text_pattern(
+        coalesce(
+            regexp_replace(step.parts[1], '\\(["\\])', '\1', 'g'), step.parts[2], step.parts[3]
         ),
-        '' order by step.no
-    )
-    from regexp_matches(
-        p_attribute, '"((?:[^"\\]|\\.)*)"|\[(\w+)=(?=")|([^].["[:space:]]+)', 'g'
-    ) with ordinality as step (parts, no);
+        case when p_wildcards then '[^' || chr(1) || chr(2) || ']*' else '\*' end
+    ) as name (pattern);
 $$;
 
 -- The regular expression for a string, with p_star in place of each *.

@@ -136,13 +136,14 @@ end;
 $$;
 
 -- Open, update or end the finding of one part. Returns whether the part has or had a finding.
+-- p_values: see kl_internal.watched_values.
 create or replace function kl_internal.judge_part(
     p_origin  kl_internal.reading_origin,
     p_reading kl_internal.reading,
     p_object  kl_internal.objects,
     p_part    kl_internal.part,
     p_schema  jsonb,
-    p_shared  jsonb,
+    p_values  jsonb,
     p_ignored text
 )
 returns boolean
@@ -164,7 +165,7 @@ declare
         array[case when v_last.settled_at is null then v_last.id end], null
     );
     v_intended jsonb := case
-        when v_last.id is not null then kl_internal.intended_value(v_watched[1], p_shared)
+        when v_last.id is not null then kl_internal.intended_value(v_watched[1], p_values)
         when p_part.is_unowned then jsonb_build_object(p_part.argument, null)
         else p_part.stored
     end;
@@ -186,7 +187,7 @@ begin
         select
         from unnest(v_watched) as accepted
         where accepted.settled_at is not null and kl_internal.part_change(
-            kl_internal.finding_value(accepted, accepted.after_id, p_shared), p_part.live,
+            kl_internal.finding_value(accepted, accepted.after_id, p_values), p_part.live,
             p_schema, p_ignored
         ) is distinct from 'changed'
     ) then
@@ -194,7 +195,7 @@ begin
         return true;
     elsif v_open_ids <> '{}' then
         perform kl_internal.update_finding(
-            p_origin, p_reading, v_last, p_part.live, p_schema, p_shared, p_ignored
+            p_origin, p_reading, v_last, p_part.live, p_schema, p_values, p_ignored
         );
         return true;
     end if;
@@ -231,7 +232,7 @@ create or replace function kl_internal.update_finding(
     p_finding kl_internal.drift,
     p_live    jsonb,
     p_schema  jsonb,
-    p_shared  jsonb,
+    p_values  jsonb,
     p_ignored text
 )
 returns void
@@ -241,8 +242,8 @@ set enable_seqscan = off  -- a cached plan may date from when the table was smal
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 declare
-    v_intended constant jsonb := kl_internal.intended_value(p_finding, p_shared);
-    v_earlier  constant jsonb := kl_internal.finding_value(p_finding, p_finding.after_id, p_shared);
+    v_intended constant jsonb := kl_internal.intended_value(p_finding, p_values);
+    v_earlier  constant jsonb := kl_internal.finding_value(p_finding, p_finding.after_id, p_values);
     v_kind     constant text := coalesce(
         kl_internal.part_change(v_intended, p_live, p_schema, p_ignored), 'computed'
     );

@@ -3,7 +3,7 @@
 -- element of a shared collection.
 --
 -- The intended value is the stored one, unless the part has a finding already: a refresh stores
--- what it reads, so only the finding still knows it. judge_part.sql has those steps.
+-- what it reads, so only the finding still knows it. judge_parts.sql has those steps.
 
 -- p_planned: see kl.drift_to_plan.
 create or replace function kl_internal.judge_readings(
@@ -95,6 +95,7 @@ declare
         else kl_internal.real_attributes(v_state_id, p_reading.stored_id)
     end;
     v_ignored    constant text := kl_internal.ignored_pattern(v_state_id, p_live.address);
+    v_values     constant jsonb := kl_internal.watched_values(v_state_id, p_live.path, p_shared);
     v_part       kl_internal.part;
     v_is_covered boolean := v_is_same;
 begin
@@ -112,7 +113,7 @@ begin
             or kl_internal.effective_name(v_live, part.argument) = any (p_reading.arguments)
     loop
         if kl_internal.judge_part(
-            p_origin, p_reading, p_live, v_part, p_schema, p_shared, v_ignored
+            p_origin, p_reading, p_live, v_part, p_schema, v_values, v_ignored
         ) then
             v_is_covered := v_is_covered or v_part.stored <> v_part.live;
         end if;

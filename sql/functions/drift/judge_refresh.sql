@@ -26,13 +26,7 @@ declare
     v_origin   constant kl_internal.reading_origin := (
         v_state_id, coalesce(p_version_no, (kl_internal.current_version(v_state_id)).version_no),
         p_version_no is not null, p_run.id,
-        -- Only a refresh that knows the configuration can tell what nothing manages.
-        not exists (
-            select
-            from kl_internal.refresh_runs as earlier
-            where earlier.state_id = v_state_id and earlier.slice = p_run.slice
-                and earlier.had_configuration >= (p_blocks is not null)
-        ),
+        kl_internal.is_first_reading(v_state_id, p_run.slice, p_blocks is not null),
         p_run.started_at, clock_timestamp()
     );
     v_live_ids bigint[];
@@ -84,6 +78,25 @@ begin
     perform kl_internal.forget_unstored(v_state_id);
     return v_origin;
 end;
+$$;
+
+-- Whether no refresh has judged a state or slice yet. Only one that knows the configuration can
+-- tell what nothing manages.
+create or replace function kl_internal.is_first_reading(
+    p_state_id          uuid,
+    p_slice             text,
+    p_has_configuration boolean
+)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select not exists (
+        select
+        from kl_internal.refresh_runs as earlier
+        where earlier.state_id = p_state_id and earlier.slice in (p_slice, '')
+            and earlier.had_configuration >= p_has_configuration
+    );
 $$;
 
 -- Pair the stored objects p_read with those that the providers have returned in their place.

@@ -96,19 +96,38 @@ set jit = off
 as $$
 begin
     return array(
+        with written as materialized (
+            select object.id, object.path, object.address, link.previous_id, link.relation
+            from kl_internal.objects as object
+            left join lateral kl_internal.link_to(p_version.state_id, object.id) as link on true
+            where object.state_id = p_version.state_id and object.opened_no = p_version.version_no
+                and (
+                    select count(*) > 0
+                    from kl_internal.watched_findings(p_version.state_id, object.path)
+                )
+        ),
+        compared as materialized (
+            select written.*, comparison.schema, comparison.ignored, kl_internal.watched_values(
+                p_version.state_id, written.path, comparison.shared,
+                array[written.previous_id, written.id]
+            ) as values
+            from written
+            cross join kl_internal.comparison_for(p_version.state_id, written.id, written.address)
+                as comparison
+        )
         select finding.id
-        from kl_internal.objects as written
+        from compared as written
         cross join lateral kl_internal.watched_findings(p_version.state_id, written.path) as finding
-        left join lateral kl_internal.link_to(p_version.state_id, written.id) as link on true
-        where written.state_id = p_version.state_id and written.opened_no = p_version.version_no
-            and case
+        where
+            case
                 when finding.argument <> '' then kl_internal.is_rewritten(
-                    finding, link.previous_id, written.id, p_version.source <> 'move'
+                    finding, written.previous_id, written.id, p_version.source <> 'move',
+                    written.values, written.schema, written.ignored
                 )
                 -- A deletion, or a harmless change of the whole object.
-                when link.relation is null or link.relation = 'successor' then true
-                else link.relation <> 'restored' and kl_internal.value_change(
-                    kl_internal.real_attributes(p_version.state_id, link.previous_id),
+                when written.relation is null or written.relation = 'successor' then true
+                else written.relation <> 'restored' and kl_internal.value_change(
+                    kl_internal.real_attributes(p_version.state_id, written.previous_id),
                     kl_internal.real_attributes(p_version.state_id, written.id)
                 ) is not null
             end
@@ -121,35 +140,33 @@ create or replace function kl_internal.is_rewritten(
     p_finding         kl_internal.drift,
     p_read_id         bigint,
     p_written_id      bigint,
-    p_is_by_terraform boolean
+    p_is_by_terraform boolean,
+    p_values          jsonb,
+    p_schema          jsonb,
+    p_ignored         text
 )
 returns boolean
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_with    constant record := kl_internal.comparison_for(
-        p_finding.state_id, p_written_id, p_finding.address
-    );
-    v_read    constant jsonb := kl_internal.finding_value(p_finding, p_read_id, v_with.shared);
-    v_written constant jsonb := kl_internal.finding_value(p_finding, p_written_id, v_with.shared);
-    v_drifted constant jsonb := kl_internal.finding_value(
-        p_finding, p_finding.after_id, v_with.shared
-    );
+    v_read    constant jsonb := kl_internal.finding_value(p_finding, p_read_id, p_values);
+    v_written constant jsonb := kl_internal.finding_value(p_finding, p_written_id, p_values);
+    v_drifted constant jsonb := kl_internal.finding_value(p_finding, p_finding.after_id, p_values);
     -- A listed finding outlasts a change of the computed or ignored values beside it.
     v_counts  constant text[] := array['changed', p_finding.kind];
 begin
     if p_finding.is_added then
         return kl_internal.is_empty(v_written -> p_finding.argument)
             and not kl_internal.is_empty(v_read -> p_finding.argument);
-    elsif (kl_internal.part_change(v_drifted, v_written, v_with.schema, v_with.ignored)
+    elsif (kl_internal.part_change(v_drifted, v_written, p_schema, p_ignored)
         = any (v_counts)) is not true
     then
         -- Once Terraform has stored an accepted value, that is the intended one.
         return p_finding.settled_at is not null and p_is_by_terraform;
     end if;
     return (
-        kl_internal.part_change(v_read, v_written, v_with.schema, v_with.ignored) = any (v_counts)
+        kl_internal.part_change(v_read, v_written, p_schema, p_ignored) = any (v_counts)
     ) is true;
 end;
 $$;

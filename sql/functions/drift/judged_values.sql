@@ -1,8 +1,9 @@
--- The values that findings are about. They are an object's real attributes, with two differences:
+-- The values that findings are about. They are an object's real attributes, with three differences:
 --
 -- 1. Tags have their effective value. A provider derives `tags` from the cloud's tags and its own
 --    default tags, so `tags` can change while the cloud does not.
 -- 2. A shared collection is a map from each element's key to the element.
+-- 3. A rule for all protocols has no ports. A provider may store any, and then read 0.
 --
 -- Example: {"tags": {}, "tags_all": {"a": "b"}, "route": [{"cidr_block": "::/0", "via": "x"}]}
 -- becomes {"tags": {"a": "b"}, "route": {"::/0": {"(key)": "::/0", "via": "x"}}}.
@@ -29,6 +30,9 @@ begin
             v_values := v_values - 'tags_all';
         end if;
     end loop;
+    if p_attributes ->> 'protocol' in ('-1', 'all') then
+        v_values := v_values - '{from_port,to_port}'::text[];
+    end if;
     if p_shared is null then
         return v_values;
     end if;
@@ -74,36 +78,57 @@ as $$
     end);
 $$;
 
--- A finding's part of the object p_id, which is its before_id or its after_id.
-create or replace function kl_internal.finding_value(
-    p_finding kl_internal.drift,
-    p_id      bigint,
-    p_shared  jsonb
+-- The judged values of the objects that the findings at a path name, and of p_more_ids, by ID. A
+-- large collection can have a finding for each element, so they share this result.
+create or replace function kl_internal.watched_values(
+    p_state_id uuid,
+    p_path     text,
+    p_shared   jsonb,
+    p_more_ids bigint[] default '{}'
 )
 returns jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin
-    return kl_internal.part_of(
-        kl_internal.judged_values(kl_internal.real_attributes(p_finding.state_id, p_id), p_shared),
-        p_finding.argument, p_finding.element
+    return (
+        select jsonb_object_agg(named.id, kl_internal.judged_values(
+            kl_internal.real_attributes(p_state_id, named.id), p_shared
+        ))
+        from (
+            select unnest(array[finding.before_id, finding.after_id])
+            from kl_internal.watched_findings(p_state_id, p_path) as finding
+            where finding.argument <> ''
+            union
+            select unnest(p_more_ids)
+        ) as named (id)
+        where named.id is not null
     );
 end;
 $$;
 
--- The value that a finding's part had, or should have.
-create or replace function kl_internal.intended_value(p_finding kl_internal.drift, p_shared jsonb)
+-- A finding's part of the object p_id. p_values: see kl_internal.watched_values. Inlined.
+create or replace function kl_internal.finding_value(
+    p_finding kl_internal.drift,
+    p_id      bigint,
+    p_values  jsonb
+)
 returns jsonb
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
+language sql immutable
 as $$
-begin
-    if p_finding.is_added then
-        return jsonb_build_object(p_finding.argument, null);
-    end if;
-    return kl_internal.finding_value(p_finding, p_finding.before_id, p_shared);
-end;
+    select kl_internal.part_of(p_values -> p_id::text, p_finding.argument, p_finding.element);
+$$;
+
+-- The value that a finding's part had, or should have. Inlined.
+create or replace function kl_internal.intended_value(p_finding kl_internal.drift, p_values jsonb)
+returns jsonb
+language sql stable
+as $$
+    select kl_internal.finding_value(
+        p_finding, case when not p_finding.is_added then p_finding.before_id end, p_values
+    );
 $$;
 
 -- The unmasked attributes of an object.

@@ -26,16 +26,17 @@ begin
     cross join kl_internal.judged_values(change.current, shared.arguments) as current (arguments)
     cross join kl_internal.planned_arguments(change.planned, shared.arguments)
         as planned (arguments)
+    cross join kl_internal.object_path(change.address, null) as object (path)
+    cross join kl_internal.watched_values(v_state_id, object.path, shared.arguments)
+        as watched (values)
     cross join lateral (
         select unrefreshed.key, null::uuid, jsonb_build_object(unrefreshed.key, unrefreshed.value)
         from jsonb_each(kl_internal.judged_values(change.unrefreshed, shared.arguments))
             as unrefreshed
         union all
         select
-            finding.argument, finding.element,
-            kl_internal.intended_value(finding, shared.arguments)
-        from kl_internal.watched_findings(v_state_id, kl_internal.object_path(change.address, null))
-            as finding
+            finding.argument, finding.element, kl_internal.intended_value(finding, watched.values)
+        from kl_internal.watched_findings(v_state_id, object.path) as finding
         where finding.settled_at is null and finding.kind = 'changed' and v_paths @> finding.path
     ) as origin (argument, element, value)
     where planned.arguments ? origin.argument and kl_internal.overwrites(
@@ -164,8 +165,8 @@ declare
     v_length    constant integer := jsonb_array_length(p_current);
 begin
     if v_added = '{}' and v_removed = '{}' then
-        -- Only the order has drifted. For objects, a refresh may just have sorted a set anew.
-        return jsonb_typeof(p_current -> 0) <> 'object' and array(
+        -- Only the order has drifted. Without a schema, objects may be a set in a new order.
+        return (p_schema is not null or jsonb_typeof(p_current -> 0) <> 'object') and array(
             select item from jsonb_array_elements(p_current) as item where item <> all (v_to_remove)
         ) <> array(
             select item from jsonb_array_elements(p_planned) as item where item <> all (v_to_add)
@@ -194,39 +195,27 @@ $$;
 -- A plain form in one spelling, whether it comes from a state or from a plan: with the content of
 -- each JSON document, without the type beside a dynamic value, and with numbers as strings. Outside
 -- a document, a number has 15 digits, and the zero of a type counts as unset.
-create or replace function kl_internal.overwritten_form(
-    p_value          jsonb,
-    p_is_in_document boolean default false
-)
+create or replace function kl_internal.overwritten_form(p_value jsonb)
 returns jsonb
 language plpgsql immutable
 set search_path = pg_catalog, pg_temp
 as $$
 begin
     if jsonb_typeof(p_value) = 'array' then
-        if p_is_in_document and jsonb_array_length(p_value) = 1
-            and jsonb_typeof(p_value -> 0) = 'string'
-        then
-            return p_value -> 0;  -- as in kl_internal.document_form
-        end if;
         return (
-            select jsonb_agg(kl_internal.overwritten_form(item, p_is_in_document))
+            select jsonb_agg(kl_internal.overwritten_form(item))
             from jsonb_array_elements(p_value) as item
         );
     elsif jsonb_typeof(p_value) = 'object' then
-        if not p_is_in_document and p_value ? 'type' and p_value - 'type' - 'value' = '{}'
-            and p_value ? 'value'
-        then
+        if p_value ?& '{type,value}' and p_value - 'type' - 'value' = '{}' then
             return kl_internal.overwritten_form(p_value -> 'value');
         end if;
         return (
             select jsonb_object_agg(member.key, form.value)
             from jsonb_each(p_value) as member
-            cross join kl_internal.overwritten_form(member.value, p_is_in_document) as form (value)
+            cross join kl_internal.overwritten_form(member.value) as form (value)
             where form.value is not null
         );
-    elsif p_is_in_document then
-        return p_value;
     elsif p_value in ('null', 'false', '0') then
         return null;
     elsif jsonb_typeof(p_value) = 'number' and p_value::text ~ '^-?\d{1,200}\.\d{1,200}$' then
@@ -234,10 +223,7 @@ begin
     elsif jsonb_typeof(p_value) = 'number' then
         return to_jsonb(p_value::text);
     end if;
-    return coalesce(
-        kl_internal.overwritten_form(kl_internal.parsed_document(p_value), true),
-        case when kl_internal.parsed_document(p_value) is null then p_value end
-    );
+    return coalesce(kl_internal.document_form(p_value), p_value);
 end;
 $$;
 

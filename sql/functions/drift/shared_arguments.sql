@@ -11,7 +11,7 @@
 --     known_as      the object's attribute that an owner may name, besides id and arn
 --     is_name       owners use a name, which is unique only within an account
 --     set_by        another argument that sets this one, too
---     has_defaults  the cloud adds elements that nothing claims, so only new ones are findings
+--     has_defaults  it may have elements that nothing claims, so only new ones are findings
 --     exempt        a JSON path predicate for elements that are no finding; $all has all elements
 create or replace view kl_internal.shared_arguments as
 select
@@ -41,7 +41,7 @@ from (
     -- Network ACLs. Their default entries deny the rest.
     union all
     select
-        'aws_network_acl', direction, 'rule_no',
+        'aws_network_acl aws_default_network_acl', direction, 'rule_no',
         array[[
             'aws_network_acl_rule', 'network_acl_id egress=' || (direction = 'egress'),
             'rule_number'
@@ -97,6 +97,13 @@ from (
     -- The rest of a VPC.
     ('aws_network_acl', 'subnet_ids', '.',
         '{{aws_network_acl_association, network_acl_id, subnet_id}}', '{}'),
+    ('aws_default_network_acl', 'subnet_ids', '.', '{{aws_subnet, vpc_id, id}}',
+        '{"known_as": "vpc_id", "has_defaults": true}'),
+    ('aws_vpc', 'ipv6_cidr_block ipv6_cidr_block_network_border_group '
+        'assign_generated_ipv6_cidr_block ipv6_ipam_pool_id', '',
+        '{{aws_vpc_ipv6_cidr_block_association, vpc_id, ""}}', '{}'),
+    ('aws_route53_zone', 'vpc', 'vpc_id', '{{aws_route53_zone_association, zone_id, vpc_id}}',
+        '{"has_defaults": true}'),
     ('aws_ec2_managed_prefix_list', 'entry', 'cidr',
         '{{aws_ec2_managed_prefix_list_entry, prefix_list_id, cidr}}', '{}'),
     ('aws_vpc_endpoint', 'route_table_ids', '.',
@@ -109,6 +116,8 @@ from (
     ('aws_vpc_endpoint', 'security_group_ids', '.',
         '{{aws_vpc_endpoint_security_group_association, vpc_endpoint_id, security_group_id}}',
         '{"has_defaults": true}'),
+    ('aws_vpc_endpoint', 'private_dns_enabled', '',
+        '{{aws_vpc_endpoint_private_dns, vpc_endpoint_id, ""}}', '{}'),
     ('aws_vpc_endpoint_service', 'allowed_principals', '.',
         '{{aws_vpc_endpoint_service_allowed_principal, vpc_endpoint_service_id, principal_arn}}',
         '{}'),
@@ -119,8 +128,14 @@ from (
         {aws_vpc_peering_connection_options, vpc_peering_connection_id, ""},
         {aws_vpc_peering_connection_accepter, vpc_peering_connection_id, ""}
     }', '{}'),
-    ('aws_eip', 'instance network_interface', '',
-        '{{aws_eip_association, allocation_id, ""}, {aws_nat_gateway, allocation_id, ""}}', '{}'),
+    ('aws_vpc_peering_connection_accepter', 'accepter requester', '',
+        '{{aws_vpc_peering_connection_options, vpc_peering_connection_id, ""}}', '{}'),
+    ('aws_eip', 'instance network_interface', '', '{
+        {aws_eip_association, allocation_id, ""},
+        {aws_nat_gateway, allocation_id, ""},
+        {aws_nat_gateway, secondary_allocation_ids, ""},
+        {aws_lb, subnet_mapping.allocation_id, ""}
+    }', '{}'),
     ('aws_network_interface', 'attachment', '', '{
         {aws_network_interface_attachment, network_interface_id, ""},
         {aws_instance, primary_network_interface_id, ""}
@@ -184,12 +199,28 @@ from (
             aws_autoscaling_attachment, autoscaling_group_name,
             lb_target_group_arn|alb_target_group_arn|elb
         },
-        {aws_autoscaling_traffic_source_attachment, autoscaling_group_name, ""}
+        {
+            aws_autoscaling_traffic_source_attachment, autoscaling_group_name,
+            traffic_source.identifier
+        }
     }', '{"set_by": "traffic_source", "is_name": true}'),
-    ('aws_autoscaling_group', 'traffic_source', '', '{
-        {aws_autoscaling_attachment, autoscaling_group_name, ""},
-        {aws_autoscaling_traffic_source_attachment, autoscaling_group_name, ""}
-    }', '{"is_name": true}'),
+    ('aws_autoscaling_group', 'traffic_source', 'identifier', '{
+        {
+            aws_autoscaling_attachment, autoscaling_group_name,
+            lb_target_group_arn|alb_target_group_arn|elb
+        },
+        {
+            aws_autoscaling_traffic_source_attachment, autoscaling_group_name,
+            traffic_source.identifier
+        }
+    }', '{"has_defaults": true, "is_name": true}'),
+    ('aws_autoscaling_group', 'tag', 'key',
+        '{{aws_autoscaling_group_tag, autoscaling_group_name, tag.key}}',
+        '{"has_defaults": true, "is_name": true}'),
+    ('aws_dynamodb_table', 'replica', '', '{{aws_dynamodb_table_replica, global_table_arn, ""}}',
+        '{}'),
+    ('aws_wafv2_web_acl', 'rule', 'name', '{{aws_wafv2_web_acl_rule, web_acl_arn, name}}',
+        '{"has_defaults": true}'),
     ('aws_elb', 'instances', '.',
         '{{aws_elb_attachment, elb, instance}, {aws_autoscaling_group, load_balancers, ""}}',
         '{"is_name": true}'),
@@ -215,12 +246,40 @@ from (
     ('azurerm_key_vault', 'access_policy', 'object_id application_id',
         '{{azurerm_key_vault_access_policy, key_vault_id, object_id application_id}}', '{}'),
     ('azurerm_management_group', 'subscription_ids', '.',
-        '{{azurerm_management_group_subscription_association, management_group_id, ""}}', '{}'),
+        array[[
+            'azurerm_management_group_subscription_association', 'management_group_id',
+            'subscription_id'
+        ]], '{}'),
+    ('azurerm_linux_web_app azurerm_windows_web_app', 'virtual_network_subnet_id', '',
+        '{{azurerm_app_service_virtual_network_swift_connection, app_service_id, ""}}', '{}'),
+    ('azurerm_mssql_server', 'transparent_data_encryption_key_vault_key_id', '',
+        '{{azurerm_mssql_server_transparent_data_encryption, server_id, ""}}', '{}'),
+    ('azurerm_linux_virtual_machine_scale_set azurerm_windows_virtual_machine_scale_set',
+        'extension', 'name',
+        '{{azurerm_virtual_machine_scale_set_extension, virtual_machine_scale_set_id, name}}',
+        '{"has_defaults": true}'),
 
     -- Google. Every security policy has a default rule.
     ('google_compute_security_policy', 'rule', 'priority',
         '{{google_compute_security_policy_rule, security_policy, priority}}',
-        '{"known_as": "name", "is_name": true, "exempt": "$.priority == 2147483647"}')
+        '{"known_as": "name", "is_name": true, "exempt": "$.priority == 2147483647"}'),
+    ('google_compute_region_security_policy', 'rules', 'priority',
+        '{{google_compute_region_security_policy_rule, security_policy, priority}}',
+        '{"known_as": "name", "is_name": true, "exempt": "$.priority == 2147483647"}'),
+    ('google_container_cluster', 'node_pool', 'name',
+        '{{google_container_node_pool, cluster, name}}',
+        '{"known_as": "name", "is_name": true, "has_defaults": true}'),
+    ('google_container_cluster', 'node_config', '', '{{google_container_node_pool, cluster, ""}}',
+        '{"known_as": "name", "is_name": true}'),
+    ('google_compute_instance', 'attached_disk', 'device_name',
+        '{{google_compute_attached_disk, instance, device_name}}',
+        '{"known_as": "name", "is_name": true, "has_defaults": true}'),
+    ('google_bigquery_dataset', 'access', '', '{
+        {google_bigquery_dataset_access, dataset_id, ""},
+        {google_bigquery_dataset_iam_member, dataset_id, ""},
+        {google_bigquery_dataset_iam_binding, dataset_id, ""},
+        {google_bigquery_dataset_iam_policy, dataset_id, ""}
+    }', '{"known_as": "dataset_id", "is_name": true}')
 ) as shared (types, arguments, key, owners, options)
 cross join string_to_table(shared.types, ' ') as type
 cross join string_to_table(shared.arguments, ' ') as argument;

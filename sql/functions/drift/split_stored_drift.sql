@@ -81,15 +81,18 @@ as $$
             when p_accepted.argument = '' then false
             when p_accepted.is_added then true
             when kl_internal.is_mirrored(p_accepted.state_id) then present.value in (
-                kl_internal.intended_value(p_accepted, comparison.shared),
-                kl_internal.finding_value(p_accepted, p_accepted.after_id, comparison.shared)
+                kl_internal.intended_value(p_accepted, watched.values),
+                kl_internal.finding_value(p_accepted, p_accepted.after_id, watched.values)
             )
             else stored.id = p_accepted.after_id
         end
         from kl_internal.open_object(p_accepted.state_id, p_accepted.path) as stored
         cross join kl_internal.comparison_for(p_accepted.state_id, stored.id, stored.address)
             as comparison
-        cross join kl_internal.finding_value(p_accepted, stored.id, comparison.shared)
+        cross join kl_internal.watched_values(
+            p_accepted.state_id, p_accepted.path, comparison.shared, array[stored.id]
+        ) as watched (values)
+        cross join kl_internal.finding_value(p_accepted, stored.id, watched.values)
             as present (value)
     ), p_accepted.kind = 'deleted');
 $$;

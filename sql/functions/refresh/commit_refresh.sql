@@ -126,7 +126,9 @@ begin
         resources_checked = p_checked, resources_failed = p_failed,
         resources_changed = json_array_length(changes),
         resources_superseded = superseded, providers = p_providers,
-        had_configuration = case when not p_dry_run then p_blocks is not null end,
+        had_configuration = case
+            when not p_dry_run and (p_failed = 0 or v_read_ids <> '{}') then p_blocks is not null
+        end,
         confirmed = case when v_writes then
             kl_internal.confirmed_paths(v_state.id, v_paths, p_skipped || v_unconfirmed)
         end
