@@ -1,16 +1,20 @@
 """PostgreSQL refuses to run as root. Under root, it runs as a system user."""
 
+import fcntl
+import grp
 import os
 import pwd
 import stat
 import struct
 import subprocess
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypedDict
 
 from pyengine.errors import KilolockError
 
 NAME: Final = "kilolock"
+_USERADD_LOCK: Final = "/var/run/kilolock-useradd.lock"
 _ACL: Final = "system.posix_acl_access"
 _NOBODY: Final = 0xFFFFFFFF  # in entries that name no user
 
@@ -98,9 +102,10 @@ def _not_ours(path: Path) -> KilolockError:
 
 
 def _system_user() -> pwd.struct_passwd:
-    command = ["useradd", "--system", "--no-create-home", "--shell", "/usr/sbin/nologin", NAME]
+    with suppress(KeyError):
+        return pwd.getpwnam(NAME)
     try:
-        subprocess.run(command, check=False, capture_output=True)  # fails if it exists
+        _create_system_user()
         return pwd.getpwnam(NAME)
     except (OSError, KeyError) as exc:
         raise KilolockError(
@@ -108,3 +113,14 @@ def _system_user() -> pwd.struct_passwd:
             f"PostgreSQL cannot run as root, and the system user {NAME} cannot be created."
             " Create that user, run as another user, or set KL_DATABASE_URL",
         ) from exc
+
+
+def _create_system_user() -> None:
+    """Run one useradd at a time. If two overlap, the second gives the user another ID."""
+    with os.fdopen(os.open(_USERADD_LOCK, os.O_RDONLY | os.O_CREAT, 0o600)) as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        command = ["useradd", "--system", "--no-create-home", "--shell", "/usr/sbin/nologin", NAME]
+        with suppress(KeyError):  # useradd refuses to create a group that is left over
+            command += ["--gid", str(grp.getgrnam(NAME).gr_gid)]
+        # It fails if another process was first. It keeps the lock if we are killed.
+        subprocess.run(command, check=False, capture_output=True, pass_fds=[lock.fileno()])

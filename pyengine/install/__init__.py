@@ -117,10 +117,12 @@ async def installed(data_dir: Path) -> AsyncIterator["EmbeddedServer"]:
     from pyengine.embedded import SUPERUSER, embedded
 
     async with embedded(data_dir) as server:
-        async with await db.connect(server.conninfo(SUPERUSER)) as conn:
-            outdated = await status(conn) in ("absent", "older")
-        if outdated:
-            await migrate_embedded(server)
+        conninfo = server.conninfo(SUPERUSER)
+        async with await db.connect(conninfo) as conn:
+            if await _needs_installation(conn):
+                await _wait_for_other_installers(conn)
+                if await _needs_installation(conn):
+                    await _migrate_and_harden(conn, conninfo)
         yield server
 
 
@@ -129,8 +131,29 @@ async def migrate_embedded(server: "EmbeddedServer") -> Outcome:
     from pyengine.embedded import SUPERUSER
 
     conninfo = server.conninfo(SUPERUSER)
-    outcome = await migrate(conninfo)
     async with await db.connect(conninfo) as conn:
-        with db.translated():
-            await conn.execute(_HARDEN)
+        await _wait_for_other_installers(conn)
+        return await _migrate_and_harden(conn, conninfo)
+
+
+async def _needs_installation(conn: db.Connection) -> bool:
+    """A current schema is not enough: its installer may have been killed before `_HARDEN`."""
+    found = await status(conn)
+    if found != "current":
+        return found != "newer"
+    query = "select has_function_privilege('public', 'pg_catalog.lo_create(oid)', 'execute')"
+    with db.translated():
+        return bool(await db.fetch_value(conn, query))
+
+
+async def _wait_for_other_installers(conn: db.Connection) -> None:
+    """Take a lock until `conn` closes. Two sessions that run `_HARDEN` at once would fail."""
+    with db.translated():
+        await conn.execute("select pg_advisory_lock(hashtextextended('kilolock install', 0))")
+
+
+async def _migrate_and_harden(conn: db.Connection, conninfo: str) -> Outcome:
+    outcome = await migrate(conninfo)
+    with db.translated():
+        await conn.execute(_HARDEN)
     return outcome
