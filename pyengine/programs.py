@@ -1,4 +1,4 @@
-"""Find PostgreSQL's binaries, wherever the usual packages install them."""
+"""Find PostgreSQL's binaries, wherever the usual packages install them, or download them."""
 
 import os
 import re
@@ -45,23 +45,42 @@ def installed(program: str = "postgres") -> dict[int, Path]:
 
 
 def find_server(version: int | None = None) -> tuple[int, Path]:
-    """Return version and path of `postgres`: this version, or the newest one that we support."""
-    # The sort is stable: the newest tested version, or else the newest one.
-    for each in sorted(installed(), key=lambda each: each not in SUPPORTED):
-        if each == version or (version is None and each >= SUPPORTED[0]):
-            return each, installed()[each]
-    text = f"{SUPPORTED[0]} or later" if version is None else str(version)
-    raise KilolockError(
-        "embedded_failed",
-        f"PostgreSQL {text} is not installed, and the embedded database needs it. Set"
-        f" KL_DATABASE_URL to use an existing server, or {_how_to_install(version)}",
-    )
+    """Return version and path of `postgres`: this version, or the newest one that we support.
+
+    An installed one comes before an earlier download.
+    """
+    for found in (installed(), _downloaded("postgres")):
+        # The sort is stable: the newest tested version, or else the newest one.
+        for each in sorted(found, key=lambda each: each not in SUPPORTED):
+            if each == version or (version is None and each >= SUPPORTED[0]):
+                return each, found[each]
+    raise _not_installed(version)
+
+
+def get_server(version: int | None = None) -> tuple[int, Path]:
+    """Like `find_server`, but download a missing PostgreSQL from conda-forge for this user."""
+    try:
+        return find_server(version)
+    except KilolockError:
+        if version is not None and version < SUPPORTED[0]:
+            raise
+    from pyengine import _conda_forge
+
+    major = str(version or SUPPORTED[-1])
+    prefix = _download_directory() / major
+    try:
+        _conda_forge.install("postgresql", major, prefix)
+    except _conda_forge.DownloadError as exc:
+        raise _not_installed(version, f" Cannot download it: {exc}.") from exc
+    if int(major) not in _downloaded("postgres"):
+        raise _not_installed(version, f" {prefix} is incomplete; remove it to download it again.")
+    return find_server(version)
 
 
 def find_client(program: str) -> Path:
     """Return the path of a client such as `psql`. The newest one works with all servers."""
-    for path in installed(program).values():
-        return path
+    if found := _downloaded(program) | installed(program):
+        return found[max(found)]
     raise KilolockError(
         "invalid_configuration",
         f"{program} was not found; install the PostgreSQL client binaries",
@@ -95,12 +114,40 @@ def client(program: str, conninfo: str, *words: str) -> dict[str, Any]:
 
 
 def missing() -> str | None:
-    """Return how to install PostgreSQL, or None if it is installed. `make setup` calls this."""
+    """Return how to install PostgreSQL, or None if it is installed."""
     try:
         find_server()
     except KilolockError as exc:
         return exc.message
     return None
+
+
+def _download_directory() -> Path:
+    """Return the directory with one download for each major version.
+
+    It is outside the default data directory, whose owner could otherwise give root a binary to run.
+    """
+    from pyengine.settings import default_data_dir
+
+    return default_data_dir().with_name("kilolock-postgresql")
+
+
+def _downloaded(program: str) -> dict[int, Path]:
+    """Return the path of a binary for each downloaded major version, newest first."""
+    try:
+        paths = list(_download_directory().glob(f"[1-9][0-9]/bin/{program}"))
+    except OSError:  # HOME may be another user's
+        return {}
+    return {int(path.parents[1].name): path for path in sorted(paths, reverse=True)}
+
+
+def _not_installed(version: int | None, about_download: str = "") -> KilolockError:
+    text = f"{SUPPORTED[0]} or later" if version is None else str(version)
+    return KilolockError(
+        "embedded_failed",
+        f"PostgreSQL {text} is not installed, and the embedded database needs it.{about_download}"
+        f" Set KL_DATABASE_URL to use an existing server, or {_how_to_install(version)}",
+    )
 
 
 def _how_to_install(version: int | None) -> str:

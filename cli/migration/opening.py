@@ -4,16 +4,14 @@
 optional and slow to load, so it is imported only for a location that needs it.
 """
 
-import shlex
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
 from cli.migration.directory import Directory
 from cli.migration.store import Source, Store
+from pyengine._extras import install_command
 from pyengine.errors import KilolockError
 from pyengine.settings.values import invalid
 
@@ -95,13 +93,5 @@ def _needing_extra(extra: str) -> Iterator[None]:
 
 
 def _missing_extra(extra: str) -> KilolockError:
-    """Return an error with a command that reaches this installation, whichever tool made it."""
-    environment = Path(sys.prefix)
-    if (environment / "pipx_metadata.json").exists():
-        command = ["pipx", "runpip", environment.name, "install"]
-    elif (environment / "uv-receipt.toml").exists() or find_spec("pip") is None:
-        command = ["uv", "pip", "install", "--python", sys.executable]
-    else:
-        command = [sys.executable, "-m", "pip", "install"]
-    advice = shlex.join([*command, *_EXTRAS[extra]])
+    advice = install_command(*_EXTRAS[extra])
     return invalid(f"this location needs Kilolock's extra {extra}; run: {advice}")

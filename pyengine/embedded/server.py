@@ -130,7 +130,9 @@ class EmbeddedServer:
                 self._wait_for(lambda: _lock(users, fcntl.LOCK_SH), "stop")
                 run_as = system_user.find(self._pgdata)
                 system_user.make_private_directory(self._socket_dir, run_as)
-                self._wait_until_ready()
+                if not self._is_ready():
+                    self._get_binary()  # a download may take longer than a start is allowed to
+                    self._wait_until_ready()
             except BaseException:
                 os.close(users)
                 raise
@@ -141,7 +143,13 @@ class EmbeddedServer:
             ) from exc
 
     def _wait_until_ready(self) -> None:
-        self._wait_for(self._is_ready, "start")
+        def poll() -> bool:
+            if self._is_ready():
+                return True
+            self._launch_unless_running()
+            return False
+
+        self._wait_for(poll, "start")
 
     def _wait_for(self, condition: Callable[[], bool], verb: str) -> None:
         deadline = time.monotonic() + _WAIT_SECONDS
@@ -151,22 +159,22 @@ class EmbeddedServer:
             time.sleep(0.02)
 
     def _is_ready(self) -> bool:
-        """Return whether the server accepts connections. Start it if it is not running."""
+        """Return whether the server accepts connections."""
         try:
             conn = psycopg.connect(self.conninfo(SUPERUSER, "postgres"), autocommit=True)
         except psycopg.OperationalError:
-            with os.fdopen(self._open("server.lock")) as lock:
-                if _lock(lock.fileno(), fcntl.LOCK_EX):
-                    if self._launched:
-                        raise _failed(
-                            f"the embedded PostgreSQL exited during startup; see {self._log}"
-                        ) from None
-                    self._launch(lock.fileno())
-                    self._launched = True
             return False
         with contextlib.closing(conn):
             _make_database(conn)
         return True
+
+    def _launch_unless_running(self) -> None:
+        with os.fdopen(self._open("server.lock")) as lock:
+            if _lock(lock.fileno(), fcntl.LOCK_EX):
+                if self._launched:
+                    raise _failed(f"the embedded PostgreSQL exited during startup; see {self._log}")
+                self._launch(lock.fileno())
+                self._launched = True
 
     def _is_stopped_or_used(self) -> bool:
         try:
@@ -185,15 +193,19 @@ class EmbeddedServer:
         flags |= os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
         return os.open(self.data_dir / name, flags, 0o600)
 
+    def _get_binary(self) -> tuple[int, Path]:
+        """Return version and path of the `postgres` for this directory."""
+        if self._pgdata.exists():  # only the major version that created it can read it
+            self._version = int((self._pgdata / "PG_VERSION").read_text(encoding="ascii"))
+        return programs.get_server(self._version)
+
     def _launch(self, server_lock: int) -> None:
         run_as = system_user.find(self._pgdata)
         system_user.allow_traversal(self.data_dir, run_as)
-        if self._pgdata.exists():  # only the major version that created it can read it
-            self._version = int((self._pgdata / "PG_VERSION").read_text(encoding="ascii"))
-        version, postgres = programs.find_server(self._version)
+        version, postgres = self._get_binary()
         system_user.allow_traversal(postgres.parent, run_as)
         if not self._pgdata.exists():
-            self._make_cluster(version, postgres.with_name("initdb"), run_as)
+            self._make_cluster(version, postgres.with_name("initdb"), run_as, server_lock)
         settings = {**self._settings, "unix_socket_directories": str(self._socket_dir)}
         quoted = {name: value.replace("'", "''") for name, value in settings.items()}
         lines = [f"{name} = '{value}'\n" for name, value in quoted.items()]
@@ -222,7 +234,9 @@ class EmbeddedServer:
                 start_new_session=True,
             )
 
-    def _make_cluster(self, version: int, initdb: Path, run_as: system_user.RunAs) -> None:
+    def _make_cluster(
+        self, version: int, initdb: Path, run_as: system_user.RunAs, server_lock: int
+    ) -> None:
         """Run initdb in a temporary directory, so that a crash leaves no partial cluster."""
         unfinished = self.data_dir / "pgdata.new"
         shutil.rmtree(unfinished, ignore_errors=True)
@@ -240,6 +254,7 @@ class EmbeddedServer:
             text=True,
             cwd="/",
             env=_ENVIRONMENT,
+            pass_fds=[server_lock],  # if we are killed, the next process must wait for this initdb
             **run_as,
         )
         if done.returncode != 0:

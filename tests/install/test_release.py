@@ -114,7 +114,8 @@ def test_the_constraints_pin_every_dependency(platform):
 
     lines = (ROOT / "deploy/constraints.txt").read_text().splitlines()
     pins = {pin.name: str(pin.specifier).removeprefix("==") for pin in applicable(lines)}
-    for requirement in applicable(PROJECT["dependencies"] + PROJECT["optional-dependencies"]["s3"]):
+    extras = PROJECT["optional-dependencies"]
+    for requirement in applicable(PROJECT["dependencies"] + extras["s3"] + extras["postgresql"]):
         assert pins[requirement.name] in requirement.specifier, "run: make constraints"
 
 
@@ -122,7 +123,8 @@ def test_the_constraints_pin_every_dependency(platform):
 @pytest.mark.parametrize("machine", ["x86_64", "aarch64"])
 def test_a_mac_needs_no_compiler(machine):
     arguments = (
-        "pip compile pyproject.toml --extra clouds --constraint deploy/constraints.txt --quiet"
+        "pip compile pyproject.toml --extra clouds --extra postgresql --quiet"
+        " --constraint deploy/constraints.txt"
         f" --only-binary :all: --python-platform {machine}-apple-darwin"
     )
     subprocess.run([Path(sys.executable).with_name("uv"), *arguments.split()], cwd=ROOT, check=True)

@@ -3,6 +3,8 @@
 import json
 import os
 import subprocess
+import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -181,6 +183,32 @@ def test_the_configured_cache_is_shared_and_never_overwritten(repository):
         assert (repository.top / "c/.terraform.lock.hcl").read_text() == lock_file
         assert f"{plugin.parent} differs" in done.out + done.err
         assert plugin.stat().st_size == 100_000
+
+
+@pytest.mark.costly
+def test_a_run_that_is_killed_while_it_fills_the_cache_leaves_no_partial_package(repository):
+    cache = repository.terraform.folder / "plugin-cache"
+    cache.mkdir()
+    killed = """
+import os, shutil
+from cli.main import main
+def copy_half(source, target):
+    target.mkdir()
+    (target / "terraform-provider-null").touch()
+    os.kill(os.getpid(), 9)
+shutil.copytree = copy_half
+main()
+"""
+    with network_mirror(repository.terraform, "null"):
+        repository.terraform.variables["TF_PLUGIN_CACHE_DIR"] = str(cache)
+        repository.root("a", NULL)
+        client = repository.client()
+        dying = replace(client, program=(sys.executable, "-c", killed, *client.program[1:]))
+        assert "its process was killed" in dying.attempt("plan", "-recursive").out
+        repository.clean()
+        repository.plan()
+    [plugin] = cache.glob("*/*/*/*/*/terraform-provider-*")
+    assert plugin.stat().st_size > 0
 
 
 @pytest.mark.costly

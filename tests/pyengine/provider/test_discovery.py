@@ -1,8 +1,12 @@
 """Which program runs: where it is installed, in which version, and what the lock file allows."""
 
 import hashlib
+import subprocess
+import sys
 import zipfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from threading import Barrier
 
 import pytest
 from msgspec.structs import replace
@@ -179,6 +183,28 @@ def test_zip_files(machine: Machine) -> None:
     assert machine.find() == found
     archive.write_bytes(b"PK damaged")
     assert "cannot use" in machine.failure().message
+
+
+@pytest.mark.slow
+def test_a_zip_file_is_unpacked_after_a_kill_and_by_several_at_once(machine, monkeypatch):
+    machine.explicit = [machine.root / "m"]
+    install_zip(machine.root / "m", f"terraform-provider-widget_1.0.0_{os_arch()}")
+    killed = f"""
+import os, pathlib, zipfile
+from pyengine.provider import discovery
+discovery.user_cache = lambda: pathlib.Path("cache").absolute()
+zipfile.ZipFile.extractall = lambda self, to: (self.extract("LICENSE", to), os.kill(os.getpid(), 9))
+discovery.SearchPath.from_environment([pathlib.Path("m")], environ={{}}).find("{SOURCE}")
+"""
+    done = subprocess.run([sys.executable, "-c", killed], cwd=machine.root, check=False)
+    assert done.returncode == -9
+    assert list(machine.root.glob("cache/**/LICENSE"))
+
+    together, extract = Barrier(3, timeout=60), zipfile.ZipFile.extractall
+    monkeypatch.setattr(zipfile.ZipFile, "extractall", lambda *of: (extract(*of), together.wait()))
+    with ThreadPoolExecutor(3) as pool:
+        [executable] = set(pool.map(lambda _: machine.find().executable, range(3)))
+    assert executable.read_text() == "#!/bin/sh\n"
 
 
 def test_lock_file_decides_the_version(machine: Machine) -> None:

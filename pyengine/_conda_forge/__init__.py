@@ -1,0 +1,82 @@
+"""Install a package from conda-forge, without root and without conda.
+
+A lock lets one process install at a time. It unpacks into a staging directory, and renames the
+result. So a directory with the final name is complete, even after a process was killed.
+"""
+
+import fcntl
+import os
+import re
+import shutil
+import subprocess
+import sys
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Final
+
+from pyengine._extras import install_command
+
+_LIBRARY: Final = "py-rattler>=0.30,<0.31"  # as in pyproject.toml
+
+
+class DownloadError(Exception):
+    """Nothing was installed. The message says why."""
+
+
+def install(package: str, version: str, prefix: Path) -> None:
+    """Install the newest release of `version` in the directory `prefix`, unless that exists."""
+    if prefix.exists():
+        return
+    _check_settings()
+    staging = prefix.with_name(f"{prefix.name}.new")
+    try:
+        prefix.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+        with prefix.with_name(f"{prefix.name}.lock").open("a") as lock:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                print(f"Waiting for another process to install {prefix}", file=sys.stderr)
+                fcntl.flock(lock, fcntl.LOCK_EX)
+            if prefix.exists():
+                return
+            shutil.rmtree(staging, ignore_errors=True)
+            try:
+                _download(package, version, staging, prefix, lock.fileno())
+                (staging / "prefix").rename(prefix)
+            finally:
+                shutil.rmtree(staging, ignore_errors=True)
+    except OSError as exc:
+        raise DownloadError(f"cannot write to {prefix.parent}: {exc.strerror}") from exc
+
+
+def _check_settings() -> None:
+    """Read only the environment: a cloned repository must not choose where binaries come from."""
+    allowed = os.environ.get("KL_DOWNLOADS") or "auto"
+    if allowed == "never":
+        raise DownloadError("KL_DOWNLOADS is never")
+    if allowed != "auto":
+        raise DownloadError(f"invalid KL_DOWNLOADS {allowed!r}: use auto, never")
+    # A bare name would be someone else's channel, and files are unpacked without a checksum.
+    mirror = os.environ.get("KL_CONDA_CHANNEL")
+    if mirror and not re.match(r"https?://[^/]", mirror):
+        raise DownloadError("invalid KL_CONDA_CHANNEL: use an https:// or http:// URL")
+    if find_spec("rattler") is None:
+        raise DownloadError(
+            f"Kilolock's extra postgresql is missing; add it with: {install_command(_LIBRARY)}"
+        )
+
+
+def _download(package: str, version: str, staging: Path, prefix: Path, lock: int) -> None:
+    script = Path(__file__).with_name("download.py")
+    done = subprocess.run(
+        [sys.executable, "-E", "-P", script, package, version, staging, prefix],
+        check=False,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        text=True,
+        pass_fds=[lock],  # if we are killed, the next process must wait for this child
+        umask=0o022,  # under root, PostgreSQL runs as another user
+    )
+    if done.returncode != 0:
+        reason = " ".join(done.stdout.split()).rstrip(".")
+        raise DownloadError(reason or f"the download exited with code {done.returncode}")
