@@ -16,6 +16,7 @@ start_server() {
     server=$!
     set +m
     wait_for "$server" grep -q 'listening on' "$work/log" || { cat "$work/requests" && exit 1; }
+    grep '^Downloading' "$work/requests" || true # PostgreSQL, on a machine without one
     states=$(sed -n 's/.*listening on //p' "$work/log")/v1/states
 }
 finish() { true; } # a demo can redefine this cleanup hook, which gets the exit code
@@ -47,7 +48,7 @@ wait_for() {
 terraform() { command "$KL_IAC_BIN" "$@"; }
 find_terraform() {
     export CHECKPOINT_DISABLE=1 TF_IN_AUTOMATION=1 TF_CLI_ARGS=-no-color KL_IAC_BIN
-    for KL_IAC_BIN in "${KL_IAC_BIN:-terraform}" tofu "$examples/terraform"; do
+    for KL_IAC_BIN in "${KL_IAC_BIN:-terraform}" tofu "$examples/../.venv/terraform/bin/terraform"; do
         if terraform version >/dev/null 2>&1; then return; fi
     done
     return 1

@@ -16,11 +16,15 @@ from tests.support.clusters import (
     Database,
     shared_cluster,
 )
+from tests.support.prerequisites import TERRAFORM
 from tests.support.service import Backend, Server, running_server
-from tests.support.skips import is_allowed
+from tests.support.skips import is_allowed, summary
 
 # Some tests load gRPC, later ones start programs from the same process: it would remark on each.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
+
+# An installed Terraform comes before the one that `make setup` has downloaded.
+os.environ["PATH"] += f"{os.pathsep}{TERRAFORM / 'bin'}"
 
 # How long an example takes says how busy the machine is, and nothing of the example.
 settings.register_profile(
@@ -74,6 +78,13 @@ def pytest_runtest_makereport():
     if report.skipped and os.environ.get("KL_TEST_STRICT") and not is_allowed(str(report.longrepr)):
         report.outcome, report.longrepr = "failed", f"CI allows no such skip: {report.longrepr}"
     return report
+
+
+def pytest_unconfigure(config):
+    """End the output with one line on the skipped tests."""
+    terminal = config.pluginmanager.get_plugin("terminalreporter")
+    if terminal and not hasattr(config, "workerinput") and "skipped" in terminal.stats:
+        terminal.write_line(summary([report.longrepr[2] for report in terminal.stats["skipped"]]))
 
 
 @pytest.fixture(scope="session", params=VERSIONS, ids="pg{}".format)

@@ -11,7 +11,7 @@ from tests.support.terraform import OLD_BINARIES, Folders, programs
 
 pytestmark = pytest.mark.slow
 
-CURRENT = [each for each in programs().values() if len(each) == 1]
+CURRENT = list(programs().values())
 
 
 def _name(binary):

@@ -17,7 +17,7 @@ from tests.support.terraform import OLD_BINARIES, Folders, programs
 pytestmark = pytest.mark.slow
 
 BINARIES = [
-    *(pytest.param(program, id=name) for name, program in programs().items() if len(program) == 1),
+    *(pytest.param(program, id=name) for name, program in programs().items()),
     *(pytest.param(program, id=f"old-{Path(program[0]).name}") for program in OLD_BINARIES),
 ]
 

@@ -217,11 +217,6 @@ def saved_plan(terraform: Terraform, name: str) -> Plan:
 def kl(terraform: Terraform) -> Terraform:
     """Return `kl` for the same folder, with the same program and variables."""
     program = terraform.program[0]
-    if len(terraform.program) > 1:
-        script = terraform.folder / "program"
-        script.write_text(f'#!/bin/sh\nexec {shlex.join(terraform.program)} "$@"\n', "utf-8")
-        script.chmod(0o755)
-        program = str(script)
     return Terraform(terraform.folder, (KL,), terraform.variables | {"KL_IAC_BIN": program})
 
 

@@ -1,0 +1,33 @@
+"""Download the binaries that the tests need and this machine lacks. `make setup` runs this.
+
+With --newest, an older installed PostgreSQL is not enough.
+"""
+
+import shutil
+import sys
+from pathlib import Path
+
+from pyengine import _conda_forge, programs
+from pyengine.errors import KilolockError
+
+TERRAFORM = Path(__file__).parents[2] / ".venv" / "terraform"
+
+
+def get_postgresql(version):
+    path = programs.get_server(version)[1]
+    if path not in programs.installed().values():
+        # Many tests change HOME. With the link, they find this download and need no other.
+        link = Path(sys.prefix, "bin", "postgres")
+        link.unlink(missing_ok=True)
+        link.symlink_to(path)
+
+
+if __name__ == "__main__":
+    try:
+        get_postgresql(programs.SUPPORTED[-1] if "--newest" in sys.argv else None)
+        if not shutil.which("terraform"):
+            _conda_forge.install("terraform", "1.15", TERRAFORM)
+    except KilolockError as exc:
+        sys.exit(exc.message)
+    except _conda_forge.DownloadError as exc:
+        sys.exit(f"The tests need terraform on PATH, and it cannot be downloaded: {exc}")
