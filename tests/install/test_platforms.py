@@ -25,7 +25,9 @@ def test_windows_gets_a_message(module):
     assert "use WSL 2" in done.stderr
 
 
-def test_a_later_postgresql_is_accepted(monkeypatch):
+def test_a_later_postgresql_is_accepted(monkeypatch, tmp_path):
+    monkeypatch.setattr(programs, "_download_directory", lambda: tmp_path)
+
     def chosen(*versions, wanted=None):
         monkeypatch.setattr(programs, "installed", lambda: dict.fromkeys(versions, Path()))
         return programs.find_server(wanted)[0]
