@@ -291,7 +291,7 @@ declare
         p_version.source in ('http_backend', 'import') or p_scopes = kl_internal.all_paths();
     v_to_search      bigint[];
 begin
-    -- An object that the client has renamed or copied keeps its masks (sensitive_marks.sql).
+    -- An object that the client has renamed or copied keeps its masks (keep_marks.sql).
     if v_is_from_client and p_closed <> '{}' then
         perform kl_internal.carry_masks(p_version);
     end if;
