@@ -24,16 +24,23 @@ from pyengine.provider.discovery import os_arch
 RELEASES: Final = {
     "archive": ("2.8.0", "1.3.0"),
     "aws": ("6.46.0", "5.100.0", "4.67.0"),
+    "azuread": ("3.8.0", "2.53.1", "1.5.0"),
     "azurerm": ("4.74.0", "3.62.1"),
+    "cloudflare": ("2.8.0", "1.18.1"),
     "external": ("2.4.0",),
+    "github": ("5.45.0", "4.31.0"),
     "google": ("7.33.0", "6.49.2", "5.42.0", "4.84.0", "3.90.0"),
+    "helm": ("3.1.2", "2.17.0", "1.3.2"),
     "kubernetes": ("3.1.0", "2.38.0", "1.13.3"),
     "local": ("2.9.0", "1.4.0"),
     "null": ("3.3.0", "2.1.2"),
+    "oci": ("8.3.0",),
     "random": ("3.9.0", "2.3.0"),
     "time": ("0.14.0",),
     "tls": ("4.3.0", "3.1.0", "2.2.0"),
 }
+# The providers that are not in the namespace hashicorp.
+_NAMESPACES: Final = {"cloudflare": "cloudflare", "github": "integrations", "oci": "oracle"}
 # Secrets in computed blocks, as BLOCK.FIELD. A schema has only the type of such a block, no flags.
 _UNFLAGGED: Final = {
     "azure_blob_storage.sas_url",
@@ -50,6 +57,41 @@ _UNFLAGGED: Final = {
     "replica_configuration.client_key",
     "secondary_read_key.secret",
     "secondary_write_key.secret",
+}
+# Secrets that oci does not flag: as TYPE.ATTRIBUTE, as BLOCK.FIELD, or by name in any place.
+_UNFLAGGED_IN_OCI: Final = {
+    "access_uri",
+    "activation_key",
+    "customer_secret_keys.key",
+    "data_keys.value",
+    "database_wallet",
+    "edge_token_key",
+    "edge_token_salt",
+    "full_path",  # of a pre-authenticated request
+    "hcx_on_prem_key",
+    "jndi_security_credentials",
+    "key_store_content",
+    "keytab_content",
+    "keytab_file",
+    "management_agent_install_keys.key",
+    "oci_containerengine_cluster_kube_config.content",
+    "oci_database_autonomous_database_wallet.content",
+    "oci_database_exadata_infrastructure_download_config_file.content",
+    "oci_identity_customer_secret_key.key",
+    "oci_jms_java_downloads_java_download_token.value",
+    "oci_management_agent_management_agent_install_key.key",
+    "origin_auth_secret_key_a",
+    "origin_auth_secret_key_b",
+    "password_verifiers.value",
+    "plaintext",
+    "private_key.content",
+    "private_key_data",
+    "provisioning_pin",
+    "secret_bundle_content.content",
+    "secret_content.content",
+    "security_master_user_password_hash",
+    "ssl_key",
+    "wallet",
 }
 
 
@@ -70,7 +112,8 @@ def join(types: Iterable[TypeShapes]) -> list[TypeShapes]:
     joined: dict[tuple[str, str, str], list[Shape]] = {}
     for each in types:
         shapes = joined.setdefault((each.source, each.mode, each.type), [])
-        added: Shape | None = _flagged(each.shapes[0])
+        secrets = _UNFLAGGED_IN_OCI if each.type.startswith("oci_") else _UNFLAGGED
+        added: Shape | None = _flagged(each.shapes[0], each.type, secrets)
         for known in shapes:
             added = _without(added, known)
         if added is not None:
@@ -78,15 +121,15 @@ def join(types: Iterable[TypeShapes]) -> list[TypeShapes]:
     return [TypeShapes(*key, joined[key]) for key in sorted(joined)]
 
 
-def _flagged(shape: Shape, block: str = "") -> Shape:
+def _flagged(shape: Shape, block: str, secrets: set[str]) -> Shape:
     """Return a shape in which the unflagged secrets are sensitive."""
     if isinstance(shape, dict):
         return {
-            name: True if f"{block}.{name}" in _UNFLAGGED else _flagged(part, name)
+            name: True if secrets & {name, f"{block}.{name}"} else _flagged(part, name, secrets)
             for name, part in shape.items()
         }
     if isinstance(shape, list):
-        return [_flagged(shape[0], block)]
+        return [_flagged(shape[0], block, secrets)]
     return shape
 
 
@@ -114,9 +157,10 @@ def _schemas_of_release(name: str, version: str, downloads: Path) -> str:
 
     # Old packages are not laid out as a mirror.
     plugin = next(prefix.rglob(f"{package}_v*"))
-    required = {"terraform": {"required_providers": {name: {"source": f"hashicorp/{name}"}}}}
+    source = f"{_NAMESPACES.get(name, 'hashicorp')}/{name}"
+    required = {"terraform": {"required_providers": {name: {"source": source}}}}
     with TemporaryDirectory() as mirror:
-        directory = Path(mirror, "registry.terraform.io/hashicorp", name, version, os_arch())
+        directory = Path(mirror, "registry.terraform.io", source, version, os_arch())
         directory.mkdir(parents=True)
         shutil.copy(plugin, directory)
         schemas = _schemas(required, f"-plugin-dir={mirror}")
