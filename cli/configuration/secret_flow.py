@@ -29,8 +29,6 @@ _EACH: Final = re.compile(rb"\beach\b")
 IDENTIFIER: Final = re.compile(
     r"(?:^|_)(?:id|arn|name|address|endpoint|host|hostname|fqdn|port|region|self_link|version)s?$"
 )
-# The names of the secrets that people choose, which neither look random nor resist guessing.
-PASSWORD: Final = re.compile(r"(?i)(?:password|passwd|passphrase|pwd)$")
 _OBJECT: Final = re.compile(r"(?s)\{.*\}")
 
 # The parts of a value that are safe: by name, True for a whole part, or again some of its parts.

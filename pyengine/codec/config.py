@@ -5,18 +5,15 @@ a string or, for lists and sets, JSON. Maps, objects and dynamic values cannot b
 dynamic value is written as in a state: `{"value": ..., "type": ...}`.
 """
 
-import re
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any
 
 import msgpack
 
+from pyengine._secret_names import SECRET, secrecy
 from pyengine.codec.schema import Attribute, NestedBlock, SchemaBlock, object_type, read_schema
 from pyengine.codec.text import CodecError, read_json
 from pyengine.wording import count
-
-# Some providers, such as aws, do not mark their secrets.
-_SECRET: Final = re.compile(r"(password|secret|token|secret_key|private_key|api_key)$")
 
 
 class ProviderConfig:
@@ -81,7 +78,8 @@ class _Arguments:
         match value:
             case {"env": str() as name, **others} if not others and _accepts_variable(attribute):
                 value = self._variable(name, attribute, path)
-            case _ if attribute.sensitive or (isinstance(value, str) and _SECRET.search(path)):
+            # Some providers, such as aws, do not mark their secrets.
+            case _ if attribute.sensitive or (isinstance(value, str) and secrecy(path) >= SECRET):
                 self.secrets.append(path.removeprefix("."))
         if attribute.nested_type is None or value is None:
             return value

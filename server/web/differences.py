@@ -98,6 +98,8 @@ def difference(change: Change, keep: int = 34) -> ValueDifference:
     for mask in LABELS:
         if mask in (old, new):
             return ValueDifference("masked", new=mask)
+    if old == new and isinstance(old, str):  # a JSON string in which only a masked field changed
+        return ValueDifference("masked", new=next(iter(LABELS)))
     if "old" not in change:
         return ValueDifference("added", new=new)
     if "new" not in change:

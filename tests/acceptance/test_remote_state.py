@@ -39,7 +39,7 @@ output "login" {
 """
 _APP = """
 locals { db = data.terraform_remote_state.network.outputs }
-resource "terraform_data" "json" { input = jsonencode({ url = "pg://u:${local.db.password}@db" }) }
+resource "terraform_data" "json" { input = jsonencode({ url = "pg://db/${local.db.password}" }) }
 resource "terraform_data" "key" { input = local.db.login.key }
 resource "terraform_data" "arn" { input = "arn:aws:ecs:${local.db.login.region}:1:app" }
 output "copy" { value = local.db.password }

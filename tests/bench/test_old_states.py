@@ -11,7 +11,7 @@ import pytest
 from pyengine.install import _catalog
 from tests.bench.table import Table
 from tests.support.measuring import sizes
-from tests.support.old_states import block, old_state
+from tests.support.old_states import block, filled, old_state
 from tests.support.writing import put
 
 pytestmark = pytest.mark.bench
@@ -19,15 +19,6 @@ pytestmark = pytest.mark.bench
 _TYPES = ("aws_instance", "aws_security_group", "aws_subnet", "aws_iam_role", "aws_s3_bucket")
 _FILTER = "select count(*) from kl.resources where attributes #>> '{tags,team}' = 'value 7'"
 _CATALOG = gzip.decompress(_catalog.path().read_bytes()).decode()
-
-
-def filled(shape, text, depth=0):
-    """Return a value with every attribute set, and one element in each top-level block."""
-    if isinstance(shape, dict):
-        return {key.replace("*", "team"): filled(part, text, depth) for key, part in shape.items()}
-    if isinstance(shape, list):
-        return [] if depth else [filled(shape[0], text, depth + 1)]
-    return None if shape is True else text
 
 
 def cpu_seconds(conn):

@@ -25,8 +25,8 @@ def reader(backend, workspace=None, secret=SECRET, **config):
     return state(
         1,
         resource("db", source, mode="data", type="terraform_remote_state"),
-        resource("app", instance({"id": "app", "url": f"pg://app:{secret}@db"})),
-        outputs={"dsn": output(f"pg://app:{secret}@db")},
+        resource("app", instance({"id": "app", "url": f"pg://db/{secret}"})),
+        outputs={"url": output(f"pg://db/{secret}")},
     )
 
 

@@ -20,7 +20,7 @@ def admin(kl: Kl, service: Server, monkeypatch: pytest.MonkeyPatch) -> Kl:
 @pytest.fixture(autouse=True)
 def _written(service: Server, name: str) -> None:
     for number, word in enumerate(("an old\nkey", "changed"), 1):
-        document = state(number, resource("a", instance({"id": "a", "password": word})))
+        document = state(number, resource("a", instance({"id": "a", "phrase": word})))
         put(service.database, name, document)
 
 

@@ -35,7 +35,7 @@ def fill(client):
         return state(serial, outputs={n: output(v, sensitive=True) for n, v in values.items()})
 
     copies = [resource(name, instance({"x": f"hunter2-{name}"})) for name in ("current", "encoded")]
-    copies.append(resource("pruned", instance({"x": "postgres://app:hunter2-pruned@db"})))
+    copies.append(resource("pruned", instance({"x": "postgres://db/hunter2-pruned"})))
     own = resource("own", instance({"x": "hunter2-own"}, sensitive_attributes=marks("x")))
     post("reader", state(1, remote_state("upstream"), own, *copies))
     post("upstream", upstream(1, "hunter2-pruned"))

@@ -184,12 +184,12 @@ def test_deleted_states_lose_everything_unless_they_have_a_tag(backend: Backend)
 
 
 def test_a_password_from_before_the_encryption(backend: Backend) -> None:
-    put(backend.server.database, backend.name, state(1, _object("a", password=SECRET)), ENCRYPTED)
+    put(backend.server.database, backend.name, state(1, _object("a", phrase=SECRET)), ENCRYPTED)
     found = backend.server.call("scrub_state", state=backend.name, text=SECRET, apply=True)
     assert found == []
     assert backend.get("v1").json()["resources"][0]["instances"][0]["attributes"] == {
         "id": "a",
-        "password": "(scrubbed)",
+        "phrase": "(scrubbed)",
     }
     assert backend.get().content == ENCRYPTED
     assert _sound(backend)
@@ -201,13 +201,13 @@ def test_a_leaked_password_is_replaced_in_old_versions(backend: Backend) -> None
     nested = json.dumps({"files": [nested, json.dumps(SECRET)]})
     output = {"o": {"value": SECRET, "type": "string"}}
     old = state(
-        1, _object("a", password=SECRET), _object("b", text=nested), _object("c"), outputs=output
+        1, _object("a", phrase=SECRET), _object("b", text=nested), _object("c"), outputs=output
     )
     # Terraform escapes some characters.
     body = (
         encoded(old).replace(b"<", b"\\u003c").replace(b">", b"\\u003e").replace(b"&", b"\\u0026")
     )
-    put(backend.server.database, backend.name, body, state(2, _object("a", password=SECRET)))
+    put(backend.server.database, backend.name, body, state(2, _object("a", phrase=SECRET)))
 
     def scrub(**options: bool) -> list[tuple[str, str, int, int | None]]:
         found = backend.server.call("scrub_state", state=backend.name, text=SECRET, **options)
@@ -221,12 +221,12 @@ def test_a_leaked_password_is_replaced_in_old_versions(backend: Backend) -> None
         current,
     }
     assert scrub(apply=True) == [current]
-    put(backend.server.database, backend.name, state(3, _object("a", password="changed")))
+    put(backend.server.database, backend.name, state(3, _object("a", phrase="changed")))
     assert scrub(apply=True) == []
     assert _sound(backend)
     first = backend.get("v1").json()
     values = {r["name"]: r["instances"][0]["attributes"] for r in first["resources"]}
-    assert values["a"] == {"id": "a", "password": "(scrubbed)"}
+    assert values["a"] == {"id": "a", "phrase": "(scrubbed)"}
     deep, flat = json.loads(values["b"]["text"])["files"]
     assert json.loads(json.loads(deep)) == {"env": "(scrubbed)"}
     assert json.loads(flat) == "(scrubbed)"
@@ -259,9 +259,9 @@ def test_what_people_and_programs_said_is_scrubbed_too(backend: Backend) -> None
 
 
 def test_deleted_states_of_a_name_are_scrubbed_too(backend: Backend) -> None:
-    put(backend.server.database, backend.name, state(1, _object("a", password=SECRET)))
+    put(backend.server.database, backend.name, state(1, _object("a", phrase=SECRET)))
     backend.server.call("delete_state", state=backend.name)
-    put(backend.server.database, backend.name, state(1, _object("a", password="new")))
+    put(backend.server.database, backend.name, state(1, _object("a", phrase="new")))
     arguments = {"state": backend.name, "text": SECRET}
     [found] = backend.server.call("scrub_state", **arguments)
     assert found.pop("deleted_at")

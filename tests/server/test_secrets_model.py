@@ -1,7 +1,7 @@
 """Plant secrets, run random sequences of every write, and search all that readers can see.
 
-Each object has a password, which its provider calls sensitive, and a token, which is public until
-a configuration marks it. From then on, no token that the object ever had may appear.
+Each object has a password, which its provider calls sensitive, and a ticket, which is public until
+a configuration marks it. From then on, no ticket that the object ever had may appear.
 
 Objects also use the keys that a third state shares through its outputs. A key is public until the
 state that has used it reads that state, and the output is sensitive.
@@ -29,7 +29,7 @@ from tests.support.service import running_server
 
 pytestmark = pytest.mark.slow
 
-_PLANTED = re.compile(r"planted-(pw|token)-(id-\d+)-")
+_PLANTED = re.compile(r"planted-(pw|ticket)-(id-\d+)-")
 _KEY = re.compile(r"shared-key-\w+-\d+-")
 _WRITES = []
 
@@ -46,7 +46,7 @@ class Estate:
         self.server = server
         self.random = random.Random(seed)
         self.numbers = itertools.count(1)
-        self.marked = set()  # the IDs of objects whose token is a secret
+        self.marked = set()  # the IDs of objects whose ticket is a secret
         self.responses = []
         self.vault = server.backend("vault")
         self.keys = {}  # the current value of each of its outputs
@@ -66,17 +66,17 @@ class Estate:
     def rotate(self, block, release="1.11.4"):
         [one] = block["instances"]
         suffix = f"{one['attributes']['id']}-{next(self.numbers)}"
-        password, token = f"planted-pw-{suffix}", f"planted-token-{suffix}"
-        one["attributes"] |= {"password": password, "url": f"pg://u:{password}@db"}
-        one["attributes"] |= {"token": token, "copies": [{"header": f"Bearer {token}"}]}
+        password, ticket = f"planted-pw-{suffix}", f"planted-ticket-{suffix}"
+        one["attributes"] |= {"phrase": password, "url": f"pg://db/{password}"}
+        one["attributes"] |= {"ticket": ticket, "copies": [{"header": f"Bearer {ticket}"}]}
         one["attributes"] |= {name: [f"-k {key}"] for name, key in self.keys.items()}
-        one["sensitive_attributes"] = [] if release == "1.5.7" else marks("password")
+        one["sensitive_attributes"] = [] if release == "1.5.7" else marks("phrase")
 
     def publish(self):
         """Rotate the keys. One is a string, the other is in an object beside a public region."""
         serial = next(self.numbers)
         self.keys = {name: f"shared-key-{name}-{serial}-" for name in ("plain", "nested")}
-        values = self.keys | {"nested": {"key": self.keys["nested"], "region": "planted-token-"}}
+        values = self.keys | {"nested": {"key": self.keys["nested"], "region": "planted-ticket-"}}
         outputs = {n: output(v, sensitive=n in self.hidden_keys) for n, v in values.items()}
         source = instance({"key": self.keys["nested"]}, sensitive_attributes=marks("key"))
         document = state(serial, resource("source", source), outputs=outputs)
@@ -125,7 +125,7 @@ class Estate:
     @write
     def mark(self):
         [one] = self.block["instances"]
-        one["sensitive_attributes"] = marks("password", "token")
+        one["sensitive_attributes"] = marks("phrase", "ticket")
         self.marked.add(one["attributes"]["id"])
         self.save()
 
@@ -225,8 +225,8 @@ class Estate:
 
     @write
     def scrub(self):
-        password = self.block["instances"][0]["attributes"]["password"]
-        for text in ("password", self.random.choice(("attributes", "sensitive", password))):
+        password = self.block["instances"][0]["attributes"]["phrase"]
+        for text in ("phrase", self.random.choice(("attributes", "sensitive", password))):
             self.call("scrub_state", text=text, apply=True)
 
     @write
@@ -263,21 +263,21 @@ class Estate:
         assert not self.server.rows("select v.* from kl.states, kl.verify_state(state) as v")
 
     def cache_schema(self):
-        block = {"attributes": [{"name": "password", "sensitive": True}], "block_types": []}
+        block = {"attributes": [{"name": "phrase", "sensitive": True}], "block_types": []}
         source = {"source": "terraform.io/builtin/terraform", "hash": "1", "provider": {}}
         self.server.call(
             "cache_provider_schema", **source, resources={"terraform_data": {"block": block}}
         )
 
     def search(self, places, after):
-        """Fail if a place shows a secret. Return how many public tokens they show."""
+        """Fail if a place shows a secret. Return how many public tickets they show."""
         public = 0
         for place, text in places:
             plain = re.sub(r"</?(ins|del|span|wbr)[^>]*>", "", text)
             if self.is_reading and self.hidden_keys:
                 assert not _KEY.search(plain), (place, after)
             for kind, owner in _PLANTED.findall(plain):
-                assert kind == "token", (owner, place, after)
+                assert kind == "ticket", (owner, place, after)
                 assert owner not in self.marked, (place, after)
                 public += 1
         return public
@@ -309,9 +309,9 @@ def test_no_sequence_of_writes_shows_a_secret(newest_cluster, capfd, seed, round
             estate.check_cache()
         estate.search(pages(server), done)
         estate.choose()
-        estate.document["resources"].append(resource("z", instance({"id": "planted-token-id-0-"})))
+        estate.document["resources"].append(resource("z", instance({"id": "planted-ticket-id-0-"})))
         estate.save()
-        public = "select from kl.resources where resource_id = 'planted-token-id-0-'"
+        public = "select from kl.resources where resource_id = 'planted-ticket-id-0-'"
         assert server.rows(public), "the leaf beside a key is no secret"
         estate.cache_schema()  # last, since it masks every password whatever the writes did
         estate.search(query_results(analyst), done)

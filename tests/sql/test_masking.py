@@ -218,12 +218,12 @@ def test_errors_and_plans_tell_nothing(analyst: Connection) -> None:
 
 
 def _marked(serial: int, value: str, *, sensitive: bool, name: str = "a") -> Json:
-    marks = [[attribute("token")]] if sensitive else []
+    marks = [[attribute("pin")]] if sensitive else []
     output: Json = {"value": value, "type": "string"} | ({"sensitive": True} if sensitive else {})
     return state(
         serial,
-        resource(name, instance({"token": value}, sensitive_attributes=marks)),
-        outputs={"token": output},
+        resource(name, instance({"pin": value}, sensitive_attributes=marks)),
+        outputs={"pin": output},
     )
 
 
@@ -246,7 +246,7 @@ def test_a_mark_covers_all_versions_before_and_after(database: Database) -> None
             "select v.raw_state from state_versions as v",
             "select * from resources_at('s', 'v1')",
             "select * from resource_timeline('s', 'terraform_data.a')",
-            "select * from resource_timeline('s', 'output.token')",
+            "select * from resource_timeline('s', 'output.pin')",
         ):
             assert SECRET not in _texts(analyst, query), query
 
@@ -261,7 +261,7 @@ def test_a_moved_resource_stays_masked(database: Database, to_state: str | None)
     with database.connect() as server, database.connect("kl_query") as analyst:
         server.execute("select kl.move_resources('s', %s, %s, true)", (moves, to_state))
         query = "select r.attributes from resources as r where r.address = 'terraform_data.b'"
-        assert _value(analyst, query) == {"token": MASK}
+        assert _value(analyst, query) == {"pin": MASK}
 
 
 def test_terraform_before_1_8_lists_no_secrets_of_the_schema(database: Database) -> None:

@@ -18,7 +18,7 @@ _MOVE = "select kl.move_resources(%s, %s, %s, true)"
 
 
 def thing(name, *marked, **attributes):
-    values = {"id": "i-1", "password": SECRET} | attributes
+    values = {"id": "i-1", "phrase": SECRET} | attributes
     return resource(name, instance(values, sensitive_attributes=marks(*marked)))
 
 
@@ -36,8 +36,8 @@ def history(database):
     return [attributes for (attributes,) in rows(database, query, role="kl_query")]
 
 
-def passwords(database):
-    return [attributes["password"] for attributes in history(database)]
+def phrases(database):
+    return [attributes["phrase"] for attributes in history(database)]
 
 
 def scrub(database, text):
@@ -72,13 +72,13 @@ def test_strings_that_contain_a_secret_of_8_characters(database):
     odd = 'a"b\\c<d>&\n%'
     marked = {"eight": "abcdefgh", "seven": "tuvwxyz", "pin": 12345678, "odd": odd}
     copies = {
-        "url": "pg://u:abcdefgh@db",
+        "url": "pg://db/abcdefgh",
         "note": "pin 12345678",
         "raw": f"x{odd}x",
         "json": json.dumps([odd]),
         "go": r'["a\"b\\c\u003cd\u003e\u0026\n%"]',
     }
-    visible = {"id": "i", "password": "stuvwxyz", "part": "abcdefg"}
+    visible = {"id": "i", "phrase": "stuvwxyz", "part": "abcdefg"}
     put(database, "s", state(1, thing("a", *marked, **marked, **copies, **visible)))
     assert history(database) == [dict.fromkeys(marked | copies, MASK) | visible]
 
@@ -86,26 +86,26 @@ def test_strings_that_contain_a_secret_of_8_characters(database):
 def test_too_many_secrets_to_search_for_mask_the_whole_object(database):
     many = [f"secret-{number}" for number in range(10_000)]
     put(database, "s", state(1, thing("a", "many", many=many, copy=many)))
-    assert history(database) == [dict.fromkeys(("id", "password", "many", "copy"), MASK)]
+    assert history(database) == [dict.fromkeys(("id", "phrase", "many", "copy"), MASK)]
 
 
 def test_scrubbing_a_weak_password_unmasks_no_other(database):
-    weak = thing("b", "password", password="password")
-    put(database, "s", state(1, thing("a", "password"), weak), state(2))
-    left = scrub(database, "password")
-    assert passwords(database) == [MASK, MASK]
+    weak = thing("b", "phrase", phrase="phrase")
+    put(database, "s", state(1, thing("a", "phrase"), weak), state(2))
+    left = scrub(database, "phrase")
+    assert phrases(database) == [MASK, MASK]
     assert ("names",) in left
     assert ("objects",) not in left
 
 
 @pytest.mark.parametrize(
-    "word", ["password", "attributes", "get_attr", "tainted", "string", "object", "sensitive"]
+    "word", ["phrase", "attributes", "get_attr", "tainted", "string", "object", "sensitive"]
 )
 def test_scrub_changes_only_values(backend, word):
     def document(value):
-        typed = {"value": {"password": value}, "type": ["object", {"password": "string"}]}
+        typed = {"value": {"phrase": value}, "type": ["object", {"phrase": "string"}]}
         values = {"list": [typed, value], "one": {"value": value, "type": "string"}, "z": value}
-        one = instance(values, status="tainted", sensitive_attributes=marks("password"))
+        one = instance(values, status="tainted", sensitive_attributes=marks("phrase"))
         return state(1, resource("a", one), outputs={"o": typed | {"sensitive": True}})
 
     put(backend.server.database, backend.name, document(word), state(2))
@@ -114,9 +114,9 @@ def test_scrub_changes_only_values(backend, word):
 
 
 def test_scrub_finds_a_text_beside_an_escape_that_looks_like_it(database):
-    put(database, "s", state(1, thing("a", password="\tail123 tail123 \\tail123")), state(2))
+    put(database, "s", state(1, thing("a", phrase="\tail123 tail123 \\tail123")), state(2))
     assert scrub(database, "tail123") == []
-    assert passwords(database) == ["\tail123 (scrubbed) \\(scrubbed)"]
+    assert phrases(database) == ["\tail123 (scrubbed) \\(scrubbed)"]
 
 
 def test_the_migration_masks_what_an_earlier_scrub_exposed(database):
@@ -138,9 +138,9 @@ def test_what_terraform_before_1_8_wrote_stays_masked(database, how):
         put(database, "s", state(3, thing("b")))
     else:
         rows(database, _MOVE, "s", moves("a", "b"), "t" if how == "to-state" else None)
-    assert passwords(database) == [MASK, MASK]
+    assert phrases(database) == [MASK, MASK]
     migrate_again(database)
-    assert passwords(database) == [MASK, MASK]
+    assert phrases(database) == [MASK, MASK]
 
 
 @pytest.mark.parametrize("how", ["mv", "to-state", "moved block"])
@@ -152,24 +152,24 @@ def test_a_later_mark_reaches_all_earlier_addresses(database, how):
         put(database, "s", state(2, thing("b", size=2)))
     else:
         rows(database, _MOVE, "s", moves("a", "b"), name)
-    other = thing("z", id="i-2", password="public")
+    other = thing("z", id="i-2", phrase="public")
     put(database, name, state(5, thing("c"), other))
-    assert passwords(database) == [SECRET] * 3 + ["public"]
-    put(database, name, state(6, thing("c", "password"), other))
-    assert passwords(database) == [MASK] * 3 + ["public", MASK]
+    assert phrases(database) == [SECRET] * 3 + ["public"]
+    put(database, name, state(6, thing("c", "phrase"), other))
+    assert phrases(database) == [MASK] * 3 + ["public", MASK]
     migrate_again(database)
-    assert passwords(database) == [MASK] * 3 + ["public", MASK]
+    assert phrases(database) == [MASK] * 3 + ["public", MASK]
 
 
 def test_the_schema_of_one_state_masks_what_moves_out_of_it(database):
     put(database, "s", state(1, thing("a")))
     put(database, "t", state(1))
-    block = {"attributes": [{"name": "password", "sensitive": True}]}
+    block = {"attributes": [{"name": "phrase", "sensitive": True}]}
     query = "select kl.cache_provider_schema('a/b/c', '1', '{}', %s, p_state => 's')"
     rows(database, query, json.dumps({"terraform_data": {"block": block}}))
-    assert passwords(database) == [MASK]
+    assert phrases(database) == [MASK]
     rows(database, _MOVE, "s", moves("a", "b"), "t")
-    assert passwords(database) == [MASK, MASK]
+    assert phrases(database) == [MASK, MASK]
 
 
 def test_a_renamed_output_shares_its_mark(database):
@@ -185,10 +185,10 @@ def test_a_mark_reaches_a_concurrent_rename_in_another_state(database):
     rows(database, _MOVE, "s", moves("a", "b"), "t")
     with ThreadPoolExecutor() as pool, database.connect(autocommit=False) as mover:
         mover.execute(_MOVE, ("t", moves("b", "c"), None))
-        marking = pool.submit(put, database, "s", state(5, thing("a", "password")))
+        marking = pool.submit(put, database, "s", state(5, thing("a", "phrase")))
         wait_for(
             lambda: marking.done() or rows(database, "select 1 from pg_locks where not granted")
         )
         mover.commit()
         marking.result()
-    assert passwords(database) == [MASK] * 4
+    assert phrases(database) == [MASK] * 4

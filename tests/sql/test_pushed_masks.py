@@ -5,18 +5,18 @@ import pytest
 from tests.support.documents import instance, resource, state
 from tests.support.writing import put
 
-PASSWORD = [[{"type": "get_attr", "value": "password"}]]
+PHRASE = [[{"type": "get_attr", "value": "phrase"}]]
 
 
 def login(name, marks=()):
-    return resource(name, instance({"id": "i", "password": "hunter2"}, sensitive_attributes=marks))
+    return resource(name, instance({"id": "i", "phrase": "hunter2"}, sensitive_attributes=marks))
 
 
 @pytest.mark.parametrize("source", ["import", "refresh"])
 def test_a_rename_unmasks_nothing(database, source):
-    put(database, "marked", state(1, login("a")), state(2, login("b", PASSWORD)), source=source)
+    put(database, "marked", state(1, login("a")), state(2, login("b", PHRASE)), source=source)
     old = state(1, login("a"), terraform_version="1.5.7")
     put(database, "old", old, state(2, login("b")), source=source)
     with database.connect("kl_query") as conn:
-        shown = conn.execute("select attributes ->> 'password' from kl.resource_history").fetchall()
+        shown = conn.execute("select attributes ->> 'phrase' from kl.resource_history").fetchall()
     assert shown == [("(sensitive value)",)] * 4

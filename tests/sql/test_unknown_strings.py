@@ -139,7 +139,7 @@ def test_an_import_masks_the_readers_of_a_new_secret(database):
 
 @pytest.mark.parametrize("name", ["password", "pin", "secret_id"])
 def test_a_reader_does_not_show_the_secret_of_an_unknown_provider(database, name):
-    login = {"url": f"pg://u:{SECRET}@db", "region": "eu-west-1"}
+    login = {"url": f"pg://db/{SECRET}", "region": "eu-west-1"}
     upstream = lock({name: SECRET, "region": "eu-west-1"})
     put(database, "db", old_state(1, upstream, outputs={"login": output(login, sensitive=True)}))
     put(database, "s", old_state(1, remote_state("db"), block("random_pet", {"keepers": login})))

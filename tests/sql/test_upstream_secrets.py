@@ -30,7 +30,7 @@ def upstream(serial=1, value=SECRET, *resources, sensitive=True):
 
 
 def app(secret=SECRET):
-    values = {"id": "app", "arn": ARN, "env": [{"url": f"pg://u:{secret}@db", "port": "5432"}]}
+    values = {"id": "app", "arn": ARN, "env": [{"url": f"pg://db/{secret}", "port": "5432"}]}
     return resource("app", instance(values))
 
 

@@ -11,6 +11,15 @@ def block(kind, attributes, name="a", source=None, **members):
     return resource(name, instance(attributes), type=kind, provider=provider, **members)
 
 
+def filled(shape, text, depth=0):
+    """Return a value with every attribute set, and one element in each top-level block."""
+    if isinstance(shape, dict):
+        return {key.replace("*", "team"): filled(part, text, depth) for key, part in shape.items()}
+    if isinstance(shape, list):
+        return [] if depth else [filled(shape[0], text, depth + 1)]
+    return None if shape is True else text
+
+
 def old_state(serial, *resources, version="1.5.7", **top):
     return state(serial, *resources, terraform_version=version, **top)
 

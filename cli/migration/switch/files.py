@@ -24,6 +24,7 @@ from cli.configuration.json_syntax import JsonElement, JsonFile
 from cli.configuration.syntax import Edit, NativeElement, NativeFile, blank, edited
 from cli.migration.switch.sources import ARGUMENTS
 from cli.migration.switch.unswitched import CannotSwitchError, Cause
+from pyengine._secret_names import POSSIBLE, secrecy
 from pyengine.errors import KilolockError
 from pyengine.quoting import quoted
 from pyengine.textfile import decode_leniently
@@ -31,11 +32,7 @@ from pyengine.textfile import decode_leniently
 Element = NativeElement | JsonElement
 _ADDRESSES: Final = ("address", "lock_address", "unlock_address")
 _COMMENT: Final = re.compile(rb"(?:#|//)[^\r\n]*|/\*.*?\*/", re.DOTALL)
-# An assignment whose name suggests a credential. It is masked on every line of a diff.
-_SECRET: Final = re.compile(
-    r"(?i)((?:(?:secret|access|customer|encryption)_key|secret|token|password|credentials"
-    r"""|certificate|external_id)"?\s*[=:]\s*)"(?:[^"\\]|\\.)*\""""
-)
+_ASSIGNMENT: Final = re.compile(r'''(\b([\w-]+)"?\s*[=:]\s*)"(?:[^"\\]|\\.)*"''')
 # The arguments of an old backend whose values a diff shows. Any other may be a credential.
 _SHOWN: Final = {"region", "encrypt", "dynamodb_table", "use_lockfile"}.union(*ARGUMENTS.values())
 # "DO NOT EDIT" in the comments at the top of a file.
@@ -85,7 +82,7 @@ class TextFile:
         old = decode_leniently(shown).splitlines()
         new = decode_leniently(self.result).splitlines()
         lines = unified_diff(old, new, f"a/{name}", f"b/{name}", n=1, lineterm="")
-        return _SECRET.sub(r"\1(sensitive)", "\n".join(lines))
+        return _ASSIGNMENT.sub(_without_credential, "\n".join(lines))
 
     def require_handwritten(self) -> None:
         """Raise CannotSwitchError if a generator would undo the edits."""
@@ -281,3 +278,10 @@ def backend_lines(url: str | None) -> list[str]:
 
 def _content(path: Path) -> bytes:
     return path.read_bytes() if path.exists() else b""
+
+
+def _without_credential(assignment: re.Match[str]) -> str:
+    """Mask a value whose name suggests a credential, also in a comment or outside a backend."""
+    before_value, name = assignment.groups()
+    is_shown = name in _SHOWN or secrecy(name) < POSSIBLE
+    return assignment[0] if is_shown else f"{before_value}(sensitive)"

@@ -55,9 +55,9 @@ class ChangeValues(Struct, frozen=True, omit_defaults=True):
     @property
     def changes_secret(self) -> bool:
         """Return whether a masked value changes, or is added."""
-        before, after, mask = _encode(self.before), _encode(self.after), _encode(_MASK)
+        before, after, mask = _encode(self.before), _encode(self.after), _MASK.encode()
         has_new_label = any(
-            label in after for label in (_encode(_CHANGED_MASK), *_CHANGED_PART_FORMS)
+            label in after for label in (_CHANGED_MASK.encode(), *_CHANGED_PART_FORMS)
         )
         return has_new_label or after.count(mask) > before.count(mask)
 

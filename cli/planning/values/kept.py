@@ -8,9 +8,9 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from cli.configuration.secret_flow import PASSWORD
 from cli.output import encode_json
 from cli.policies.plan_json import Change, Json, decode_values
+from pyengine._secret_names import PASSWORD, secrecy
 
 _SHORTEST: Final = 9  # longer than "postgres" and "password"
 _STEP: Final = re.compile(r'"((?:[^"\\]|\\.)*)"|([\w-]+)')
@@ -41,7 +41,7 @@ def find_passwords(outputs: dict[str, Json]) -> Iterator[str]:
     for name, value in outputs.items():
         if isinstance(value, dict):
             yield from find_passwords(value)
-        elif isinstance(value, str) and len(value) >= _SHORTEST and PASSWORD.search(name):
+        elif isinstance(value, str) and len(value) >= _SHORTEST and secrecy(name) >= PASSWORD:
             yield value
 
 

@@ -24,9 +24,9 @@ from msgspec import Struct
 from cli.configuration.addresses import Node
 from cli.configuration.checkout import Checkout
 from cli.configuration.evaluation import Value, assigned_in_file
-from cli.configuration.secret_flow import PASSWORD
 from cli.roots.files import VariableFiles, files_digest, short_digests
 from cli.roots.root import DiscoveredRoot
+from pyengine._secret_names import PASSWORD, secrecy
 
 # An argument that is just a variable, in native or JSON syntax.
 _PASSED_ON: Final = re.compile(rb'(?m)\b(\w+)"?\s*[=:]\s*(?:"\$\{)?var\.([\w-]+)\s*(?:[},#/]|$)')
@@ -129,10 +129,10 @@ def _password_variables(checkout: Checkout) -> set[str]:
 
     Many configurations do not mark those, because the provider marks their argument.
     """
-    names = set(filter(PASSWORD.search, checkout.variables.texts))
+    names = {name for name in checkout.variables.texts if secrecy(name) >= PASSWORD}
     for source in checkout.module("").sources.values():
         for argument, variable in _PASSED_ON.findall(source):
-            if PASSWORD.search(argument.decode()):
+            if secrecy(argument.decode()) >= PASSWORD:
                 names.add(variable.decode())
     return names
 

@@ -96,8 +96,8 @@ begin
 end;
 $$;
 
--- Invalidate the current objects of configuration paths in the same way, and the versions that
--- wrote or ended any of their objects.
+-- Invalidate the current objects of configuration paths with new marks in the same way, and the
+-- versions that wrote or ended any of their objects.
 create or replace function kl_internal.invalidate_paths(p_state_id uuid, p_paths text[])
 returns void
 language sql volatile
@@ -105,12 +105,14 @@ set search_path = pg_catalog, pg_temp
 as $$
     select kl_internal.invalidate_objects(p_state_id, array(
         select o.id
-        from (select distinct unnest(p_paths)) as p (path)
+        from (select distinct unnest(kl_internal.with_data_sources(p_state_id, p_paths)))
+            as p (path)
         cross join lateral kl_internal.instances_of(p_state_id, p.path) as o
     ));
     select kl_internal.invalidate_versions(p_state_id, (
         select range_agg(int8range(written.version_no, written.version_no, '[]'))
-        from (select distinct unnest(p_paths)) as marked (path)
+        from (select distinct unnest(kl_internal.with_data_sources(p_state_id, p_paths)))
+            as marked (path)
         cross join lateral (
             select block.digest
             from kl_internal.blocks as block

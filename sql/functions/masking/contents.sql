@@ -1,3 +1,22 @@
+-- Masking starts here. Views, diffs, drift and the web UI read kl_internal.contents. Policies and
+-- reviews apply the same steps to a plan (mask_plans.sql). Null and "" are never masked.
+--
+-- 1. Marks: the paths that were ever called sensitive (masked_attributes.sql applies them),
+--    - by Terraform, at any address that the object has had (keep_marks.sql). A data source also
+--      has the marks of its state's resources of the same type;
+--    - by a schema: cached (schema_marks.sql), imported or shipped (import_provider_schemas.sql);
+--    - for holding another state's sensitive output (upstream_secrets.sql, output_secrets.sql);
+--    - because an edit would have uncovered them (edited_masks.sql).
+-- 2. The secret of a common resource type, even without its mark (likely_secrets.sql).
+-- 3. Values that are named like a secret, also in JSON strings and texts (named_values.sql).
+--    One function judges all names (secrecy.sql).
+-- 4. Copies of all these in the same object (masked_attributes.sql, likely_secrets.sql).
+-- 5. If the marks are incomplete, as before Terraform 1.8: the strings that no schema knows
+--    (unknown_strings.sql). Before 0.15: all strings (untraced_secrets.sql).
+--
+-- A terraform_remote_state shows only the location of its state, instead of steps 2 to 5. No step
+-- lifts the mask of another. The stored object never changes; reveal.sql shows it.
+
 -- Every content that an object ever had, with its masked form for analysts. All views, readers and
 -- diffs of objects start from here.
 -- compared: the real and the masked attributes, only for kl_internal.value_changes.
@@ -21,6 +40,7 @@ cross join lateral (
     -- Only names for expressions: each is evaluated where it is used.
     select
         coalesce(o.provider, b.provider) as provider,
+        case b.mode when 'output' then b.name else '' end as output,
         o.unmarked or o.untraced or kl_internal.omits_marks(v.terraform_version) or (
             -- OpenTofu does not record the schema's marks of a data source.
             b.mode = 'data'
@@ -33,6 +53,10 @@ cross join lateral (
             select stored.marks
             from kl_internal.sensitive_marks as stored
             where stored.state_id = o.state_id and stored.config_path = b.config_path
+            union all
+            select inherited.marks
+            from kl_internal.resource_marks as inherited
+            where b.mode = 'data' and inherited.state_id = o.state_id and inherited.type = b.type
             union all
             select known.marks
             from kl_internal.type_shapes as known
@@ -53,7 +77,7 @@ cross join lateral (
     select
         unmarked.document,
         case when unmarked.is_unmarked then unmarked.attributes else kl_internal.masked_attributes(
-            unmarked.document, b.type, given.marks, false
+            unmarked.document, b.type, given.marks, given.output
         ) end as attributes,
         case
             when unmarked.is_flat then 'old_terraform'
@@ -71,7 +95,7 @@ cross join lateral (
                 -- The format of Terraform 0.11, which only the provider can decode.
                 parsed.document ? 'attributes_flat' as is_flat,
                 case when parsed.is_unmarked then kl_internal.masked_attributes(
-                    parsed.document, b.type, given.marks, true
+                    parsed.document, b.type, given.marks, given.output
                 ) end as without_secrets
             from (
                 select

@@ -100,7 +100,8 @@ as $$
     )
     select jsonb_agg(distinct leaf.mark)
     from kl_internal.leaves(p_new, p_new_shown) as leaf
-    where not leaf.is_masked and leaf.path in (select masked_before.path from masked_before)
+    where not leaf.is_masked and leaf.value <> '""'
+        and leaf.path in (select masked_before.path from masked_before)
         -- A copy needs a mark even if it is masked today: without a schema all strings are, and a
         -- later schema could no longer tell that it is a copy. As in mask_copies, a short secret
         -- counts only as a whole value.
@@ -135,8 +136,9 @@ as $$
     )
     select
         node.path, node.mark, node.value,
-        -- Below a value that is masked as a whole, the path does not exist.
-        coalesce(p_shown #>> node.path = '(sensitive value)', true)
+        -- Below a value that is masked as a whole, the path does not exist. A JSON string counts
+        -- if one of its fields is masked.
+        p_shown #> node.path is distinct from node.value
     from nodes as node
     where jsonb_typeof(node.value) in ('string', 'number', 'boolean');
 $$;

@@ -41,6 +41,39 @@ as $$
     ));
 $$;
 
+-- The marks of resources, by type. A data source takes them, because Terraform does not mark the
+-- same attribute where a configuration looks such a resource up.
+create or replace view kl_internal.resource_marks as
+select distinct mark.state_id, split_part(mark.config_path, E'\x02', -2) as type, mark.marks
+from kl_internal.sensitive_marks as mark
+where not kl_internal.is_data_path(mark.config_path);
+
+-- Whether a configuration path is that of a data source. Inlined.
+create or replace function kl_internal.is_data_path(p_config_path text)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select p_config_path ~ '^(module\x02[^\x02]+\x02)*data\x02';
+$$;
+
+-- These configuration paths, and the data sources that take their marks.
+create or replace function kl_internal.with_data_sources(p_state_id uuid, p_paths text[])
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select p_paths || array(
+        select block.config_path
+        from (select distinct split_part(unnest(p_paths), E'\x02', -2)) as marked (type)
+        cross join lateral (
+            select block.config_path
+            from kl_internal.blocks as block
+            where block.type = marked.type and block.state_id = p_state_id and block.mode = 'data'
+            offset 0  -- forces an index lookup, whatever the row estimates
+        ) as block
+    );
+$$;
+
 -- The digest of a mark that no document has brought. Inlined.
 create or replace function kl_internal.mark_digest(p_marks jsonb, p_upstream text, p_output text)
 returns uuid

@@ -90,67 +90,6 @@ begin
 end;
 $$;
 
--- Mask the known secret of a type, and the strings whose attribute is named like a secret, as
--- in api_key, API_KEY, apiKey or api-key. No schema overrules that: none flags the key of a map, or
--- a field of a computed block.
-create or replace function kl_internal.mask_likely(p_value jsonb, p_type text)
-returns jsonb
-language plpgsql immutable parallel safe
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_key   constant text := '(?i)(?:password|passphrase|connection[_-]?string'
-        '|private[_-]?key(?:_pem|_openssh|_pem_pkcs8)?'
-        '|(?:client|shared|signing|webhook)[_-]?secret|secret[_-]?(?:string|binary|token)'
-        '|(?:api|preshared|(?:secret|primary|secondary)(?:[_-]?access)?)[_-]?key'
-        '|(?:authorization|bgp_auth|shared|storage(?:_account)?_access)_key'
-        '|(?:access|api|auth|authorization|hec|refresh|session)[_-]?token)": ';
-    v_known constant text := kl_internal.known_secrets() ->> p_type;
-    v_text  text;
-    v_lower text;
-begin
-    if v_known is not null then
-        p_value := kl_internal.mask_path(p_value, jsonb_build_array(
-            jsonb_build_object('type', 'get_attr', 'value', v_known)
-        ));
-    end if;
-    v_text := replace(p_value::text, ': "(sensitive value)', ':');
-    if p_value #>> '{manifest,value,kind}' in ('ExternalSecret', 'ClusterExternalSecret') then
-        v_text := replace(v_text, '"secretKey": ', ':');  -- there, it is the name of a key
-    end if;
-    -- The regular expression alone would take as long as all other masking.
-    v_lower := lower(v_text collate "C");
-    if strpos(v_lower, 'password": "') + strpos(v_lower, 'passphrase') + strpos(v_lower, 'secret')
-        + strpos(v_lower, 'key_pem') + strpos(v_lower, 'key_openssh') + strpos(v_lower, 'key": "')
-        + strpos(v_lower, 'token": "') + strpos(v_lower, 'string": "') > 0
-        and v_text ~ (v_key || '"[^"]')
-    then
-        return kl_internal.mask_values(p_value, jsonb_build_object('values', array(
-            select m.found[1]::jsonb
-            from regexp_matches(v_text, v_key || '("(?:[^"\\]|\\.)+")', 'g') as m (found)
-            where not kl_internal.is_setting_or_reference(m.found[1]::jsonb #>> '{}')
-        )));
-    end if;
-    return p_value;
-end;
-$$;
-
--- Whether a string is no secret, whatever its name: REQUIRE_API_KEY = "true", or a DB_PASSWORD that
--- says where the password is. A mask would also hide every equal value of its object. Inlined.
-create or replace function kl_internal.is_setting_or_reference(p_text text)
-returns boolean
-language sql immutable parallel safe
-as $$
-    select lower(p_text) in ('true', 'false', 'yes', 'no', '0', '1', 'enabled', 'disabled')
-        or p_text in ('seconds', 'minutes', 'hours', 'days')  -- the unit of a token's lifetime
-        or p_text in ('string', 'number', 'bool', 'dynamic')  -- the type of a dynamic value's field
-        or p_text ~ '^arn:aws[a-z-]*:(secretsmanager|ssm|kms):\S+$'
-        or p_text ~ '^projects/[^/]+/(locations/[^/]+/)?secrets/[\w/-]+$'
-        or p_text ~ '^@Microsoft\.KeyVault\([^()]+\)$'
-        -- The path of a parameter or file. Only words count: base64 can start with a slash too.
-        or p_text ~ '^(/[a-z_.-]+\d?)+/([a-z_.-]+|[A-Z_]+)$';
-$$;
-
 -- Common types that repeat inputs in another format, where no search finds the copy. Inlined.
 create or replace function kl_internal.reformatted_inputs()
 returns jsonb
@@ -178,7 +117,7 @@ as $$
     from jsonb_to_record(kl_internal.reformatted_inputs() -> p_type)
         as rule (inputs text[], copies text[])
     cross join unnest(rule.copies) as copy (name)
-    where p_shown -> copy.name <> 'null' and exists (
+    where p_shown -> copy.name not in ('null', '""') and exists (
         select
         from unnest(rule.inputs) as input (name)
         where p_shown -> input.name <> p_clear -> input.name

@@ -111,8 +111,22 @@ as $$
             select r.marks
             from kl_internal.state_schemas as r
             where r.state_id = p_state_id and r.type = t.type
-        ) as schema_marks
-        from (select distinct o.type from objects as o) as t
+        ) as schema_marks,
+        -- The marks that its data sources take from its resources.
+        case when t.has_data then t.planned_marks || array(
+            select stored.marks
+            from kl_internal.resource_marks as stored
+            where stored.state_id = p_state_id and stored.type = t.type
+        ) end as resource_marks
+        from (
+            select
+                o.type, bool_or(kl_internal.is_data_path(o.config_path)) as has_data,
+                array_agg(distinct o.marks) filter (
+                    where o.marks is not null and not kl_internal.is_data_path(o.config_path)
+                ) as planned_marks
+            from objects as o
+            group by o.type
+        ) as t
     ),
     resources as materialized (
         select
@@ -120,9 +134,12 @@ as $$
             array_agg(distinct m.marks)
                 filter (where not (m.is_former and (select p_plan ? 'is_review'))) as new_marks
         from objects as o
+        join types as t on t.type = o.type
         cross join secrets as s
         cross join lateral (
             select coalesce(o.marks, '[]'), false
+            union all
+            select unnest(t.resource_marks), false where kl_internal.is_data_path(o.config_path)
             union all
             select case
                 when m.upstream is null and (select p_plan ? 'is_review')
@@ -201,9 +218,7 @@ as $$
 declare
     v_unmarked constant boolean := kl_internal.omits_marks(p_terraform_version)
         and p_terraform_version !~ '^v?1\.[5-7]\.';
-    v_value    constant jsonb := kl_internal.masked_attributes(
-        p_document, p_type, p_marks, v_unmarked
-    );
+    v_value    constant jsonb := kl_internal.masked_attributes(p_document, p_type, p_marks);
 begin
     if not v_unmarked then
         return v_value;

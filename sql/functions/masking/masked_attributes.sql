@@ -1,15 +1,13 @@
--- The masked form of an object, for analysts. A mask replaces any value that was ever marked
--- sensitive: by a document, in any version, or by the schema of a provider. Null stays null.
-
 -- The attributes of an object, or the value of an output, with its known and likely secrets masked.
--- p_document: the body of the object. p_marks: lists of sensitive paths, in the form that Terraform
--- writes. p_unmarked: its marks are incomplete, as with Terraform before 1.8, so the caller
--- must pass the result to kl_internal.mask_unknown.
+-- contents.sql lists the steps. p_document: the body of the object. p_marks: lists of sensitive
+-- paths, in the form that Terraform writes. p_output: the name of an output.
+-- If the marks are incomplete, as with Terraform before 1.8, the caller must pass the result to
+-- kl_internal.mask_unknown.
 create or replace function kl_internal.masked_attributes(
     p_document jsonb,
     p_type     text,
     p_marks    jsonb[],
-    p_unmarked boolean
+    p_output   text default ''
 )
 returns jsonb
 language plpgsql immutable parallel safe
@@ -31,7 +29,7 @@ begin
             end if;
             -- Most sensitive attributes of a schema are unset, or Terraform has marked them too.
             continue when v_path #>> '{0,type}' = 'get_attr'
-                and v_value -> (v_path #>> '{0,value}') in ('null', '"(sensitive value)"');
+                and v_value -> (v_path #>> '{0,value}') in ('null', '""', '"(sensitive value)"');
             v_value := case
                 -- A sensitive password must not hide which state is read.
                 when p_type = 'terraform_remote_state' and v_path #>> '{0,value}' = 'config'
@@ -45,9 +43,11 @@ begin
     end loop;
     if p_type = 'terraform_remote_state' then
         v_value := kl_internal.mask_remote_state(v_value);
-    elsif p_type <> '' then
-        if p_unmarked or p_type <> 'terraform_data' then  -- which has no secrets of its own
-            v_value := kl_internal.mask_likely(v_value, p_type);
+    else
+        if kl_internal.known_secrets() ? p_type then
+            v_value := kl_internal.mask_path(v_value, jsonb_build_array(jsonb_build_object(
+                'type', 'get_attr', 'value', kl_internal.known_secrets() -> p_type
+            )));
         end if;
         -- The provider calls every parameter sensitive. A plain one, such as "production", must not
         -- hide its own name and tags as copies.
@@ -59,13 +59,14 @@ begin
                 v_value, '[{"type": "get_attr", "value": "insecure_value"}]'
             );
         end if;
-        if v_value <> v_clear then
+        if v_value <> v_clear and p_type <> '' then
             v_value := kl_internal.mask_copies(
                 v_value, array(select kl_internal.hidden_values(v_clear, v_value))
             );
-            if kl_internal.reformatted_inputs() ? p_type then
-                v_value := kl_internal.mask_reformatted(v_clear, v_value, p_type);
-            end if;
+        end if;
+        v_value := kl_internal.mask_named(v_value, p_type, p_output);
+        if kl_internal.reformatted_inputs() ? p_type then
+            v_value := kl_internal.mask_reformatted(v_clear, v_value, p_type);
         end if;
     end if;
     if p_document ? '(abbreviated)' then
@@ -101,7 +102,7 @@ declare
     end;
     v_type text := jsonb_typeof(p_value);
 begin
-    if coalesce(v_type, 'null') = 'null' then
+    if coalesce(p_value, 'null') in ('null', '""', '{"type": "string", "value": ""}') then
         return p_value;
     elsif v_step is null
         or (v_type = 'array' and v_key is not null)
@@ -217,7 +218,7 @@ set plan_cache_mode = force_generic_plan  -- planning would take longer than the
 as $$
 begin
     return case
-        when coalesce(p_value, 'null') = 'null' then p_value
+        when coalesce(p_value, 'null') in ('null', '""') then p_value
         when not kl_internal.has_any(p_value, p_only) then p_value
         when p_levels = 0 then '"(sensitive value)"'
         when jsonb_typeof(p_value) = 'array' then (
@@ -232,7 +233,7 @@ begin
         when jsonb_typeof(p_value) = 'object' then (
             select coalesce(
                 jsonb_object_agg(m.key, case  -- the first two cases save a call for most fields
-                    when not kl_internal.has_any(m.value, p_only) then m.value
+                    when m.value = '""' or not kl_internal.has_any(m.value, p_only) then m.value
                     when jsonb_typeof(m.value) = 'string' then '"(sensitive value)"'
                     else kl_internal.mask_values(m.value, p_only, p_levels - 1)
                 end),
@@ -302,7 +303,7 @@ language sql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
     select jsonb_object_agg(m.key, case
-        when m.key in ('backend', 'workspace') or m.value = 'null' then m.value
+        when m.key in ('backend', 'workspace') or m.value in ('null', '""') then m.value
         when m.key = 'config' and jsonb_typeof(m.value -> 'value') = 'object' then jsonb_set(
             m.value, '{value}', kl_internal.mask_values(m.value -> 'value') || (
                 select coalesce(jsonb_object_agg(c.key, case c.key

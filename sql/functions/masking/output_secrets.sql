@@ -124,7 +124,7 @@ as $$
             when field.is_named is not true or jsonb_typeof(child.value) <> 'string'
                 then child.is_named
             -- Under a plural such as "passwords", every string is a secret, whatever its key.
-            when field.name ~* '(password|secret|token|key)s$' then true
+            when lower(field.name) ~ kl_internal.name_ending('plural') then true
             -- Under a singular, a neutral name counts unless a sibling is named like a secret.
             else coalesce(child.is_named, child.has_named is not true)
         end
@@ -134,15 +134,8 @@ as $$
                 member.key, member.value, naming.is_named,
                 bool_or(naming.is_named) over () as has_named
             from kl_internal.members(kl_internal.decoded(field.value)) as member
-            cross join lateral (select case
-                -- Identifiers come first, so that "secret_arn" is no secret.
-                when member.key ~* '(arn|id|name|version|type|url|uri|endpoint|path|file)s?$'
-                    then false
-                when member.key ~* '^(user|host|region)$' then false
-                when member.key ~* 'passw|passphrase|pass$|pwd?$|secret|token|credential$|^keys?$'
-                    '|(api|access|account|encryption|master|primary|private|secondary).?key'
-                    '|(shared|signing).?key|connection.?string' then true
-            end) as naming (is_named)
+            cross join kl_internal.secrecy(member.key, null) as judged (level)
+            cross join lateral (select nullif(judged.level, 0) > 0) as naming (is_named)
         ) as child
     )
     select
@@ -255,8 +248,7 @@ as $$
     cross join kl_internal.untyped_attributes(content.document) as attributes (clear)
     cross join lateral (
         select kl_internal.hidden_values(attributes.clear, kl_internal.masked_attributes(
-            jsonb_build_object('attributes', attributes.clear),
-            content.type, content.marks, content.is_unmarked
+            jsonb_build_object('attributes', attributes.clear), content.type, content.marks
         ))
         union all
         -- A string that no schema knows may be a secret, unless it is named like an identifier.

@@ -24,10 +24,16 @@ set jit = off
 as $$
 declare
     v_source  constant text := kl_internal.provider_source(p_provider);
-    -- google-beta has the attributes of google, and more.
-    v_sources constant text[] := array[
-        v_source, replace(v_source, '/hashicorp/google-beta', '/hashicorp/google')
-    ];
+    v_sources constant text[] := array[v_source, case v_source
+        -- google-beta has the attributes of google, and more. The other two have changed owners.
+        when 'registry.terraform.io/hashicorp/google-beta'
+            then 'registry.terraform.io/hashicorp/google'
+        when 'registry.terraform.io/hashicorp/github'
+            then 'registry.terraform.io/integrations/github'
+        when 'registry.terraform.io/hashicorp/oci' then 'registry.terraform.io/oracle/oci'
+    end];
+    v_resource_path constant text :=
+        '^(arn:|/subscriptions/|(https://\w+\.googleapis\.com/\S+/)?projects/)';
     v_unknown jsonb := p_value;
     v_shapes  jsonb;
 begin
@@ -54,11 +60,19 @@ begin
     elsif v_unknown = p_value then
         return kl_internal.mask_values(p_value);
     end if;
-    -- An unknown string may be a secret, and have copies. Short ones would match by chance.
-    return kl_internal.mask_copies(kl_internal.mask_part(p_value, v_unknown), array(
+    p_value := kl_internal.mask_part(p_value, v_unknown);
+    -- An unknown string may be a secret, and have copies. Short ones would match by chance, and a
+    -- part of the object's own resource path, such as its resource group, is no secret.
+    return kl_internal.mask_copies(p_value, array(
         select string.value
         from jsonb_path_query(v_unknown, 'strict $.** ? (@.type() == "string")') as string (value)
         where length(string.value #>> '{}') >= 8 and string.value <> '"(sensitive value)"'
+            and not exists (
+                select
+                from unnest(array[p_value ->> 'id', p_value ->> 'arn', p_value ->> 'self_link'])
+                    as own (path)
+                where own.path ~ v_resource_path and strpos(own.path, string.value #>> '{}') > 0
+            )
     ));
 end;
 $$;

@@ -56,7 +56,7 @@ begin
         from kl.planned_resources as r
         where v_reads_stored and not r.is_planned
             and (not v_names_types or r.type = any (v_words))
-            and r.attributes @? 'strict $.** ? (@ == "(sensitive value)")'
+            and r.attributes @? 'strict $.** ? (@ like_regex "(sensitive value)" flag "q")'
     ),
     unchecked as materialized (
         select distinct o.state_name, o.address, v.path, v.reason, o.is_planned
@@ -169,7 +169,7 @@ as $$
     where w.word <> '' and (m.literal[1] !~ '\s' or m.literal[1] ~ '[{$]');
 $$;
 
--- The dotted paths of the masks in some attributes. Inlined.
+-- The dotted paths of the masks in some attributes, also inside their JSON strings. Inlined.
 create or replace function kl_internal.masked_paths(p_attributes jsonb, p_names text[])
 returns setof text
 language sql stable
@@ -181,8 +181,9 @@ as $$
         union all
         select f.path || '.' || coalesce(m.key, (m.no - 1)::text), m.value
         from fields as f
-        cross join lateral kl_internal.members(f.value) with ordinality as m (key, value, no)
-        where f.value @? 'strict $.** ? (@ == "(sensitive value)")'
+        cross join lateral kl_internal.members(kl_internal.decoded(f.value))
+            with ordinality as m (key, value, no)
+        where f.value @? 'strict $.** ? (@ like_regex "(sensitive value)" flag "q")'
     )
     select f.path from fields as f where f.value = '"(sensitive value)"';
 $$;

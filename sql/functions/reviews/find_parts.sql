@@ -161,11 +161,8 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_password_name constant text := '(password|passwd|passphrase|pwd|[_/.-]pass)$';
-    v_secret_name   constant text := 'passw|token|secret|key$|dsn$|webhook(.?url)?$';
-    v_public_name   constant text := '(id|name|arn|tag|version|digest|host)s?$|public|kms';
     -- A word such as "wordpress" is also the name of an image. The others say where a secret is.
-    v_plain_value   constant text := '^[a-z]+$|^arn:|^[a-z-]+(/[a-z_-]+\d?)+$|^\$\{';
+    v_plain_value constant text := '^[a-z]+$|^arn:|^[a-z-]+(/[a-z_-]+\d?)+$|^\$\{';
 begin
     if p_name = '(sensitive part)' or p_text ~ '^-----BEGIN [A-Z ]*PRIVATE KEY' then
         return true;
@@ -173,9 +170,9 @@ begin
         or kl_internal.is_setting_or_reference(p_text)
     then
         return false;
-    elsif p_name ~* v_password_name then
+    elsif kl_internal.secrecy(p_name, null) >= 4 then
         return true;
-    elsif p_name !~* v_secret_name or p_name ~* v_public_name or p_text ~ '^[[{]"|\s' then
+    elsif kl_internal.secrecy(p_name, null) < 1 or p_text ~ '^[[{]"|\s' then
         return false;
     end if;
     -- Unlike a name, a token mixes both cases with digits, or has a long run with a digit.

@@ -98,8 +98,6 @@ declare
     v_public   constant text := '\marn:[^\s"]+|BEGIN CERTIFICATE-+[^-]+'
         '|LS0tLS1CRUdJTiBDRVJU[^\s"]*';
     v_in_url   constant text := ':([^:@/\s]+)@';
-    v_named    constant text := '(?i)(?:password|pwd|secret|token|key|sig)'
-        '"?\s*[=:]\s*"?([^\s";&]+)';
     v_text     text;
 begin
     foreach v_text in array array_remove(array[p_string, kl_internal.from_base64(p_string)], null)
@@ -113,8 +111,9 @@ begin
         return query
             select (regexp_matches(v_text, v_in_url, 'g'))[1], true
             union
-            select named.match[1], kl_internal.looks_random(named.match[1])
-            from regexp_matches(v_text, v_named, 'g') as named (match)
+            select named.value, kl_internal.looks_random(named.value)
+            from kl_internal.assignments(v_text) as named
+            where kl_internal.secrecy(named.name, null) >= 1
             union
             select run.match[1], false
             from regexp_matches(v_text, '[A-Za-z0-9+/]{100,}|[^\s"''=:@,;&?/._-]{12,}', 'g')

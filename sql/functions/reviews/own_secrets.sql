@@ -114,7 +114,7 @@ as $$
             )
     )
     select kl_internal.secrets_of(content.type, attributes.clear, kl_internal.masked_attributes(
-        jsonb_build_object('attributes', attributes.clear), content.type, content.marks, false
+        jsonb_build_object('attributes', attributes.clear), content.type, content.marks
     ))
     from marked as block
     cross join kl_internal.instances_of(p_state_id, block.config_path, block.since) as instance
@@ -160,6 +160,10 @@ begin
             )
             from jsonb_each(p_shown) as field
             where field.value <> p_clear -> field.key;
+    elsif jsonb_typeof(p_shown) = 'string' and p_shown <> p_clear then  -- JSON with masked fields
+        return query select kl_internal.named_secrets(
+            p_name, kl_internal.decoded(p_clear), nullif(kl_internal.decoded(p_shown), p_shown)
+        );
     elsif jsonb_typeof(p_shown) = 'array' then
         return query
             select kl_internal.named_secrets(p_name, p_clear -> element.no, p_shown -> element.no)

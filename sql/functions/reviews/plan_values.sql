@@ -305,6 +305,11 @@ begin
             order by element.no
         )
         from generate_series(0, jsonb_array_length(p_shown) - 1) as element (no);
+    elsif kl_internal.decoded(p_shown) <> p_shown then  -- JSON with masked fields
+        return to_jsonb(kl_internal.label_masks(
+            kl_internal.decoded(p_shown), kl_internal.decoded(p_before),
+            kl_internal.decoded(p_after)
+        )::text);
     elsif coalesce(p_before, 'null') = 'null' then
         return '"(sensitive value)"';
     end if;

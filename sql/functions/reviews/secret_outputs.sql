@@ -167,7 +167,7 @@ as $$
         cross join lateral kl_internal.members(remote.outputs) as output
         where remote.backend <> 'http' and output.key is not null and (
             jsonb_typeof(output.value) = 'object'
-            or output.key ~* '(password|pass|pwd?|secret|token|key|connection_string)$'
+            or kl_internal.secrecy(output.key, null) >= 1
         )
     ) as output
     cross join lateral kl_internal.long_strings('', jsonb_build_object(output.key, output.value))

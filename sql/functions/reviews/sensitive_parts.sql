@@ -97,7 +97,7 @@ as $$
     where (
         p_object -> 'actions' = '["no-op"]'
         and jsonb_typeof(reviewed.value) = 'string'
-        and strpos(reviewed.value::text, '(new sensitive part)') > 0
+        and reviewed.value #>> '{}' ~ '\(new sensitive part\)|"\((new )?sensitive value\)"'
         and (
             difference.value -> 'reviewed' = 'null'
             or (difference.value -> 'reviewed' = '[]' and difference.value -> 'planned' = 'null')

@@ -106,7 +106,8 @@ begin
             )
             from jsonb_object_keys(p_reviewed || p_after) as field (key)
         );
-    elsif v_kind = 'string' and p_shown = p_after
+    elsif v_kind = 'string'
+        and (kl_internal.decoded(p_shown) <> p_shown or p_reviewed::text like '%sensitive value)%')
         and kl_internal.decoded(p_reviewed) <> p_reviewed
         and kl_internal.decoded(p_after) <> p_after
     then  -- two JSON documents

@@ -1,0 +1,39 @@
+"""Judge a name without a database, by the patterns of sql/functions/masking/secrecy.sql."""
+
+import re
+from functools import cache
+from typing import Final
+
+# The thresholds of kl_internal.secrecy.
+POSSIBLE: Final = 1
+SECRET: Final = 3
+PASSWORD: Final = 4
+
+
+def secrecy(name: str) -> int:
+    """Return what kl_internal.secrecy returns for a name without a value."""
+    is_core = _ends_with(name, "core")
+    if _ends_with(name, "doubtful") and not is_core:
+        return POSSIBLE
+    if _ends_with(name, "password", has_variants=True):
+        return PASSWORD
+    if is_core or _ends_with(name, "secret", has_variants=True):
+        return SECRET
+    if _ends_with(name, "address"):
+        return POSSIBLE
+    if _ends_with(name, "identifier"):
+        return -1
+    return POSSIBLE if _ends_with(name, "mention") else 0
+
+
+def _ends_with(name: str, kind: str, *, has_variants: bool = False) -> bool:
+    variant = f"(?:{_patterns()['variant']})?" if has_variants else ""
+    return bool(re.search(f"(?x)(?:{_patterns()[kind]}){variant}$", name.lower()))
+
+
+@cache
+def _patterns() -> dict[str, str]:
+    from pyengine.install import tree  # its package loads the database driver
+
+    source = (tree.directory() / "functions/masking/secrecy.sql").read_text(encoding="utf-8")
+    return dict(re.findall(r"when '(\w+)' then '([^']+)'", source))

@@ -1,0 +1,297 @@
+-- Mask a value by its name, wherever people write one. secrecy.sql judges the names.
+--
+--     {"DB_PASS": "x"}                            the value
+--     {"name": "DB_PASS", "value": "x"}           the value
+--     either of these inside a JSON string        that value, in a string that is still JSON
+--     DB_PASS=x, db_pass: x, pg://app:x@db        the whole string
+--
+-- No schema overrules that: none flags the key of a map, or a field of a computed block.
+
+-- Mask those values, and their copies. p_name: the name of an output, or '' for attributes.
+create or replace function kl_internal.mask_named(p_value jsonb, p_type text, p_name text)
+returns jsonb
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set jit = off
+as $$
+declare
+    -- In these objects, one field only names a secret that is stored elsewhere.
+    v_naming_field constant text := case
+        when p_value #>> '{manifest,value,kind}' in ('ExternalSecret', 'ClusterExternalSecret')
+            then 'secretKey'
+        when p_type ^@ 'google_' then 'secret'
+    end;
+    v_text  constant text := p_name || ' ' || p_value::text;
+    v_named record;
+begin
+    if (kl_internal.has_stem(v_text) and kl_internal.may_name_secret(v_text)) is not true then
+        return p_value;
+    end if;
+    v_named := kl_internal.mask_named_part(p_value, p_name, p_type <> '', v_naming_field, 50);
+    if v_named.secrets = '{}' then
+        return v_named.shown;
+    end if;
+    return kl_internal.mask_copies(v_named.shown, v_named.secrets);
+end;
+$$;
+
+-- False if a JSON text has neither the name of a secret nor a URL with a password. So most objects,
+-- and most fields of the others, are not taken apart. Inlined.
+create or replace function kl_internal.may_name_secret(p_text text)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select replace(replace(replace(
+        lower(p_text collate "C"), '": "(sensitive value)"', 'x'),
+        '"key": ', 'x'), 'http_tokens', 'x'  -- frequent, and never the name of a secret
+    ) ~ (
+        '(?x)' || kl_internal.hinted_name()
+        -- The name ends, and is no JSON key with null, a Boolean or an empty value.
+        || '(?: [^a-z_"] | "[^:] | ":[^\ ] | ":\ (?: [^"[nft] | "[^"] | \[[^]] ) )'
+        || '| :\\*/\\*/ [^/@:\s"]* : [^@\s"]+ @'
+    );
+$$;
+
+-- A coarser test of the same, which is ten times as fast on a short text. Inlined.
+create or replace function kl_internal.has_stem(p_text text)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select lower(p_text collate "C") like any (
+        '{%pass%,%pw%,%secret%,%token%,%key%,%string%,%sig%,%dsn%,%hook%,%credential%,%@%}'
+    );
+$$;
+
+-- The endings of the names that are worth judging, as an expanded regular expression.
+create or replace function kl_internal.hinted_name()
+returns text
+language sql immutable parallel safe
+as $$
+    select '(?:' || kl_internal.name_pattern('hint') || ')'
+        || '(?:' || kl_internal.name_pattern('variant') || ')?';
+$$;
+
+-- One value with its name. secrets: the masked values whose copies must be masked too.
+-- p_is_attribute: the name is the value's own key, outside outputs and JSON strings.
+-- It runs for every field that may have a secret, where starting a query or setting search_path
+-- would take longer than the work. Hence the loops. mask_named has set search_path.
+create or replace function kl_internal.mask_named_part(
+    p_value        jsonb,
+    p_name         text,
+    p_is_attribute boolean,
+    p_naming_field text,
+    p_levels       integer,
+    out shown      jsonb,
+    out secrets    jsonb[]
+)
+language plpgsql immutable parallel safe
+as $$
+declare
+    v_kind     constant text := jsonb_typeof(p_value);
+    v_is_map   boolean;
+    v_field    record;
+    v_element  jsonb;
+    v_part     record;
+    v_secret   jsonb;
+    v_elements jsonb[] := '{}';
+    v_fields   text[] := '{}';  -- each as "key": value
+begin
+    shown := p_value;
+    secrets := '{}';
+    if p_levels = 0 then  -- nested more deeply than providers nest
+        shown := '"(sensitive value)"';
+        secrets := array(select kl_internal.hidden_values(p_value, shown));
+    elsif v_kind = 'object' then
+        v_is_map := kl_internal.is_map_of_secrets(p_value, p_name);
+        for v_field in
+            select * from kl_internal.named_fields(p_value, p_name, v_is_map)
+        loop
+            v_part := kl_internal.mask_named_part(
+                v_field.value, coalesce(nullif(v_field.name, p_naming_field), ''),
+                p_is_attribute
+                    and (v_field.name = v_field.key or jsonb_typeof(v_field.value) <> 'string'),
+                p_naming_field, p_levels - 1
+            );
+            continue when v_part.shown = v_field.value;
+            v_fields := v_fields || (to_jsonb(v_field.key)::text || ':' || v_part.shown::text);
+            foreach v_secret in array v_part.secrets loop
+                secrets := secrets || v_secret;
+            end loop;
+        end loop;
+        if v_fields <> '{}' then
+            shown := p_value || ('{' || array_to_string(v_fields, ',') || '}')::jsonb;
+        end if;
+    elsif v_kind = 'array' then
+        for v_no in 0 .. jsonb_array_length(p_value) - 1 loop
+            v_element := p_value -> v_no;
+            if kl_internal.has_stem(p_name || v_element::text) then
+                -- The strings of a list have its name. Its objects are blocks, which do not.
+                v_part := kl_internal.mask_named_part(
+                    v_element, case jsonb_typeof(v_element) when 'object' then '' else p_name end,
+                    p_is_attribute and jsonb_typeof(v_element) <> 'string',
+                    p_naming_field, p_levels - 1
+                );
+                v_element := v_part.shown;
+                foreach v_secret in array v_part.secrets loop
+                    secrets := secrets || v_secret;
+                end loop;
+            end if;
+            v_elements := v_elements || v_element;
+        end loop;
+        shown := to_jsonb(v_elements);
+    elsif kl_internal.is_named_secret(p_name, p_value, p_is_attribute) then
+        shown := '"(sensitive value)"';
+        -- The password "postgres" of a container must not hide its image as a copy.
+        if p_is_attribute or p_value #>> '{}' ~ '^(?![a-z]+$).{8}' then
+            secrets := array[p_value];
+        end if;
+    elsif v_kind = 'string' and kl_internal.may_name_secret(p_value::text) then
+        v_part := kl_internal.mask_named_string(p_value #>> '{}', p_levels - 1);
+        shown := v_part.shown;
+        secrets := v_part.secrets;
+    end if;
+end;
+$$;
+
+-- Whether a string or number reaches the threshold of its place. Inlined.
+create or replace function kl_internal.is_named_secret(
+    p_name         text,
+    p_value        jsonb,
+    p_is_attribute boolean
+)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select jsonb_typeof(p_value) in ('string', 'number') and p_value <> '"(sensitive value)"'
+        and kl_internal.has_stem(p_name)
+        and kl_internal.secrecy(p_name, p_value #>> '{}') >= case
+            when jsonb_typeof(p_value) = 'number' then 4  -- other numbers are limits and lifetimes
+            when p_is_attribute then 2
+            else 3
+        end;
+$$;
+
+-- Whether an object is a map of secrets, such as passwords = {ann = "x"}. Under a singular, a key
+-- that says something shows that it is a structure, such as secret = {secretName = "db"}.
+create or replace function kl_internal.is_map_of_secrets(p_object jsonb, p_name text)
+returns boolean
+language plpgsql immutable parallel safe
+as $$
+begin
+    if not kl_internal.has_stem(p_name) or kl_internal.secrecy(p_name, null) < 3 then
+        return false;
+    end if;
+    return lower(p_name) ~ kl_internal.name_ending('plural') or not exists (
+        select
+        from jsonb_object_keys(p_object) as field (key)
+        where kl_internal.secrecy(field.key, null) <> 0
+    );
+end;
+$$;
+
+-- The fields of an object that may have a secret, each with the name that it goes by. Inlined.
+create or replace function kl_internal.named_fields(p_object jsonb, p_name text, p_is_map boolean)
+returns table (key text, name text, value jsonb)
+language sql immutable parallel safe
+as $$
+    select
+        field.key,
+        case
+            -- The name beside a value, or else the object's own, as in {"DB_PASS": {"value": "x"}}.
+            when field.key in ('value', 'Value') then coalesce(
+                p_object ->> 'name', p_object ->> 'Name', p_object ->> 'key', p_object ->> 'Key',
+                p_object ->> 'variable_name', p_name
+            )
+            when p_is_map and jsonb_typeof(field.value) <> 'object'
+                and kl_internal.secrecy(field.key, null) in (0, 1) then p_name
+            else field.key
+        end,
+        field.value
+    from jsonb_each(p_object) as field
+    where p_is_map or field.key in ('value', 'Value') or (
+        kl_internal.has_stem(field.key || field.value::text)
+        and kl_internal.may_name_secret(field.key || ' ' || field.value::text)
+    );
+$$;
+
+-- A string whose own name does not make it a secret. If it is JSON with a secret, it is encoded
+-- again, with other white space and another order of keys.
+create or replace function kl_internal.mask_named_string(
+    p_text      text,
+    p_levels    integer,
+    out shown   jsonb,
+    out secrets jsonb[]
+)
+language plpgsql immutable parallel safe
+as $$
+declare
+    v_document jsonb;
+    v_masked   record;
+begin
+    shown := to_jsonb(p_text);
+    secrets := '{}';
+    if p_text ~ '^\s*[[{"]' then
+        begin
+            v_document := kl_internal.whole_jsonb(p_text::json);
+        exception
+            when data_exception or program_limit_exceeded then
+                null;  -- it is another text
+        end;
+    end if;
+    if v_document is null then
+        if kl_internal.assigns_secret(p_text) then
+            shown := '"(sensitive value)"';
+        end if;
+        return;
+    end if;
+    v_masked := kl_internal.mask_named_part(v_document, '', false, null, p_levels);
+    if v_masked.shown <> v_document then
+        secrets := v_masked.secrets;
+        shown := to_jsonb(kl_internal.mask_copies(v_masked.shown, secrets)::text);
+    end if;
+end;
+$$;
+
+-- Whether a text assigns a secret to a name, or has a URL with a password.
+create or replace function kl_internal.assigns_secret(p_text text)
+returns boolean
+language plpgsql immutable parallel safe
+as $$
+declare
+    -- Neither a port nor the tag of an image is a password.
+    v_in_url constant text := '://[^/@:\s"]*:(?!\d+[/?#,;])([^@\s"]+)@';
+begin
+    return exists (
+        select
+        from kl_internal.assignments(p_text) as assignment
+        where assignment.value <> '' and assignment.name <> 'key'
+            and kl_internal.secrecy(assignment.name, assignment.value) >= 3
+    ) or exists (
+        select
+        from regexp_matches(p_text, v_in_url, 'g') as url (match)
+        where kl_internal.secrecy('password', url.match[1]) >= 3
+    );
+end;
+$$;
+
+-- The values that a script, a YAML document or a connection string gives to names that may be those
+-- of secrets. An unquoted value ends with its first word. Inlined.
+create or replace function kl_internal.assignments(p_text text)
+returns table (name text, value text)
+language sql immutable parallel safe
+as $$
+    select
+        assignment.match[1],
+        rtrim(coalesce(assignment.match[2], assignment.match[3], assignment.match[4]), '\')
+    from regexp_matches(
+        p_text,
+        '(?ix) ( [\w.-]* ' || kl_internal.hinted_name() || ')' || $pattern$
+            (?: \\*["']? [\s,]+ \\*["']? value )?  # the value on the line after its name
+            (?: (?:\\*["'])? \]? [ \t]* (?::=|=>|=) | \\*["'] [ \t]*: | [ \t]*:[ \t] )  # no ARN
+            [ \t]*
+            (?: \\*" ([^"\n]*) | ' ([^'\n]*) | ( [^\s"'\\=;&,] [^\s"';&,]* ) )
+        $pattern$,
+        'g'
+    ) as assignment (match);
+$$;

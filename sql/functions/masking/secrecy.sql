@@ -1,0 +1,150 @@
+-- The one judge of names. Each caller chooses a threshold:
+--
+--   -1  an identifier                     secret_arn, username
+--    0  the name does not tell            LOG_LEVEL
+--    1  possibly a secret                 token_lifetime, creation_token, TOKEN = "$VARIABLE"
+--       Enough inside a value that is known to be sensitive.
+--    2  named as providers name secrets,  api_key = "$VARIABLE"
+--       but the value may be a reference. Enough for an attribute, or a key of its map.
+--    3  a secret                          JWT_SECRET = "k3Jd9"
+--       Enough everywhere.
+--    4  a password                        DB_PASS = "sunshine"
+--       People choose those, so they need not look random.
+--
+-- With a null value, only the name counts.
+create or replace function kl_internal.secrecy(p_name text, p_value text)
+returns integer
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_name    constant text := lower(p_name collate "C");
+    v_is_core constant boolean := v_name ~ kl_internal.name_ending('core');
+    v_level   integer;
+begin
+    if v_name ~ kl_internal.name_ending('doubtful') and not v_is_core then
+        return 1;
+    elsif v_name ~ kl_internal.name_ending('password', p_has_variants => true) then
+        v_level := 4;
+    elsif v_is_core or v_name ~ kl_internal.name_ending('secret', p_has_variants => true) then
+        v_level := 3;
+    elsif v_name ~ kl_internal.name_ending('address') then
+        -- Only a URL or USER:PASSWORD grants access.
+        return case when p_value ~ '^(?!arn:)[\w.+-]+:\S' then 3 else 1 end;
+    elsif v_name ~ kl_internal.name_ending('identifier') then
+        return -1;
+    elsif p_name ~ '_KEY$' and p_value ~ '^\S{16}' then  -- as in an environment: STRIPE_KEY
+        v_level := 3;
+    else
+        return case when v_name ~ kl_internal.name_ending('mention') then 1 else 0 end;
+    end if;
+    if p_value = '' or kl_internal.is_setting_or_reference(p_value) then
+        return 1;
+    elsif kl_internal.may_be_reference(p_value) then
+        return case when v_is_core then 2 else 1 end;
+    end if;
+    return v_level;
+end;
+$$;
+
+-- The endings of each kind of name, in lower case, as expanded regular expressions. kl needs some
+-- without a database, so pyengine/_secret_names.py reads them from this file.
+create or replace function kl_internal.name_pattern(p_kind text)
+returns text
+language sql immutable parallel safe
+as $$
+    select case p_kind
+        when 'core' then '
+            password | passphrase | connection[_-]?string
+            | private[_-]?key (?:_pem|_openssh|_pem_pkcs8)?
+            | (?:client|shared|signing|webhook) [_-]?secret | secret[_-]? (?:string|binary|token)
+            | (?:api|preshared|(?:secret|primary|secondary)(?:[_-]?access)?) [_-]?key
+            | (?:authorization|bgp_auth|shared|storage(?:_account)?_access) _key
+            | (?:access|api|auth|authorization|hec|refresh|session) [_-]?token'
+        when 'password' then '
+            passwords? | passwd | passphrase | pass | pwd | [_.-]pw'
+        when 'secret' then '
+            secrets? | token | (?:access|api|auth) [_-]?tokens | api[_.-]?keys | secret_key_base
+            | (?:account|api|app|auth|encryption|license|master|private|secret|signing) [_.-]?key
+            | shared[_-]?access[_-]?(?:key|signature) | sig'
+        when 'address' then '
+            webhook (?:[_-]?ur[il])? | dsn | credentials?'
+        when 'doubtful' then '
+            (?:creation|idempotency|client_?request|lock|update|version|sync) [_-]?token
+            | (?:next|page|continuation|domain_verification|validation) [_-]?token
+            | (?:existing|pull|tls|cert|certificate) [_-]?secrets?
+            | (?:kms|default)[\w-]*(?:encryption|master) [_-]?key
+            | bypass | compass | nopasswd | chpasswd | client_certificate | external_id'
+        when 'identifier' then '
+            (?:arn|id|name|version|type|url|uri|endpoint|path|file|tag|digest|host) s?
+            | ^user | ^region | namespace | prefix
+            | (?:public|kms|s3|object|hash|range|sort|partition|cache|tag|site) [_-]?keys?'
+        when 'mention' then '
+            (?:passw|passphrase|secret|token|connection.?string) .* | pw | keys?
+            | (?:api|access|account|encryption|master|primary|private|secondary) .?key .*
+            | (?:shared|signing) .?key .*'
+        -- Each name with a secrecy of 2 or more ends like this. A search for the full patterns
+        -- would take ten times as long. kl_internal.has_stem must know each word.
+        when 'hint' then '
+            pass (?:words?|wd|phrase)? | pwd? | secrets? | tokens? | string | binary | credentials?
+            | key (?:s|_base|_pem|_openssh|_pem_pkcs8)? | sig (?:nature)? | hook (?:.?ur[il])?
+            | dsn'
+        when 'plural' then '
+            passwords | secrets | tokens | keys'
+        when 'variant' then '
+            [_.-]? (?:\d+|prod|production|staging|dev|test|value|b64|base64)'
+    end;
+$$;
+
+-- The regular expression for a kind. p_has_variants: as in API_KEY_2 or DB_PASSWORD_PROD.
+create or replace function kl_internal.name_ending(
+    p_kind         text,
+    p_has_variants boolean default false
+)
+returns text
+language sql immutable parallel safe
+as $$
+    select '(?x)(?:' || kl_internal.name_pattern(p_kind) || ')' || case
+        when p_has_variants then '(?:' || kl_internal.name_pattern('variant') || ')?$'
+        else '$'
+    end;
+$$;
+
+-- Whether a string is no secret, whatever its name: REQUIRE_API_KEY = "true", or a DB_PASSWORD that
+-- says where the password is. A mask would also hide every equal value of its object. Inlined.
+create or replace function kl_internal.is_setting_or_reference(p_text text)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select lower(p_text) in ('true', 'false', 'yes', 'no', '0', '1', 'enabled', 'disabled')
+        or p_text in ('seconds', 'minutes', 'hours', 'days')  -- the unit of a token's lifetime
+        or p_text in ('string', 'number', 'bool', 'dynamic')  -- the type of a dynamic value's field
+        or p_text ~ '(?x)^(?:
+            arn:aws[a-z-]*:(?:secretsmanager|ssm|kms):\S+
+            | projects/[^/]+/(?:locations/[^/]+/)?secrets/[\w/-]+
+            | @Microsoft\.KeyVault\([^()]+\)
+            # The path of a parameter or file. Only words count: base64 can start with a slash too.
+            | (?:/[a-z_.-]+\d?)+/(?:[a-z_.-]+|[A-Z_]+)
+        )$';
+$$;
+
+-- The less certain settings and references, which a password could look like by chance. Inlined.
+create or replace function kl_internal.may_be_reference(p_text text)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select lower(p_text) in (
+        'null', 'none', '~', '{', '{}', '[]', 'on', 'off', 'required', 'optional', 'read', 'write',
+        'list', 'map', 'set', 'object', 'tuple', '(known after apply)'
+    ) or p_text ~ '(?x)
+        ^(?: \$[{(] | \{\{ | ` | \$\$?\.[A-Za-z] | \{\w+:$ | ![A-Z][a-z]+$ )  # an expression
+        | ^(?:
+            \$ (?:[A-Z_][A-Z0-9_]*|[a-z_]+\d?|\d|env:\w+) | %[A-Z_]+%
+            | arn:[a-z-]+:\S+ | projects/[\w/.-]+ | /subscriptions/[\w/.-]+ | https?://[^\s@?]+
+            | (?:vault|ssm|secretsmanager|file|op):[\w/.\#-]* / [\w/.\#-]+
+            | terraform-\d{18}[0-9a-f]+  # the idempotency key that providers generate
+            # A path of words, some of which may be in upper case or end in a number.
+            | (?:[.~]?\.?/)? (?:[a-z_.-]+\d{0,4}/)+ (?:[a-z_.-]+\d{0,2}|[A-Z_]+|[A-Z]?[a-z]+)
+            | /[a-z_.-]+
+        )$' and p_text !~ '^\$\{\w+:[-=][^}$]';  -- but the default in ${NAME:-default} is a value
+$$;
