@@ -14,13 +14,13 @@ from tests.support.service import running_server
 pytestmark = pytest.mark.slow
 
 WITH_IMPORTS = "30bbc72"
-MARKED = [[{"type": "get_attr", "value": "password"}]]
+MARKED = [[{"type": "get_attr", "value": "phrase"}]]
 CASES = ("renamed", "moved", "rolled-back", "scrubbed", "restamped", "taken-along", "read")
 LARGE = state(1, resource("a", instance({"id": "large", "content": "x" * (5 << 20)})))
 
 
 def login(name, case, marks=()):
-    attributes = {"id": f"id-{case}", "password": f"hunter2-{case}"}
+    attributes = {"id": f"id-{case}", "phrase": f"hunter2-{case}"}
     return resource(name, instance(attributes, sensitive_attributes=marks))
 
 
@@ -43,7 +43,7 @@ def fill(client):
     post("rolled-back", state(1, login("a", "rolled-back"), **old), state(2))
     call("rollback_state", state="rolled-back", to="v1", addresses=["terraform_data.a"])
     post("scrubbed", state(1, login("a", "scrubbed", MARKED)), state(2))
-    call("scrub_state", state="scrubbed", text="password")
+    call("scrub_state", state="scrubbed", text="phrase")
     generated = resource("r", instance({"result": "x"}), type="random_password")
     post("restamped", state(1, generated, login("a", "restamped"), login("b", "taken-along")))
     moves = [{"address": "terraform_data.b", "to": "terraform_data.b"}]

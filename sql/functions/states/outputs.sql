@@ -9,9 +9,9 @@ from kl_internal.current_contents as c
 where c.mode = 'output';
 
 comment on view kl.outputs is
-'One row for each output of each state.
+'One row for each output of each state. An output that was ever sensitive is masked.
 
-An output that was ever sensitive is masked, and so is a value that is named like a secret.';
+So is a value that is named like a secret.';
 
 create or replace function kl.read_outputs(
     p_state  text,
