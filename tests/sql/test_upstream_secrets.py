@@ -153,7 +153,7 @@ def dynamic_login():
             ),
         ],
         [upstream(1, LOGIN, login("phrase"), sensitive=False), upstream(2, "other")],
-        [upstream(1, [REGION, f"pg://u:{SECRET}@db"], login("phrase"))],
+        [upstream(1, [REGION, f"pg://db/{SECRET}"], login("phrase"))],
         [
             upstream(
                 1,
