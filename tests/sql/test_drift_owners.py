@@ -1,5 +1,6 @@
 """The elements of a shared argument are judged by their owners, in any state."""
 
+from functools import partial
 from uuid import uuid4
 
 import pytest
@@ -342,3 +343,33 @@ def test_a_resource_policy_is_its_owners_business(team, key, has_owner, count):
     team.apply(aws("aws_sqs_queue.a", id=key, policy='{"Action": "a"}'), *owner)
     team.refresh(aws("aws_sqs_queue.a", id=key, policy='{"Action": "*"}'))
     assert team.findings() == ['policy.Action "a" -> "*"'] * count
+
+
+@pytest.mark.parametrize(("live", "count"), [("", 0), ('{"Action": "*"}', 1)])
+def test_a_removed_owner_explains_only_that_its_policy_is_gone(team, key, live, count):
+    bucket = aws("aws_s3_bucket.a", id=key, policy='{"Action": "a"}')
+    team.apply(bucket, aws("aws_s3_bucket_policy.a", bucket=key))
+    team.refresh()
+    team.apply(bucket)
+    team.refresh(aws("aws_s3_bucket.a", id=key, policy=live))
+    assert len(team.findings()) == count
+
+
+def test_a_protocols_number_is_its_name(team, key):
+    def acl(protocol):
+        return aws("aws_network_acl.a", id=key, ingress=[{"rule_no": 100, "protocol": protocol}])
+
+    team.blocks["aws_network_acl.a"] = ["ingress"]
+    team.apply(acl("tcp"))
+    team.refresh(acl("6"))
+    assert team.findings() == []
+    team.refresh(acl("17"))
+    assert team.findings() == ['ingress["100"].protocol "6" -> "17"']
+
+
+def test_a_root_device_is_no_added_volume(team, key):
+    root, other = ({"device_name": name, "volume_id": name} for name in ("sda", "sdf"))
+    server = partial(aws, "aws_instance.a", id=key, root_block_device=[root])
+    team.apply(server(ebs_block_device=[]))
+    team.refresh(server(ebs_block_device=[root, other]))
+    assert team.findings() == ["ebs_block_device + sdf"]

@@ -119,6 +119,17 @@ def test_a_plan_adopts_a_list_only_in_its_new_order(team, planned, is_listed):
     assert bool(team.findings()) == is_listed
 
 
+def test_a_plan_adopts_a_policy_in_another_order(team):
+    def policy(*actions):
+        return json.dumps({"Statement": [{"Action": actions}]})
+
+    team.apply(thing(note=policy("get")), thing(B))
+    team.refresh(thing(note=policy("get", "put")))
+    assert len(team.findings()) == 1
+    team.refresh(plan={"objects": {A: {"note": policy("put", "get")}}})
+    assert team.findings() == []
+
+
 def test_a_failed_refresh_keeps_findings_but_no_version(team):
     team.refresh(thing(B, size=2))
     before = team.backend.get().json()

@@ -60,15 +60,27 @@ create or replace function kl_internal.port_range(p_protocol text, p_from text, 
 returns text
 language sql immutable parallel safe
 as $$
-    select case
-        when pg_catalog.lower(p_protocol) in ('-1', 'all') then 'all'
-        when pg_catalog.lower(p_protocol) in ('6', 'tcp', '17', 'udp') then
-            case when pg_catalog.lower(p_protocol) in ('6', 'tcp') then 'tcp ' else 'udp ' end
-                || coalesce(p_from, '0') || coalesce('-' || nullif(p_to, p_from), '')
-        when pg_catalog.lower(p_protocol) in ('1', 'icmp', '58', 'icmpv6') then
-            case when pg_catalog.lower(p_protocol) in ('1', 'icmp') then 'icmp ' else 'icmpv6 ' end
-                || coalesce(p_from, '-1') || '/' || coalesce(p_to, '-1')
-        else p_protocol
+    select kl_internal.protocol_name(p_protocol) || case
+        when kl_internal.protocol_name(p_protocol) in ('tcp', 'udp')
+            then ' ' || coalesce(p_from, '0') || coalesce('-' || nullif(p_to, p_from), '')
+        when kl_internal.protocol_name(p_protocol) in ('icmp', 'icmpv6')
+            then ' ' || coalesce(p_from, '-1') || '/' || coalesce(p_to, '-1')
+        else ''
+    end;
+$$;
+
+-- An apply stores a protocol as the block spells it, and a read may give its number. Inlined.
+create or replace function kl_internal.protocol_name(p_protocol text)
+returns text
+language sql immutable parallel safe
+as $$
+    select case p_protocol
+        when '-1' then 'all'
+        when '1' then 'icmp'
+        when '6' then 'tcp'
+        when '17' then 'udp'
+        when '58' then 'icmpv6'
+        else pg_catalog.lower(p_protocol)
     end;
 $$;
 
@@ -88,6 +100,7 @@ as $$
 declare
     v_elements constant jsonb := p_attributes -> p_argument;
     v_exempt   constant jsonpath := p_shared ->> 'exempt';
+    v_object   constant jsonb := jsonb_build_object('object', p_attributes);
     v_in_key   constant text[] := string_to_array(translate(p_shared ->> 'key', ':|', '  '), ' ');
 begin
     if jsonb_typeof(v_elements) is distinct from 'array' or v_elements = '[]' then
@@ -95,7 +108,10 @@ begin
     end if;
     return query
     select element.no::integer - 1, named.key, jsonb_build_object('(key)', named.key) || (
-        select coalesce(jsonb_object_agg(field.key, field.value), '{}')
+        select coalesce(jsonb_object_agg(field.key, case field.key
+            when 'protocol' then to_jsonb(kl_internal.protocol_name(field.value #>> '{}'))
+            else field.value
+        end), '{}')
         from jsonb_each(case when jsonb_typeof(element.value) = 'object' then element.value end)
             as field
         where field.key <> all (v_in_key) and not kl_internal.is_empty(field.value)
@@ -104,8 +120,6 @@ begin
     cross join unnest(
         kl_internal.element_keys(element.value, p_shared ->> 'key', p_attributes ->> 'id')
     ) as named (key)
-    where jsonb_path_match(
-        element.value, v_exempt, jsonb_build_object('all', v_elements), silent => true
-    ) is not true;
+    where jsonb_path_match(element.value, v_exempt, v_object, silent => true) is not true;
 end;
 $$;

@@ -95,8 +95,14 @@ begin
                     jsonb_build_object(v_argument, v_planned -> v_argument)
                 end,
                 false,
-                v_whole = any (v_owned || v_disowned)
-                    or (v_is_unset and kl_internal.is_empty(v_live -> v_argument)) is true
+                case
+                    when v_whole = any (v_owned) then true
+                    when kl_internal.is_empty(v_live -> v_argument)
+                        then v_is_unset or v_whole = any (v_disowned)
+                    -- A removed owner leaves no policy behind, so this one is somebody else's.
+                    else v_whole = any (v_disowned)
+                        and (v_argument <> 'policy' or p_shared -> v_argument ? 'has_defaults')
+                end
             )::kl_internal.part;
             continue;
         end if;

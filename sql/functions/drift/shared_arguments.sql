@@ -11,8 +11,9 @@
 --     known_as      the object's attribute that an owner may name, besides id and arn
 --     is_name       owners use a name, which is unique only within an account
 --     set_by        another argument that sets this one, too
---     has_defaults  it may have elements that nothing claims, so only new ones are findings
---     exempt        a JSON path predicate for elements that are no finding; $all has all elements
+--     has_defaults  it may have elements that nothing claims, so only new ones are findings.
+--                   A policy with this option gets a default when its owner is removed.
+--     exempt        a JSON path predicate for elements that are no finding; $object has the attributes
 create or replace view kl_internal.shared_arguments as
 select
     type, argument, split_part(shared.types, ' ', 1) || '.' || argument as name,
@@ -159,7 +160,8 @@ from (
     ('aws_s3_bucket', 'grant', 'id|uri', '{{aws_s3_bucket_acl, bucket, ""}}',
         jsonb_build_object('set_by', 'acl', 'exempt', '
             $.id > "" && $.permissions[*] == "FULL_CONTROL" && !exists(
-                $all[*] ? (@.id > "" && @.id != $.id && @.permissions[*] == "FULL_CONTROL")
+                $object.grant[*]
+                    ? (@.id > "" && @.id != $.id && @.permissions[*] == "FULL_CONTROL")
             )
         ')),
     ('aws_s3_bucket', 'lifecycle_rule', 'id',
@@ -171,7 +173,7 @@ from (
     ('aws_api_gateway_rest_api', 'policy', '',
         '{{aws_api_gateway_rest_api_policy, rest_api_id, ""}}', '{}'),
     ('aws_kms_key aws_kms_external_key aws_kms_replica_key aws_kms_replica_external_key', 'policy',
-        '', '{{aws_kms_key_policy, key_id, ""}}', '{}'),
+        '', '{{aws_kms_key_policy, key_id, ""}}', '{"has_defaults": true}'),
     ('aws_opensearch_domain aws_elasticsearch_domain', 'access_policies', '', '{
         {aws_opensearch_domain_policy, domain_name, ""},
         {aws_elasticsearch_domain_policy, domain_name, ""}
@@ -180,12 +182,16 @@ from (
         '{{aws_s3control_access_point_policy, access_point_arn, ""}}', '{}'),
     ('aws_secretsmanager_secret', 'policy', '',
         '{{aws_secretsmanager_secret_policy, secret_arn, ""}}', '{}'),
-    ('aws_sns_topic', 'policy', '', '{{aws_sns_topic_policy, arn, ""}}', '{}'),
-    ('aws_vpc_endpoint', 'policy', '', '{{aws_vpc_endpoint_policy, vpc_endpoint_id, ""}}', '{}'),
+    ('aws_sns_topic', 'policy', '', '{{aws_sns_topic_policy, arn, ""}}', '{"has_defaults": true}'),
+    ('aws_vpc_endpoint', 'policy', '', '{{aws_vpc_endpoint_policy, vpc_endpoint_id, ""}}',
+        '{"has_defaults": true}'),
 
     -- Servers and databases.
     ('aws_instance', 'ebs_block_device', 'device_name',
-        '{{aws_volume_attachment, instance_id, device_name}}', '{"has_defaults": true}'),
+        '{{aws_volume_attachment, instance_id, device_name}}', jsonb_build_object(
+            -- When the last volume goes, the provider lists the root device instead.
+            'has_defaults', true, 'exempt', '$.volume_id == $object.root_block_device[*].volume_id'
+        )),
     ('aws_instance', 'vpc_security_group_ids', '.',
         '{{aws_network_interface_sg_attachment, network_interface_id, security_group_id}}',
         '{"known_as": "primary_network_interface_id", "has_defaults": true}'),
