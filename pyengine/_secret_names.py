@@ -23,7 +23,7 @@ def secrecy(name: str) -> int:
         return POSSIBLE
     if _ends_with(name, "identifier"):
         return -1
-    return POSSIBLE if _ends_with(name, "mention") else 0
+    return POSSIBLE if _ends_with(name, "mention") or _ends_with(name, "key") else 0
 
 
 def _ends_with(name: str, kind: str, *, has_variants: bool = False) -> bool:

@@ -190,7 +190,6 @@ def _root_module(directory: Path, release, cloud, groups):
     terraform.point_at(f"{release.url}/v1/states/app")
     terraform.find_providers_in(directory.parents[1] / "plugins")
     terraform.variables.update(cloud_variables(cloud))
-    terraform.variables["TF_CLI_CONFIG_FILE"] = os.fspath(directory / "cli.tfrc")
     terraform.write(PROVIDER + _BLOCKS % (groups, groups * len(_PORTS)))
     terraform("init")
     return terraform

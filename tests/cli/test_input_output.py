@@ -12,7 +12,8 @@ import pytest
 
 from cli.output import print_csv
 from cli.refreshing.message import compose
-from cli.refreshing.summary import RefreshSummary
+from cli.refreshing.news import Finding, News
+from cli.refreshing.summary import Outcome, RefreshSummary
 from pyengine import times
 from tests.support.documents import instance, resource, state
 
@@ -46,15 +47,14 @@ def test_csv_sends_no_control_characters_to_a_terminal(capfd, monkeypatch):
 
 
 def test_webhook_text_is_escaped_and_bounded():
-    drifted = [
-        RefreshSummary(f"s{no}", 1, ['a.b["<!channel>\n&"]', "🌍" * 9000]) for no in range(500)
-    ]
-    text = compose(["@all`"], ["500 of 501 states covered"], drifted)
+    findings = [Finding('a.b["<!channel>\n&"]'), Finding("a.c", change="🌍" * 9000)]
+    drifted = [News(Outcome(RefreshSummary(f"s{no}")), findings) for no in range(500)]
+    text = compose(["@all`"], drifted, ["500 of 501 states covered"])
     first, _, third, *rest, last, coverage = text.splitlines()
     assert coverage == "500 of 501 states covered"
     assert first.startswith("Could not refresh `@all'`;")
     assert third.startswith('- s0: a.b["&lt;!channel&gt;\\n&amp;"]')
-    assert last == f"... and {499 - len(rest)} more states; see kl drift"
+    assert last == f"... and {500 - (1 + len(rest)) // 2} more states; see kl drift"
     assert len(text.encode()) < 40_000
 
 

@@ -112,6 +112,16 @@ def test_a_review_binds_the_other_fields_of_a_json_string(backend, image, paths)
 
 
 @pytest.mark.slow
+def test_a_review_binds_the_image_beside_a_weak_password(backend):
+    def pod(image):
+        return {"spec": [{"image": image, "env": [{"name": "DB_PASSWORD", "value": "postgres"}]}]}
+
+    reviewed = review(backend, pod("postgres:15"), pod("postgres:16"))["values"] | {"unbound": []}
+    result = review(backend, pod("postgres:15"), pod("postgres:17"), reviewed=reviewed)
+    assert len(result["unreviewed"]) == 1
+
+
+@pytest.mark.slow
 def test_a_rerun_accepts_the_defaults_that_a_provider_adds_beside_a_masked_field(backend):
     def task(image, **defaults):
         return {"containers": json.dumps([{"image": image, "token": f"{PLANTED}x"} | defaults])}

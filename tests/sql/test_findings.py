@@ -130,6 +130,12 @@ def test_a_plan_adopts_a_policy_in_another_order(team):
     assert team.findings() == []
 
 
+def test_a_document_in_which_only_a_secret_differs(team):
+    team.apply(thing(note='{"password": "k3Jd9"}'), thing(B))
+    team.refresh(thing(note='{"password": "x7Lm2"}'))
+    assert team.findings() == ["note (sensitive value) -> (sensitive value)"]
+
+
 def test_a_failed_refresh_keeps_findings_but_no_version(team):
     team.refresh(thing(B, size=2))
     before = team.backend.get().json()

@@ -58,6 +58,12 @@ def test_a_weak_password_of_a_container_does_not_hide_its_image(database):
     assert json.loads(shown(database)["c"]) == containers(MASK)
 
 
+def test_the_name_of_a_secret_does_not_hide_its_object(database):
+    values = {"id": "orders-prod-api", "variables": {"DB_SECRET": "orders-prod"}}
+    put(database, "s", state(1, marked(values)))
+    assert shown(database) == values | {"variables": {"DB_SECRET": MASK}}
+
+
 def test_the_copy_of_a_secret_from_a_json_string_is_masked(database):
     values = {"json": '{"token": "made-up-1234"}', "command": "login made-up-1234"}
     put(database, "s", state(1, marked(values)))

@@ -13,6 +13,7 @@ _NAMES = (
     *("DB_PASSWORD", "DB_PASS", "dbPass", "MYSQL_PWD", "admin_pw", "passwd", "DB_PASSWORD_PROD"),
     *("GITHUB_TOKEN", "token", "JWT_SECRET", "secret", "SECRET_KEY_BASE", "API_KEY_2"),
     *("ENCRYPTION_KEY", "STRIPE_KEY", "spring.datasource.password"),
+    *("DB_PASSWORD_QA", "API_KEY_V2", "STATUSPAGE_TOKEN", "GIT_SYNC_TOKEN", "tokens"),
 )
 # The whole string is masked. {} is the secret.
 _TEXTS = (
@@ -33,6 +34,11 @@ _TEXTS = (
     "AccountName=shop;AccountKey={}==;EndpointSuffix=core.windows.net",
     "jdbc:postgresql://db/shop?user=app&password={}",
     "postgres://app:{}@db.example.com/app",
+    "postgres://app@server:{}@db.example.com/app",
+    'export DB_DSN="host=db user=app password={}"',
+    "password: &shared {}\n",
+    "DB_PASS:\n  value: {}\n",
+    "- name: DB_PASS # of the shop\n  value: {}\n",
     "redis://:{}/with/slashes@cache:6379",
 )
 HARMLESS = {
@@ -52,6 +58,9 @@ HARMLESS = {
         "JWT_SECRET": "/prod/api/signing",
         "DB_PASS": "prod/db/app",
         "GITHUB_TOKEN": "$GITHUB_TOKEN",
+        "NPM_TOKEN": "/CodeBuild/npmLoginToken",
+        "COOKIE_SECRET": "/k8s/oauth2-proxy/cookie",
+        "DEPLOY_TOKEN": "$deployToken",
         "SLACK_TOKEN": "arn:aws:s3:::shop/token",
     },
     "pairs": [{"name": "DB_PASSWORD", "value": ARN}, {"name": "API_KEY", "value": "${API_KEY}"}],
@@ -60,6 +69,7 @@ HARMLESS = {
     "script": 'DB_PASSWORD=$(cat /run/db)\nTOKEN="$1"\nAPI_KEY=$API_KEY\n[ $TOKEN == x ]\nPWD=/srv',
     "cloud_init": "sudo: ALL=(ALL) NOPASSWD: ALL\nlock_passwd: false\npassword:\n  length: 12",
     "helm": 'existingSecret: shop-db\npassword: ""\ntoken: {{ .Values.token }}\nsecret: {}',
+    "comment": "password: # set by the pipeline\n",
     "urls": [
         "https://api.example.com:8443/users/ann@example.com",
         "ssh://git@example.com:22/shop.git",
@@ -85,7 +95,7 @@ def attributes(secret):
         "variables": {name: secret(name) for name in _NAMES},
         "env": [{"name": "JWT_SECRET", "value": secret("pair")}, {"name": "MODE", "value": "fast"}],
         "parameters": [{"Key": "db_password", "Value": secret("parameter")}],
-        "passwords": {"ann": secret("ann")},
+        "passwords": {"ann": secret("ann"), "sendgrid": secret("sendgrid")},
         "api_keys": [secret("listed")],
         "webhook_url": _text(secret, "https://hooks.example.com/{}", "hook"),
         "containers": json.dumps([container]),

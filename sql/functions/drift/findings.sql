@@ -221,6 +221,11 @@ begin
         cross join kl_internal.parsed_document(given.value -> 'old') as old (document)
         cross join kl_internal.parsed_document(given.value -> 'new') as new (document)
         cross join jsonb_array_elements(case
+            -- Only a masked value in it has changed.
+            when old.document = new.document and given.value ->> 'new' like '%(sensitive value)%'
+                then jsonb_build_array(
+                    given.value || '{"old": "(sensitive value)", "new": "(sensitive value)"}'
+                )
             when old.document <> new.document then kl_internal.changes_below(
                 given.value ->> 'path', old.document, new.document, old.document, new.document, null
             )

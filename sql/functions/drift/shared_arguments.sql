@@ -13,7 +13,7 @@
 --     set_by        another argument that sets this one, too
 --     has_defaults  it may have elements that nothing claims, so only new ones are findings.
 --                   A policy with this option gets a default when its owner is removed.
---     exempt        a JSON path predicate for elements that are no finding; $object has the attributes
+--     exempt        a JSON path predicate for harmless elements; $object has the attributes
 create or replace view kl_internal.shared_arguments as
 select
     type, argument, split_part(shared.types, ' ', 1) || '.' || argument as name,

@@ -49,7 +49,7 @@ as $$
         '(?x)' || kl_internal.hinted_name()
         -- The name ends, and is no JSON key with null, a Boolean or an empty value.
         || '(?: [^a-z_"] | "[^:] | ":[^\ ] | ":\ (?: [^"[nft] | "[^"] | \[[^]] ) )'
-        || '| :\\*/\\*/ [^/@:\s"]* : [^@\s"]+ @'
+        || '| :\\*/\\*/ [^/:\s"]* : [^@\s"]+ @'
     );
 $$;
 
@@ -142,8 +142,10 @@ begin
         shown := to_jsonb(v_elements);
     elsif kl_internal.is_named_secret(p_name, p_value, p_is_attribute) then
         shown := '"(sensitive value)"';
-        -- The password "postgres" of a container must not hide its image as a copy.
-        if p_is_attribute or p_value #>> '{}' ~ '^(?![a-z]+$).{8}' then
+        -- Neither the password "postgres" nor the name of a secret may hide an image or an ARN.
+        if length(p_value #>> '{}') >= 8 and not kl_internal.is_like_name(p_value #>> '{}')
+            or p_is_attribute and lower(p_name collate "C") ~ kl_internal.name_ending('core')
+        then
             secrets := array[p_value];
         end if;
     elsif v_kind = 'string' and kl_internal.may_name_secret(p_value::text) then
@@ -204,7 +206,7 @@ as $$
                 p_object ->> 'variable_name', p_name
             )
             when p_is_map and jsonb_typeof(field.value) <> 'object'
-                and kl_internal.secrecy(field.key, null) in (0, 1) then p_name
+                and kl_internal.secrecy(field.key, null) < 2 then p_name
             else field.key
         end,
         field.value
@@ -260,11 +262,16 @@ language plpgsql immutable parallel safe
 as $$
 declare
     -- Neither a port nor the tag of an image is a password.
-    v_in_url constant text := '://[^/@:\s"]*:(?!\d+[/?#,;])([^@\s"]+)@';
+    v_in_url constant text := '://[^/:\s"]*:(?!\d+[/?#,;])([^@\s"]+)@';
 begin
     return exists (
         select
-        from kl_internal.assignments(p_text) as assignment
+        from kl_internal.assignments(p_text) as outermost
+        cross join lateral (
+            select outermost.name, outermost.value
+            union all  -- as in DSN="host=db password=x"
+            select nested.name, nested.value from kl_internal.assignments(outermost.value) as nested
+        ) as assignment
         where assignment.value <> '' and assignment.name <> 'key'
             and kl_internal.secrecy(assignment.name, assignment.value) >= 3
     ) or exists (
@@ -287,9 +294,13 @@ as $$
     from regexp_matches(
         p_text,
         '(?ix) ( [\w.-]* ' || kl_internal.hinted_name() || ')' || $pattern$
-            (?: \\*["']? [\s,]+ \\*["']? value )?  # the value on the line after its name
-            (?: (?:\\*["'])? \]? [ \t]* (?::=|=>|=) | \\*["'] [ \t]*: | [ \t]*:[ \t] )  # no ARN
-            [ \t]*
+            # The value may be on a line after its name.
+            (?: \\*["']? (?:[ \t]+\#[^\n]{0,200}\n)? [\s,:]+ \\*["']? value )?
+            (?:
+                (?:\\*["'])? \]? [ \t]* (?::=|=>|=) | \\*["'] [ \t]*:
+                | [ \t]*:[ \t] (?![ \t]*\#)  # neither an ARN nor a comment
+            )
+            [ \t]* (?:&\w+[ \t]+)?  # an anchor of YAML
             (?: \\*" ([^"\n]*) | ' ([^'\n]*) | ( [^\s"'\\=;&,] [^\s"';&,]* ) )
         $pattern$,
         'g'

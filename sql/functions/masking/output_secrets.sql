@@ -134,7 +134,7 @@ as $$
                 member.key, member.value, naming.is_named,
                 bool_or(naming.is_named) over () as has_named
             from kl_internal.members(kl_internal.decoded(field.value)) as member
-            cross join kl_internal.secrecy(member.key, null) as judged (level)
+            cross join kl_internal.secrecy(member.key, member.value #>> '{}') as judged (level)
             cross join lateral (select nullif(judged.level, 0) > 0) as naming (is_named)
         ) as child
     )

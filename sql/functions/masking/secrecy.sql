@@ -35,8 +35,12 @@ begin
         return -1;
     elsif p_name ~ '_KEY$' and p_value ~ '^\S{16}' then  -- as in an environment: STRIPE_KEY
         v_level := 3;
+    elsif v_name ~ kl_internal.name_ending('mention') then
+        return 1;
+    elsif v_name ~ kl_internal.name_ending('key') then
+        return case when kl_internal.is_like_name(p_value) then 0 else 1 end;
     else
-        return case when v_name ~ kl_internal.name_ending('mention') then 1 else 0 end;
+        return 0;
     end if;
     if p_value = '' or kl_internal.is_setting_or_reference(p_value) then
         return 1;
@@ -64,14 +68,15 @@ as $$
         when 'password' then '
             passwords? | passwd | passphrase | pass | pwd | [_.-]pw'
         when 'secret' then '
-            secrets? | token | (?:access|api|auth) [_-]?tokens | api[_.-]?keys | secret_key_base
+            secrets? | token | (?:access|api|auth) [_-]?tokens | (?:^|[.])tokens
+            | api[_.-]?keys | secret_key_base
             | (?:account|api|app|auth|encryption|license|master|private|secret|signing) [_.-]?key
             | shared[_-]?access[_-]?(?:key|signature) | sig'
         when 'address' then '
             webhook (?:[_-]?ur[il])? | dsn | credentials?'
         when 'doubtful' then '
-            (?:creation|idempotency|client_?request|lock|update|version|sync) [_-]?token
-            | (?:next|page|continuation|domain_verification|validation) [_-]?token
+            (?:creation|idempotency|client_?request|continuation|next_?page) [_-]?token
+            | (?:domain_verification|validation|^lock|^next|^page|^sync|^update|^version) [_-]?token
             | (?:existing|pull|tls|cert|certificate) [_-]?secrets?
             | (?:kms|default)[\w-]*(?:encryption|master) [_-]?key
             | bypass | compass | nopasswd | chpasswd | client_certificate | external_id'
@@ -80,9 +85,11 @@ as $$
             | ^user | ^region | namespace | prefix
             | (?:public|kms|s3|object|hash|range|sort|partition|cache|tag|site) [_-]?keys?'
         when 'mention' then '
-            (?:passw|passphrase|secret|token|connection.?string) .* | pw | keys?
+            (?:passw|passphrase|secret|token|connection.?string) .* | pw | ^keys?
             | (?:api|access|account|encryption|master|primary|private|secondary) .?key .*
             | (?:shared|signing) .?key .*'
+        when 'key' then '
+            keys?'
         -- Each name with a secrecy of 2 or more ends like this. A search for the full patterns
         -- would take ten times as long. kl_internal.has_stem must know each word.
         when 'hint' then '
@@ -92,7 +99,8 @@ as $$
         when 'plural' then '
             passwords | secrets | tokens | keys'
         when 'variant' then '
-            [_.-]? (?:\d+|prod|production|staging|dev|test|value|b64|base64)'
+            [_.-]? (?:v?\d+|prod|production|live|stage|staging|qa|uat|dev|test|old|new
+            | ro|rw|readonly|admin|value|b64|base64)'
     end;
 $$;
 
@@ -139,12 +147,23 @@ as $$
     ) or p_text ~ '(?x)
         ^(?: \$[{(] | \{\{ | ` | \$\$?\.[A-Za-z] | \{\w+:$ | ![A-Z][a-z]+$ )  # an expression
         | ^(?:
-            \$ (?:[A-Z_][A-Z0-9_]*|[a-z_]+\d?|\d|env:\w+) | %[A-Z_]+%
-            | arn:[a-z-]+:\S+ | projects/[\w/.-]+ | /subscriptions/[\w/.-]+ | https?://[^\s@?]+
+            \$ (?:[A-Z_][A-Z0-9_]*|[a-z_]+\d?|[a-z]+(?:[A-Z][a-z]{2,})+|\d|env:\w+) \)?
+            | %[A-Z_]+%
+            | arn:[a-z-]+:\S+ | projects/[\w/.-]+ | /subscriptions/[\w/.-]+ | (?:https?|s3)://[^\s@?]+
             | (?:vault|ssm|secretsmanager|file|op):[\w/.\#-]* / [\w/.\#-]+
             | terraform-\d{18}[0-9a-f]+  # the idempotency key that providers generate
-            # A path of words, some of which may be in upper case or end in a number.
-            | (?:[.~]?\.?/)? (?:[a-z_.-]+\d{0,4}/)+ (?:[a-z_.-]+\d{0,2}|[A-Z_]+|[A-Z]?[a-z]+)
+            # A path of words, some of which may be capitalized or have a number.
+            | (?:[.~]?\.?/)? (?: (?:[a-z_.-]+\d{0,4}[a-z_.-]*|[a-z]*(?:[A-Z][a-z]{2,})+) / )+
+                (?:[a-z_.-]+\d{0,2}|[A-Z_]+|[A-Z][a-z]|[a-z]*(?:[A-Z][a-z]{2,})+)
             | /[a-z_.-]+
         )$' and p_text !~ '^\$\{\w+:[-=][^}$]';  -- but the default in ${NAME:-default} is a value
+$$;
+
+-- Whether a text is lower-case words, such as "postgres" or "orders-prod". Even as a secret, that
+-- is often just a name, and the same words elsewhere are no copy of it. Inlined.
+create or replace function kl_internal.is_like_name(p_text text)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select p_text ~ '^[a-z]+(?:[._/-](?:[a-z]+\d{0,2}|\d{1,2}))*$';
 $$;

@@ -232,7 +232,8 @@ as $$
 $$;
 
 -- Step 1. A mark does not follow its element to another position in a list. So mask, in each
--- attribute, the values that are masked on the other side of the change.
+-- attribute, the values that are masked on the other side of the change. A name does follow its
+-- value, and a mask for the password "postgres" would leave the image beside it unbound.
 create or replace function kl_internal.mask_shifted(
     p_masked       jsonb,
     p_other        jsonb,
@@ -248,6 +249,12 @@ as $$
             select kl_internal.hidden_values(
                 p_other -> attribute.key, p_other_masked -> attribute.key
             )
+            except all
+            select named.value
+            from kl_internal.hidden_values(
+                p_other -> attribute.key, kl_internal.mask_named(p_other -> attribute.key, '', '')
+            ) as named (value)
+            where kl_internal.is_like_name(named.value #>> '{}')
         ))
         else attribute.value
     end)
