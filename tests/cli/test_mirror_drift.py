@@ -106,7 +106,7 @@ def test_drift_outlasts_imports_and_is_announced_once(app, found, kind):
 )
 def test_an_import_ends_drift_only_with_a_new_value(app, found, applied, left):
     app.refresh(b=1, **found)
-    app.apply(b=1, **applied)
+    app.apply(**applied, b=1)
     assert app.drift() == left
     assert app.changes() == [("a", "import")]
 

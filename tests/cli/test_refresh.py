@@ -214,8 +214,12 @@ def test_drift(at: Kl, stub: Refreshing) -> None:
     stub.refresh()
     assert at("drift", stub.name).err.startswith(f"kl: {stub.name} was last refreshed ")
     lines = at("drift", stub.name).out.decode().splitlines()
-    assert lines[1].split()[:5] == [stub.name, "widget_thing.a", "changed", "secret,", "size"]
-    assert lines[2].split()[1:4] == ["widget_thing.b", "deleted", "-"]
+    rows = [line.split() for line in lines[1:]]
+    assert [row[1:3] + row[4:5] for row in rows] == [
+        ["widget_thing.a", "changed", "secret"],
+        ["widget_thing.a", "changed", "size"],
+        ["widget_thing.b", "deleted", "-"],
+    ]
     table = at("drift", "--format", "csv", stub.name).out.decode().splitlines()
     assert table[1].startswith(f'{stub.name},widget_thing.a,changed,"secret, size",2,')
 

@@ -54,11 +54,11 @@ def test_all_states_that_were_not_refreshed_lately(
     rows = {line.split()[0]: line.split()[1:3] for line in done.lines[1:]}
     assert rows == {"broken": ["1", "-"], "quiet": ["1", "-"], "web": ["1", "widget_thing.w"]}
     assert "widget_thing.b: token t0p refused" in done.lines[1]
-    assert [text.splitlines() for text in texts] == [
+    assert [text.splitlines()[:-1] for text in texts] == [
         [
             "Could not refresh broken; the log of this job says why",
             "Changes outside Terraform in 1 state",
-            "- web: widget_thing.w",
+            "- web: widget_thing.w size 1 → 2",
             "2 of 4 states covered",
             "Not covered (the last refresh failed): broken",
             "Not covered (encrypted by the client): encrypted",
@@ -76,7 +76,7 @@ def test_all_states_that_were_not_refreshed_lately(
 
     monkeypatch.setattr(webhook, "PAUSES", (0, 0))
     monkeypatch.setenv("KL_WEBHOOK", "http://127.0.0.1:1/secret")
-    states["web"].provider(reads_by_id={"w": {"new_state_json": thing("w", size=3)}})
+    states["web"].provider(reads_by_id={"w": {"new_state_json": thing("w", size=2, secret="new")}})
     failed = kl("refresh", "-all")
     assert failed.exit_code == 1
     assert "cannot post the summary" in failed.err

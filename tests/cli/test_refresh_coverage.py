@@ -153,7 +153,7 @@ def test_a_single_refresh_posts_its_drift_and_any_error(estate, chat, monkeypatc
         assert estate.kl("refresh", "app").exit_code == 0
     (text,) = texts
     assert "widget_thing.a" in text
-    assert text.endswith("1 of 2 states covered\nNot covered (never refreshed): web")
+    assert "1 of 2 states covered\nNot covered (never refreshed): web\nDetails: http" in text
 
     assert estate.kl("refresh", "typo").exit_code == 1
     assert texts[1].startswith("Could not refresh typo;")

@@ -20,7 +20,7 @@ SCALARS = {
     "kl history": "-n",
     "kl login": "-rule",
     "kl migrate": "-endpoint",
-    "kl mirror": "-endpoint",
+    "kl mirror": "-endpoint -webhook",
     "kl output": "-slice",
     "kl plan": "-jobs -out -plan-json -root -summary",
     "kl provider": "-alias -concurrency -from -from-json",
