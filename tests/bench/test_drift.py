@@ -65,6 +65,13 @@ class Release:
             settle(conn)
             return _cpu_seconds() - before
 
+    def forget_drift(self, name):
+        """Replace a state by a new one with the same document."""
+        address = f"{self.url}/v1/states/{name}"
+        document = httpx.get(address, timeout=600).raise_for_status().json()
+        httpx.delete(address, timeout=600).raise_for_status()
+        self.upload(name, document)
+
     def refresh(self, terraform):
         """Return the CPU seconds of a refresh in the root module."""
         env = environment(**terraform.variables)
@@ -96,6 +103,10 @@ def _measure(old, new, cloud, directory, size):
         release.upload("few", _rules("few", 2_000))
         roots[name] = _root_module(directory / name, release, cloud, size // 10)
         release.refresh(roots[name])  # it stores all attributes, and the schema
+        release.forget_drift("app")
+        release.refresh(roots[name])
+    with new.database.connect("postgres") as conn:
+        assert conn.execute("select summary from kl.list_findings()").fetchall() == []
     pairs = [(old.refresh(roots["old"]), new.refresh(roots["new"])) for _ in range(_ROUNDS)]
     before, few = map(statistics.median, zip(*pairs, strict=True))
 
@@ -106,8 +117,6 @@ def _measure(old, new, cloud, directory, size):
     ]
     first = new.refresh(roots["new"])
     many = statistics.median(new.refresh(roots["new"]) for _ in range(_ROUNDS))
-    with new.database.connect("postgres") as conn:
-        assert conn.execute("select from kl.list_findings()").fetchall() == []
     return {
         "refresh": few,
         "refresh / 0.9.5": few / before,

@@ -59,9 +59,20 @@ def test_a_weak_password_of_a_container_does_not_hide_its_image(database):
 
 
 def test_the_name_of_a_secret_does_not_hide_its_object(database):
-    values = {"id": "orders-prod-api", "variables": {"DB_SECRET": "orders-prod"}}
+    values = {"id": "shop-k8s-prod-api", "variables": {"DB_SECRET": "shop-k8s-prod"}}
     put(database, "s", state(1, marked(values)))
     assert shown(database) == values | {"variables": {"DB_SECRET": MASK}}
+
+
+@pytest.mark.parametrize("as_block", [lambda fields: [fields], dict])
+def test_a_release_with_a_password_shows_its_version(database, as_block):
+    def release(text):
+        metadata = {"app_version": "10.2.0", "notes": text, "values": text}
+        return {"metadata": as_block(metadata)}
+
+    values = release("k3Jd9") | {"values": ["adminPassword: k3Jd9"]}
+    put(database, "s", state(1, marked(values, kind="helm_release")))
+    assert shown(database) == release(MASK) | {"values": [MASK]}
 
 
 def test_the_copy_of_a_secret_from_a_json_string_is_masked(database):

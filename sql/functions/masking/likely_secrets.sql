@@ -103,23 +103,39 @@ as $$
             ],
             "copies": ["json", "minified_json"]
         },
-        "helm_release": {"inputs": ["values"], "copies": ["manifest", "metadata"]}
+        "helm_release": {
+            "inputs": ["values"], "copies": ["manifest", "metadata.notes", "metadata.values"]
+        }
     }'::jsonb;
 $$;
 
--- Mask those copies if one of the inputs has a mask.
+-- Mask those copies if one of the inputs has a mask. A copy may be the field of a block.
 create or replace function kl_internal.mask_reformatted(p_clear jsonb, p_shown jsonb, p_type text)
 returns jsonb
-language sql immutable parallel safe
+language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
-    select coalesce(p_shown || jsonb_object_agg(copy.name, '(sensitive value)'::text), p_shown)
-    from jsonb_to_record(kl_internal.reformatted_inputs() -> p_type)
-        as rule (inputs text[], copies text[])
-    cross join unnest(rule.copies) as copy (name)
-    where p_shown -> copy.name not in ('null', '""') and exists (
-        select
-        from unnest(rule.inputs) as input (name)
-        where p_shown -> input.name <> p_clear -> input.name
-    );
+declare
+    v_rule  constant jsonb := kl_internal.reformatted_inputs() -> p_type;
+    v_names text[];
+begin
+    for v_names in
+        select string_to_array(copy.name, '.')
+        from jsonb_array_elements_text(v_rule -> 'copies') as copy (name)
+        where exists (
+            select
+            from jsonb_array_elements_text(v_rule -> 'inputs') as input (name)
+            where p_shown -> input.name <> p_clear -> input.name
+        )
+    loop
+        p_shown := kl_internal.mask_path(p_shown, to_jsonb(array_remove(array[
+            jsonb_build_object('type', 'get_attr', 'value', v_names[1]),
+            case when jsonb_typeof(p_shown -> v_names[1]) = 'array' then '{}'::jsonb end,
+            case when v_names[2] is not null then
+                jsonb_build_object('type', 'get_attr', 'value', v_names[2])
+            end
+        ], null)));
+    end loop;
+    return p_shown;
+end;
 $$;

@@ -165,5 +165,7 @@ create or replace function kl_internal.is_like_name(p_text text)
 returns boolean
 language sql immutable parallel safe
 as $$
-    select p_text ~ '^[a-z]+(?:[._/-](?:[a-z]+\d{0,2}|\d{1,2}))*$';
+    select p_text ~ '(?x)^(?:
+        [a-z]+ | [a-z]+ (?:\d[a-z]*)? (?: [._/-] (?:[a-z]+(?:\d{1,4}[a-z]*)?|\d{1,2}) )+
+    )$';
 $$;
