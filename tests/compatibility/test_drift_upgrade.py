@@ -1,0 +1,59 @@
+"""The drift of release 0.9.5 becomes findings, and its acceptances and ignore rules still hold."""
+
+import asyncio
+
+import httpx
+import pytest
+
+from pyengine import install
+from tests.support.findings import ANYWHERE, Team, aws, port
+from tests.support.releases import Checkout
+from tests.support.service import Server, running_server
+
+pytestmark = pytest.mark.slow
+
+RELEASE = "1139e41"
+NAMES = ("open", "accepted", "ignored", "settled")
+_HISTORY = """
+    select address, drift_kind, detected_at, settled_by from kl.drift_history
+    where state_name = 'app' order by address
+"""
+
+
+class OldTeam(Team):
+    def call(self, function, blocks=None, unread=None, **arguments):
+        return super().call(function, **arguments)
+
+
+def group(name, *ports, **more):
+    return aws(f"aws_security_group.{name}", ingress=list(map(port, ports)), **more)
+
+
+def test_each_kind_of_drift_survives(newest_cluster, old_database, tmp_path):
+    drifted = [group(name, 22, note="new") for name in NAMES]
+    with newest_cluster.clone(old_database(newest_cluster, RELEASE)) as database:
+        with (
+            Checkout(RELEASE, tmp_path).serving(database) as url,
+            httpx.Client(base_url=url, timeout=60) as client,
+            database.connect("postgres") as superuser,
+            database.connect() as conn,
+        ):
+            old = Server(url, database, client, superuser, conn)
+            team = OldTeam(old.backend("app"))
+            team.apply(*(group(name, note="old") for name in NAMES))
+            team.call("ignore_drift", address="*.ignored", attribute="*", reason="a test")
+            team.refresh(*drifted)
+            team.call("accept_drift", addresses=["aws_security_group.accepted"], reason="known")
+            team.refresh(group("settled", note="old"))
+            history = old.rows(_HISTORY)
+        assert len(history) == len(NAMES)
+
+        asyncio.run(install.migrate(database.conninfo("postgres")))
+        with running_server(database) as server:
+            assert server.rows(_HISTORY) == history
+            team = Team(server.backend("app"))
+            team.blocks = {f"aws_security_group.{name}": ["note"] for name in NAMES}
+            for _ in range(2):
+                assert team.findings() == [f"ingress + tcp 22 {ANYWHERE}", 'note "old" -> "new"']
+                assert team.news() == []
+                team.refresh()
