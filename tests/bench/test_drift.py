@@ -1,6 +1,5 @@
 """What findings and their owners cost, in CPU time with PostgreSQL, beside release 0.9.5."""
 
-import os
 import resource as usage
 import statistics
 import subprocess

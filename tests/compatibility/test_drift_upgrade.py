@@ -21,8 +21,9 @@ _HISTORY = """
 
 
 class OldTeam(Team):
-    def call(self, function, blocks=None, unread=None, **arguments):
-        return super().call(function, **arguments)
+    def call(self, function, **arguments):
+        known = {name: arguments[name] for name in arguments.keys() - {"blocks", "unread"}}
+        return super().call(function, **known)
 
 
 def group(name, *ports, **more):

@@ -119,6 +119,22 @@ def test_a_plan_adopts_a_list_only_in_its_new_order(team, planned, is_listed):
     assert bool(team.findings()) == is_listed
 
 
+@pytest.mark.parametrize(("is_on", "is_listed"), [(True, False), (False, True)])
+def test_a_plan_need_not_give_the_fields_that_a_provider_fills_in(team, is_on, is_listed):
+    fields = [
+        {"name": "on", "type": "bool", "required": True},
+        {"name": "days", "type": "number", "optional": True, "computed": True},
+    ]
+    block = {"type_name": "backup", "nesting": "LIST", "block": {"attributes": fields}}
+    schemas = {"x_thing": {"version": 0, "block": {"block_types": [block]}}}
+    source = "registry.terraform.io/hashicorp/aws"
+    team.call("cache_provider_schema", source=source, hash="1", provider={}, resources=schemas)
+    team.apply(thing(backup=[{"on": False, "days": 0}]), thing(B))
+    team.refresh(thing(backup=[{"on": is_on, "days": 35}]))
+    team.refresh(plan={"objects": {A: {"backup": [{"on": is_on, "days": 0}]}}})
+    assert bool(team.findings()) == is_listed
+
+
 def test_a_plan_adopts_a_policy_in_another_order(team):
     def policy(*actions):
         return json.dumps({"Statement": [{"Action": actions}]})

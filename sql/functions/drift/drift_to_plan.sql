@@ -146,7 +146,7 @@ as $$
             )
         else not kl_internal.overwrites(
             p_intended, p_part.live, p_part.planned, p_schema, p_is_argument => true
-        )
+        ) and kl_internal.value_change(p_intended, p_part.planned, p_schema) is not null
     end;
 $$;
 

@@ -127,6 +127,8 @@ begin
         return false;
     elsif kl_internal.is_unknown(p_planned) then
         return p_is_argument;
+    elsif coalesce(p_origin, p_planned) is null and p_schema @> '{"computed": true}' then
+        return false;  -- the block leaves this field to the provider
     elsif v_types <@ '{object}' then
         return exists (
             select
