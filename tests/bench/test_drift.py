@@ -164,8 +164,11 @@ def _create_groups(cloud, groups):
             GroupId=group, IpPermissions=[{"IpProtocol": "-1", "IpRanges": [{"CidrIp": ANYWHERE}]}]
         )
         parents.append(instance({"id": group}, index_key=number, schema_version=1))
-        created = ec2.authorize_security_group_ingress(GroupId=group, IpPermissions=permissions)
-        for rule in created["SecurityGroupRules"]:
+        for permission in permissions:  # moto returns only the last rule of a request
+            created = ec2.authorize_security_group_ingress(
+                GroupId=group, IpPermissions=[permission]
+            )
+            (rule,) = created["SecurityGroupRules"]
             rules.append(instance({"id": rule["SecurityGroupRuleId"]}, index_key=len(rules)))
     return state(
         1,
