@@ -110,10 +110,11 @@ def test_sql_names(backend):
         ) == [{"actor": "bo", "is_named": True}]
     with backend.server.database.connect("kl_query") as conn:
         assert rows(conn, f"select address from list_current_drift('{name}', 9)") == [
-            {"address": B}
+            {"address": A},  # a rollback does not repair the object
+            {"address": B},
         ]
         assert rows(conn, f"select cleared_by from drift_history('{name}', '{A}')") == [
-            {"cleared_by": "rollback"}
+            {"cleared_by": None}
         ]
         assert conn.execute(
             "select old_create_version_no, old_delete_version_no, new_create_version_no,"
