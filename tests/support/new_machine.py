@@ -17,8 +17,9 @@ from tests.support.terraform import environment
 PUSH = ("state", "push", str(ROOT / "examples/demo/sample.tfstate"), "-state")
 # Root's directories do not follow HOME.
 _SCRIPT = """
-import os, pathlib, sys
+import os, pathlib, signal, sys
 from pyengine import programs, settings
+signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job ignores it
 settings.default_data_dir = lambda: pathlib.Path.home() / "share/kilolock"
 {patch}
 from {module} import main
