@@ -90,7 +90,7 @@ def _plan(
     addresses_by_message = defaultdict(list)
     for address, doubt in problems.items():
         addresses_by_message[doubt].append(address)
-    objects = {}
+    objects: dict[str, dict[str, Any] | None] = {}
     waiting = [origins] if origins else []
     while waiting:
         together = waiting.pop()
