@@ -149,7 +149,8 @@ as $$
         | ^(?:
             \$ (?:[A-Z_][A-Z0-9_]*|[a-z_]+\d?|[a-z]+(?:[A-Z][a-z]{2,})+|\d|env:\w+) \)?
             | %[A-Z_]+%
-            | arn:[a-z-]+:\S+ | projects/[\w/.-]+ | /subscriptions/[\w/.-]+ | (?:https?|s3)://[^\s@?]+
+            | arn:[a-z-]+:\S+ | projects/[\w/.-]+ | /subscriptions/[\w/.-]+
+            | (?:https?|s3)://[^\s@?]+
             | (?:vault|ssm|secretsmanager|file|op):[\w/.\#-]* / [\w/.\#-]+
             | terraform-\d{18}[0-9a-f]+  # the idempotency key that providers generate
             # A path of words, some of which may be capitalized or have a number.
