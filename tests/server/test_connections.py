@@ -4,6 +4,7 @@ import socket
 from contextlib import ExitStack
 from urllib.parse import urlsplit
 
+import httpx
 import pytest
 
 from server.connections import MOST_CONNECTIONS
@@ -23,7 +24,8 @@ def test_half_sent_requests_make_room_for_others(service: Server) -> None:
             stack.enter_context(_connect(service, "GET / HTTP/1.1\r\nHost: "))
             for _ in range(MOST_CONNECTIONS + 10)
         ]
-        assert service.client.get("/healthz").status_code == 200
+        # The shared client may have an idle connection, which the server closes as the oldest.
+        assert httpx.get(f"{service.url}/healthz", timeout=60).status_code == 200
         assert held[0].recv(1) == b""
 
 
