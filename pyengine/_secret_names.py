@@ -23,7 +23,14 @@ def secrecy(name: str) -> int:
         return POSSIBLE
     if _ends_with(name, "identifier"):
         return -1
-    return POSSIBLE if _ends_with(name, "mention") or _ends_with(name, "key") else 0
+    if _ends_with(name, "mention") or _ends_with(name, "key"):
+        return POSSIBLE
+    return -1 if _ends_with(name, "label") else 0
+
+
+def is_locator(name: str) -> bool:
+    """Return whether an attribute or output says where an object is, whatever its arguments are."""
+    return _ends_with(name, "locator")
 
 
 def _ends_with(name: str, kind: str, *, has_variants: bool = False) -> bool:

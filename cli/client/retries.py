@@ -29,7 +29,7 @@ READS: Final = frozenset(
     state_outline state_status stored_providers unconfigured_resources unmatched_receipts
     verify_state version_no expand_scope fetch_slice overlapping_changes unfinished_runs
     drift_news drift_to_plan list_findings list_shared_arguments reverted_drift
-    review_keys secret_outputs
+    review_keys secret_outputs unreviewed_changes
     match_workspaces apply_has_saved changes_since_review current_version_id last_refreshes
     copied_imports list_imports list_policies require_importable plan_conflicts same_objects
     backend_states count_mirror import_findings imported_revisions imports_at

@@ -19,6 +19,7 @@ _PLAN_AND_APPLY: Final = {
         "-out",
         "-summary",
         "-values",
+        "-bind-secrets",
         "-plan-json",
         "-plan-spec",
         "-auto-approve",

@@ -189,6 +189,11 @@ def prompt_variable(name: str, description: str, is_secret: bool) -> str | None:
     is_flag=True,
     help="Show old and new values in the summary, and bind them in the review file. Masks secrets.",
 )
+@click.option(
+    "-bind-secrets",
+    is_flag=True,
+    help="With -values: the apply of the review file must also have the same secrets.",
+)
 @ignore_policy_option
 @click.option(
     "-out",
@@ -208,6 +213,7 @@ def plan(
     *,
     verify: bool,
     values: bool,
+    bind_secrets: bool,
     detailed_exitcode: bool,
     ignore_policy: tuple[str, ...],  # noqa: ARG001 - each request takes it from the context
     **scope: Any,  # noqa: ANN401 - those of scope_options
@@ -234,6 +240,8 @@ def plan(
         raise click.UsageError(f"unexpected argument {more_files[0]!r}; a file needs -f", ctx)
     if values and not (summary or (out and is_recursive(ctx))):
         raise click.UsageError("-values needs -summary, or -recursive with -out", ctx)
+    if bind_secrets and not (values and out and is_recursive(ctx)):
+        raise click.UsageError("-bind-secrets needs -recursive, -values and -out", ctx)
     if is_recursive(ctx):
         refuse_unknown_flags(ctx)
         return run_recursive(

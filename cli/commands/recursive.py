@@ -177,6 +177,7 @@ def run_recursive(
         ignore_other_states=bool(ctx.params.get("ignore_other_states")),
         review=review,
         out=Path(out) if out else None,
+        binds_secrets=bool(ctx.params.get("bind_secrets")),
         plan_json=Path(given["plan_json"]).absolute() if "plan_json" in given else None,
         summary=summary,
         most_jobs=given.get("jobs") or min(os.cpu_count() or 1, _MOST_JOBS),

@@ -35,7 +35,12 @@ def remote_states(configuration: Configuration) -> list[Node]:
     """Return the blocks of all modules, including those inside `check` blocks."""
     checks = configuration.nodes("check")
     scoped = [Node(check.module, configuration.fact(check, "data") or "") for check in checks]
-    return [node for node in (*configuration.nodes("data"), *scoped) if node.key.startswith(_TYPE)]
+    return list(filter(is_remote_state, (*configuration.nodes("data"), *scoped)))
+
+
+def is_remote_state(node: Node) -> bool:
+    """Return whether an item is a `terraform_remote_state` block."""
+    return node.key.startswith(_TYPE)
 
 
 def outputs_read(dependents: Dependents, node: Node) -> set[str] | None:

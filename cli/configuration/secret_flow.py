@@ -14,21 +14,19 @@ from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
 from cli.configuration.addresses import Node, enclosing, parent
+from cli.configuration.evaluation import arguments
 from cli.configuration.graph import Configuration
 from cli.configuration.items import Reference
-from cli.configuration.remote_states import find_uses
+from cli.configuration.remote_states import find_uses, is_remote_state
 from cli.configuration.reverse_graph import Dependents
 from cli.configuration.syntax import NativeElement, NativeFile
+from pyengine._secret_names import SECRET, is_locator, secrecy
 
 # These give no value to an attribute, except for_each through `each`.
-_META_ARGUMENTS: Final = frozenset(
+META_ARGUMENTS: Final = frozenset(
     {"count", "for_each", "depends_on", "provider", "lifecycle", "provisioner", "connection"}
 )
 _EACH: Final = re.compile(rb"\beach\b")
-# The names of attributes and outputs that seldom follow from a secret argument.
-IDENTIFIER: Final = re.compile(
-    r"(?:^|_)(?:id|arn|name|address|endpoint|host|hostname|fqdn|port|region|self_link|version)s?$"
-)
 _OBJECT: Final = re.compile(r"(?s)\{.*\}")
 
 # The parts of a value that are safe: by name, True for a whole part, or again some of its parts.
@@ -74,9 +72,16 @@ class SecretFlow:
 
     def add_arguments(self, block: Node, names: Collection[str]) -> None:
         """Follow these sensitive attributes of a block, as far as they are its arguments."""
-        arguments = self._arguments(block)
-        if not arguments or not arguments.isdisjoint(names):
-            self._spread(block, arguments.difference(names))
+        given = self._arguments(block)
+        if not given or not given.isdisjoint(names):
+            self._spread(block, given.difference(names))
+
+    def add_variable(self, variable: Node) -> None:
+        """Follow a root variable, but not into the blocks that only use it to log in.
+
+        Add variables last, or another secret could not pass the items that they have exposed.
+        """
+        self._spread(variable, frozenset(), skips_logins=True)
 
     def safe_parts(self, block: Node) -> SafeParts | None:
         """Return the parts of a block's objects that can be shown, or None for all of them."""
@@ -92,12 +97,16 @@ class SecretFlow:
                     return dict.fromkeys(self._arguments(block), True)
         return None
 
-    def _spread(self, start: Node, safe: frozenset[str] | None) -> None:
+    def _spread(
+        self, start: Node, safe: frozenset[str] | None, *, skips_logins: bool = False
+    ) -> None:
         """Record the safe arguments of an item, and examine its dependents if they are fewer."""
         todo = [(start, safe)]
         while todo:
             node, safe = todo.pop()
             if safe is None or (node in self.exposed and self.exposed[node] <= safe):
+                continue
+            if skips_logins and is_login(node):
                 continue
             self.exposed[node] = safe & self.exposed.get(node, safe)
             if node.kind == "module":  # its arguments may read `each`
@@ -143,7 +152,7 @@ class SecretFlow:
     def _examine_block(self, block: Node, members: list[NativeElement]) -> frozenset[str] | None:
         parts = self._safe_parts(block, members)
         safe = {name for name, part in parts.items() if part is True}
-        secret = set(map(_attribute_of, members)) - safe - _META_ARGUMENTS
+        secret = set(map(_attribute_of, members)) - safe - META_ARGUMENTS
         if secret:
             return frozenset(safe | self._find_unrelated(block, secret))
         return frozenset(safe) if self._reads_back(block) else None
@@ -182,7 +191,7 @@ class SecretFlow:
             for node, attribute in self._configuration.resolve(user.module, reference):
                 if node in self._exposed_remote_calls:
                     is_repeated = self._configuration.repetition(node)
-                    if not IDENTIFIER.search(reference.second if is_repeated else reference.first):
+                    if not is_locator(reference.second if is_repeated else reference.first):
                         return True
                 is_exposed = node.kind != "module" and node in self.exposed
                 read = reference.first if node.kind == "local" else attribute
@@ -208,6 +217,24 @@ class SecretFlow:
             for text in native_texts(self._configuration, block):
                 self._parsed[block] += _parse(text).members()
         return self._parsed[block]
+
+
+def secret_variables(configuration: Configuration) -> list[Node]:
+    """Return the root variables that are named like a secret, unless they say if they are one."""
+    found = []
+    for variable in configuration.root("var"):
+        if secrecy(variable.name) >= SECRET:
+            given = arguments(configuration.module(""), variable.key)
+            is_setting = given.get("type") in ("bool", "number")
+            is_switch = given.get("default") in ("true", "false")
+            if not (is_setting or is_switch or "sensitive" in given or "ephemeral" in given):
+                found.append(variable)
+    return found
+
+
+def is_login(node: Node) -> bool:
+    """Return whether the arguments of a block only say how to connect."""
+    return node.kind == "provider" or is_remote_state(node)
 
 
 def native_texts(configuration: Configuration, node: Node) -> list[bytes]:

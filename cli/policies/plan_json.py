@@ -122,6 +122,8 @@ class PlanJson(Struct):
     format_version: str
     terraform_version: str = ""
     errored: bool = False
+    # Each root variable, as {"value": ...}.
+    variables: dict[str, dict[str, Json]] = {}
     resource_changes: list[ResourceChange] = []
     resource_drift: list[ResourceChange] = []
     deferred_changes: list[Raw] = []

@@ -11,7 +11,10 @@ sensitive paths, the changed outputs, and the locations of the states that the p
 
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import reduce
+from operator import getitem
 from typing import Final
 
 import msgspec
@@ -26,6 +29,7 @@ from cli.policies.plan_json import (
     ProviderConfig,
     ResourceBlock,
     ResourceChange,
+    decode_values,
     parse_plan,
 )
 from pyengine._policies.messages import EncodedPlan
@@ -93,7 +97,7 @@ def reduce_plan(
 ) -> StatePlan:
     """Like `read_plan`, for a plan that is already parsed."""
     encoded = encode_plan(plan, _touched_objects(plan), state, slice_name, secrets)
-    return StatePlan(state, encoded, secrets, len(plan.deferred_changes))
+    return StatePlan(state, compact(encoded), secrets, len(plan.deferred_changes))
 
 
 def encode_plan(
@@ -102,18 +106,15 @@ def encode_plan(
     state: str,
     slice_name: str,
     secrets: Iterable[object],
-    read_secrets: Iterable[object] = (),
-    *,
-    previewed_parts: Iterable[str] = (),
-) -> bytes:
-    """Return an EncodedPlan with these objects, and with all that the server needs to mask them."""
+) -> EncodedPlan:
+    """Return a plan with these objects, and with all that the server needs to mask them."""
     outputs = [
         {"name": name, "value": change.after, "is_sensitive": bool(change.after_sensitive)}
         for name, change in plan.output_changes.items()
         if change.actions != ("no-op",)
     ]
     upstream_outputs = [{"name": "", "value": value, "is_sensitive": True} for value in secrets]
-    encoded = EncodedPlan(
+    return EncodedPlan(
         state,
         slice_name,
         plan.terraform_version,
@@ -121,9 +122,11 @@ def encode_plan(
         reads=_raw(_state_reads(plan.prior_state.values.root_module)),
         outputs=_raw(outputs),
         upstream_outputs=_raw(upstream_outputs),
-        read_secrets=_raw(read_secrets),
-        previewed_parts=_raw(previewed_parts),
     )
+
+
+def compact(encoded: EncodedPlan) -> bytes:
+    """Return a plan as JSON."""
     # Values keep their text, so indentation would count against the size limit.
     return msgspec.json.format(encode_json(encoded), indent=-1)
 
@@ -236,6 +239,15 @@ def true_paths(tree: Json, path: Path = ()) -> Iterator[Path]:
         children = tree.items() if isinstance(tree, dict) else enumerate(tree)
         for step, child in children:
             yield from true_paths(child, (*path, step))
+
+
+def marked_parts(value: Raw, marks: Json) -> Iterator[Json]:
+    """Yield the parts of a value that a tree such as `after_sensitive` marks."""
+    paths = list(true_paths(marks))
+    decoded: Json = decode_values(value) if paths else None
+    for path in paths:
+        with suppress(LookupError, TypeError):  # a schema also marks absent values
+            yield reduce(getitem, path, decoded)
 
 
 def _mark_step(step: str | int, *, is_exact: bool) -> Json:

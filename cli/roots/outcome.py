@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
-from msgspec import UNSET, UnsetType
+from msgspec import UNSET, Struct, UnsetType
 
 from cli.configuration.addresses import Node
 from cli.notices import is_warning
@@ -63,6 +63,16 @@ class Output:
     is_sensitive: bool
 
 
+class BoundInput(Struct, frozen=True, omit_defaults=True):
+    """An input as a review file has it (reviewing/bound_inputs.py)."""
+
+    digest: str
+    # The apply may have another value.
+    is_free: bool = False
+    # For a secret, the number of its values that are not empty. The apply must not have fewer.
+    filled: int = 0
+
+
 @dataclass
 class RootOutcome:
     """The result of one root. Its changes, notices and details have no unmasked values."""
@@ -81,8 +91,8 @@ class RootOutcome:
     values: list[ChangeValues] = field(default_factory=list)
     unbound_attributes: list[str] = field(default_factory=list)
     secret_outputs: set[str] = field(default_factory=set)
-    # The checksums and copies of secrets in its planned outputs.
-    output_parts: list[str] = field(default_factory=list, repr=False)
+    # For a review file with values: the inputs that it binds, by name.
+    inputs: dict[str, BoundInput] = field(default_factory=dict)
     # For each address with a secret key, the form that a summary shows.
     masked_addresses: dict[str, str] = field(default_factory=dict)
     notices: list[str] = field(default_factory=list)

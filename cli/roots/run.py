@@ -52,12 +52,13 @@ def run_repository(
     request = _with_reviewed_overrides(request, options.review)
     if options.plan_json:
         plan_json.create_directory(options.plan_json)
-    if options.review and options.review.is_keyed:
-        keys = repository.servers.review_keys(repository.heads, str(options.review.id))
-        options = replace(options, review_keys=keys)
+    review_id = str(options.review.id if options.review else uuid.uuid4())
+    writes_values = options.out and request.with_values
+    if writes_values or (options.review and options.review.is_keyed):
+        keys = repository.servers.review_keys(repository.heads, review_id)
+        options = replace(options, review_id=review_id, review_keys=keys)
     # The files are hashed first, so that an edit during the plan does not count as reviewed.
-    new_review_id = str(uuid.uuid4())
-    digests = _hash_roots(repository, request, new_review_id) if options.out else {}
+    digests = _hash_roots(repository, options) if options.out else {}
 
     decisions = Decisions(repository, request, options)
     jobs = Jobs(options.confirm or (lambda: False), sys.stdout.buffer)
@@ -84,7 +85,7 @@ def run_repository(
         refusal = judge(Entrance.PLAN, {Guard.POLICY: lambda: policies.refusal}).refusal
 
     if options.out:
-        review = review_of(new_review_id, repository, outcomes, digests, request, policies)
+        review = review_of(review_id, repository, outcomes, digests, request, policies)
         review.write(options.out)
     if options.plan_json:
         plan_json.write_index(
@@ -100,13 +101,11 @@ def run_repository(
     return report.exit_code(request.command, named, has_review=bool(options.out))
 
 
-def _hash_roots(
-    repository: Repository, request: Request, review_id: str
-) -> dict[DiscoveredRoot, RootDigest]:
+def _hash_roots(repository: Repository, options: RunOptions) -> dict[DiscoveredRoot, RootDigest]:
     """Return the digests of each selected root for a new review."""
-    if not request.with_values:
+    if not options.review_id:
         return {root: plain_digest(root, root.checkout) for root in repository.roots}
-    keys = repository.servers.review_keys(repository.heads, review_id)
+    keys = options.review_keys
     return {root: keyed_digest(root, root.checkout, keys.get(root)) for root in repository.roots}
 
 

@@ -31,13 +31,17 @@ class EncodedPlan(Struct, frozen=True):
     outputs: Raw = Raw(b"[]")
     # The planned sensitive outputs that a preview has read.
     upstream_outputs: Raw = Raw(b"[]")
-    # Only for /v1/plan-values: the secret outputs that the plan has read, to find in old values.
-    read_secrets: Raw = Raw(b"[]")
     # The plan has been applied, so the stored values stand in for the planned ones.
     is_applied: bool = False
-    # Only for /v1/plan-values: the checksums and copies of secrets in the planned outputs that a
-    # preview has read. With this list, the response ends with those in the plan's own outputs.
-    previewed_parts: Raw = Raw(b"null")
+
+    # The other fields are only for /v1/plan-values. The first three have more secrets to search
+    # for: the outputs that the plan has read, root variables by name, and SHA-1 checksums.
+    read_secrets: Raw = Raw(b"[]")
+    variables: Raw = Raw(b"{}")
+    checksums: Raw = Raw(b"[]")
+    # The review whose key binds the masked values, or "" for a summary alone. Unless this is None,
+    # the response ends with the variables and the outputs that are secrets.
+    review_id: str | None = None
 
 
 class CheckRequest(Struct, frozen=True, forbid_unknown_fields=True):

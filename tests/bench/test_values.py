@@ -17,17 +17,48 @@ pytestmark = [pytest.mark.bench, pytest.mark.real_executables]
 VAULT = (
     'output "key" {\nvalue = "a-secret-key"\nsensitive = true\n}\noutput "host" { value = "db" }'
 )
-APP = """READ(vault)
+UPSTREAM = """READ(vault)
 variable "tag" { default = "v0" }
 R "service" {
   count            = SIZE
   input            = { image = var.tag, host = O.vault.host, ports = range(20) }
   triggers_replace = O.vault.key
 }"""
+# Each task has a secret of its own, and a checksum of that which nothing marks.
+TASKS = """variable "tag" { default = "v0" }
+R "task" {
+  count = SIZE
+  input = jsonencode({
+    image       = "shop:${var.tag}"
+    environment = [{ name = "DB_PASSWORD", value = "Xq7-${md5(count.index)}" }]
+  })
+  triggers_replace = [var.tag, sha256("Xq7-${md5(count.index)}")]
+}"""
+# SIZE is in kilobytes.
+YAML = """variable "tag" { default = "v0" }
+R "release" {
+  input = yamlencode({
+    image    = { tag = var.tag }
+    password = "Xq7k2m9Tw4vZ"
+    services = [
+      for number in range(SIZE / 100) :
+      { for port in range(1000) : "service-${number}-${port}" => {
+        host = "service-${number}-${port}.shop.internal", port = port, health = "/ready"
+      } }
+    ]
+  })
+}"""
+WORKLOADS = {
+    "upstream": ("objects that read an upstream secret", UPSTREAM, (30, 300)),
+    "tasks": ("tasks with one secret each", TASKS, (300, 3000)),
+    "yaml": ("kilobytes of YAML with a secret", YAML, (1000, 10_000)),
+}
 
 
-def test_values(server, tmp_path, capsys):
-    """Every object changes, and reads a secret of another state."""
+@pytest.mark.parametrize("workload", WORKLOADS)
+def test_values(server, tmp_path, capsys, workload):
+    """Every object changes."""
+    title, app, sizes = WORKLOADS[workload]
     processes = [process_of(server), postmaster(server.superuser)]
 
     def used():
@@ -42,16 +73,16 @@ def test_values(server, tmp_path, capsys):
         assert done.results == {"app": "applied"}
         return planned - start, used() - planned
 
-    table = SizeTable("with -values against without, CPU time; changed objects")
-    for size in (30, 300):
+    table = SizeTable(f"with -values against without, CPU time (limit for a plan: 1.5); {title}")
+    for size in sizes:
         terraform = Terraform(tmp_path.resolve() / str(size), programs()["terraform"])
-        repository = Monorepo(terraform, server.url, f"values-{size}")
+        repository = Monorepo(terraform, server.url, f"{workload}-{size}")
         repository.root("vault", VAULT)
-        repository.root("app", APP.replace("SIZE", str(size)))
+        repository.root("app", app.replace("SIZE", str(size)))
         repository.settle()
         plan, apply = merge(repository, "", "v1")
-        plan_values, apply_values = merge(repository, "-values", "v2")
-        assert '"v1" -> "v2"' in (terraform.folder / "plan.md").read_text()
+        plan_values, apply_values = merge(repository, "-values -bind-secrets", "v2")
+        assert "sensitive value)" in (terraform.folder / "review.json").read_text()
         table.add(size, {"plan": plan_values / plan, "apply": apply_values / apply})
     with capsys.disabled():
         table.show()
@@ -79,7 +110,7 @@ def test_stored_secrets(server, capsys):
         upload, _ = cost(f"/v1/states/{name}", documents.state(1, *map(block, range(size))))
         plan = {"state": name, "terraform_version": "1.15.0", "objects": [change]}
         masking, text = cost("/v1/plan-values", plan)
-        assert "(new sensitive part)" in text
+        assert "(sensitive value)" in text
         table.add(size, {"masking": masking / upload})
     with capsys.disabled():
         table.show()

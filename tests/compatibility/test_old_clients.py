@@ -185,3 +185,25 @@ def test_an_old_server_ends_no_conflict(newest_cluster, old_database, checkouts)
 
         _, refusal = decide(imported=[("app", queue)])
         assert refusal.stops_apply
+
+
+def test_a_review_needs_a_server_that_binds_masked_values(newest_cluster, checkouts, tmp_path):
+    old = checkouts["1139e41"]  # the last release that leaves them free
+    terraform = Terraform(tmp_path / "work", next(iter(programs().values())))
+    old_kl, new_kl = (replace(terraform, program=(*kl, "-chdir=repository")) for kl in (old.kl, KL))
+    plan = ("plan", "-recursive", "-values", "-var=pin=1", "-out")
+    app = 'variable "pin" {}\nR "a" { input = sensitive(var.pin) }'
+    with newest_cluster.empty_database() as database:
+        url = {"KL_DATABASE_URL": database.conninfo("postgres")}
+        old.run("kld migrate", tmp_path, **url)
+        with old.serving(database) as server:
+            Monorepo(terraform, server, "s").root("app", app)
+            old_kl(*plan, "old.json")
+            refused = new_kl.attempt(*plan, "new.json")
+            assert "cannot bind masked values" in refused.out + refused.err
+        with serving("--listen", server.removeprefix("http://"), **url):
+            old_kl(*plan, "mixed.json")
+            new_kl(*plan, "new.json")
+            assert "newer release" in old_kl.attempt("apply", "-recursive", "new.json").err
+            assert "stopped" in new_kl.attempt("apply", "-recursive", "-var=pin=2", "new.json").out
+            assert "1 applied" in new_kl("apply", "-recursive", "-var=pin=2", "old.json")

@@ -197,15 +197,14 @@ def test_a_review_has_no_checksum_of_a_masked_value(repository):
     repository.root("app", DECLARATIONS + blocks)
     repository.root("reader", 'READ(app)\nR "a" { input = "web:v3 ${O.app.sum}" }')
     repository.plan(PLAN, TF_VAR_tag="v1", TF_VAR_db_password="winter")
-    assert '"v1 (new sensitive part) (new sensitive part)"' in summary(repository)
-    assert '"web:v3 (new sensitive part)"' in summary(repository)
+    assert summary(repository).count("input = (sensitive value)") == 3
     assert leaked(repository, "winter") == []
 
     _, reason = repository.kl(APPLY, 1, TF_VAR_db_password="winter").table["app"]
-    assert 'has input = "latest (sensitive part) (sensitive part)" instead of "v1 ' in reason
+    assert "terraform_data.web has another masked value in input" in reason
     done = repository.kl(APPLY, TF_VAR_tag="v1", TF_VAR_db_password="summer")
     assert done.results == {"app": "applied", "reader": "applied"}
 
     repository.plan(PLAN, TF_VAR_tag="v2", TF_VAR_db_password="summer")
-    assert '-> "v2 (sensitive part) (sensitive part)"' in summary(repository)
+    assert "input = (sensitive value) -> (new sensitive value)" in summary(repository)
     assert leaked(repository, "summer") == []

@@ -4,12 +4,12 @@ import json
 import shutil
 import stat
 
+import msgspec
 import pytest
 
 from cli.configuration.checkout import Checkout
 from cli.planning.summary import ChangeRecord
 from cli.roots.files import files_digest
-from cli.roots.reviewing.review_file import ReviewedRoot
 from tests.support.disk import REQUIRED, install_disk, item, use_account
 from tests.support.scoped_plans import install_providers
 
@@ -18,7 +18,11 @@ FAILS = 'provisioner "local-exec" { command = "test -e ../cured" }'
 
 
 def change(*actions, address="t.a", **more):
-    return ChangeRecord(address, actions, **more)
+    return msgspec.to_builtins(ChangeRecord(address, actions, **more))
+
+
+def unreviewed(service, reviewed, planned):
+    return service.call("unreviewed_changes", reviewed=reviewed, planned=planned)
 
 
 @pytest.mark.parametrize(
@@ -55,15 +59,13 @@ def change(*actions, address="t.a", **more):
         (change("create", address="output.a"), change("create", address="output.b"), False),
     ],
 )
-def test_what_a_reviewed_change_covers(reviewed, planned, is_covered):
-    root = ReviewedRoot("a", "", "", "changes", "", [reviewed])
-    assert root.find_unreviewed([planned]) == ([] if is_covered else [planned])
+def test_what_a_reviewed_change_covers(service, reviewed, planned, is_covered):
+    assert unreviewed(service, [reviewed], [planned]) == ([] if is_covered else [0])
 
 
-def test_each_invocation_of_an_action_counts():
+def test_each_invocation_of_an_action_counts(service):
     invoke = change("invoke", address="action.t.a")
-    root = ReviewedRoot("a", "", "", "changes", "", [invoke])
-    assert root.find_unreviewed([invoke] * 3) == [invoke] * 2
+    assert unreviewed(service, [invoke], [invoke] * 3) == [1, 2]
 
 
 @pytest.mark.parametrize("source", ['"..\\\\two"', '"./link"', '"../${lower("TWO")}"'])

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.support.monorepo import git_module
-from tests.support.reviewed_values import APPLY, PLAN, TAG, VAULT, leaked, summary
+from tests.support.reviewed_values import APPLY, PLAN, TAG, VAULT, leaked, review, summary
 from tests.support.scoped_plans import install_providers
 from tests.support.terraform import programs
 
@@ -118,7 +118,7 @@ def test_all_outputs_of_another_backend_are_secret(repository):
 
 
 @pytest.mark.slow
-def test_a_sensitive_variable_leaves_no_digest_and_stays_free(repository):
+def test_a_sensitive_variable_leaves_no_checksum_and_stays_free(repository):
     install_providers(repository.terraform, "local")
     repository.root(
         "app",
@@ -134,7 +134,6 @@ def test_a_sensitive_variable_leaves_no_digest_and_stays_free(repository):
     repository.write("app/copy.tf", 'R "copy" { input = upper(T.kept.output) }')
     repository.plan(PLAN, TF_VAR_key="second-key")
     assert "content = (sensitive value) -> (new sensitive value)" in summary(repository)
-    assert "does not bind the masked new values of local_file.a" in summary(repository)
     for secret in ("first-key", "second-key", "qz7x"):
         assert leaked(repository, secret) == []
     assert repository.kl(APPLY, TF_VAR_key="third-key").results == {"app": "applied"}
@@ -255,7 +254,6 @@ def test_a_skipped_root_passes_on_secrets_through_modules_and_templates(reposito
     repository.root("app", f"{TAG}READ(mid)\n{users}\n{optional}")
     repository.plan(f"{PLAN} -only app")
     assert 'input = "subnet-1"' in summary(repository)
-    assert "does not bind the masked new values of terraform_data.read" in summary(repository)
     assert leaked(repository, "qz7x") + leaked(repository, "own-key") == []
     assert leaked(repository, "saltqz7x") == []
 
@@ -298,37 +296,6 @@ def test_a_rendered_secret_stays_masked_when_it_moves_to_another_argument(reposi
 
 
 @pytest.mark.slow
-def test_an_old_value_does_not_show_a_cut_of_a_rotated_secret(repository):
-    repository.root("vault", VAULT.replace("qz7x", "w9v4m1t8k3"))
-    app = 'READ(vault)\nR "a" { input = [O.vault.host, %s] }'
-    repository.root("app", app % "strrev(substr(O.vault.pin, 1, 5))")
-    repository.apply()
-    repository.root("vault", VAULT)
-    repository.apply("-only vault")
-    repository.root("app", app % '"none"')
-    repository.plan(PLAN)
-    assert '(sensitive value) -> ["db1", "none"]' in summary(repository)
-    assert leaked(repository, "9v4m1") == []
-
-
-@pytest.mark.slow
-def test_ignore_changes_does_not_carry_a_secret_into_a_new_value(repository):
-    repository.root("vault", VAULT)
-    app = """READ(vault)
-        R "a" {
-          input = tomap({ pin = O.vault.pin, tag = var.tag })
-          lifecycle { ignore_changes = [input["pin"]] }
-        }"""
-    repository.root("app", TAG + app)
-    repository.apply()
-    repository.root("app", TAG + app.replace("O.vault.pin", "O.vault.host"))
-    repository.plan(PLAN, TF_VAR_tag="v2")
-    assert 'tag = "v1" -> "v2"' in summary(repository)
-    assert leaked(repository, "qz7x") == []
-    assert repository.kl(APPLY, TF_VAR_tag="v2").results == {"app": "applied"}
-
-
-@pytest.mark.slow
 def test_an_attribute_is_bound_once_its_secret_is_moved_out(repository):
     repository.root("vault", VAULT.replace("qz7x", "w9v4m1t8k3"))
     repository.root("app", TAG + 'READ(vault)\nR "a" { input = "${var.tag} ${O.vault.pin}" }')
@@ -355,25 +322,65 @@ def test_only_a_constant_key_separates_a_value_from_a_secret(repository):
 
 
 @pytest.mark.slow
-def test_a_password_that_ignore_changes_keeps_is_followed_to_its_readers(repository):
-    login = '{ user = "storefront", password = "correct-horse" }'
-    repository.root("vault", VAULT.replace('"qz7x"', login))
+def test_a_password_that_ignore_changes_keeps_is_found_in_its_readers(repository):
+    repository.root("vault", VAULT.replace("qz7x", "Zq7xK2m9Tw4v"))
     app = """READ(vault)
         R "a" {
-          input = "pw=${O.vault.pin.password}"
+          input = O.vault.pin
           lifecycle { ignore_changes = [input] }
-        }
-        R "namesake" {
-          input = "storefront"
-          lifecycle { ignore_changes = all }
         }
         """
     repository.root("app", app)
     repository.apply()
-    reads = "copy = base64encode(T.a.output), owner = T.a.id, size = length(T.namesake.output)"
-    reader = f'R "b" {{ input = {{ {reads} }} }}'
-    repository.root("app", app.replace(".pin.password", ".host") + reader)
+    reader = 'R "b" { input = base64encode(T.a.output) }'
+    repository.root("app", app.replace(".pin", ".host") + reader)
     repository.plan(PLAN)
-    assert 'owner = "' in summary(repository)
-    assert "size = 10" in summary(repository)
-    assert leaked(repository, "pw=correct-horse") == []
+    assert "input = (sensitive value)" in summary(repository)
+    assert leaked(repository, "Zq7xK2m9Tw4v") == []
+
+
+@pytest.mark.slow
+def test_a_variable_that_is_named_like_a_secret_is_masked_wherever_it_goes(repository):
+    repository.root("net", 'output "host" { value = "db1" }')
+    repository.apply()
+    address = repository.address("net")
+    app = f"""variable "api_key" {{}}
+        variable "state_password" {{ default = "" }}
+        variable "rotate_secret" {{ default = true }}
+        variable "app_secret" {{
+          default   = "orders"
+          sensitive = false
+        }}
+        data "terraform_remote_state" "net" {{
+          backend = "http"
+          config  = {{ address = "{address}", password = var.state_password }}
+        }}
+        R "a" {{
+          input = {{
+            script = SCRIPT
+            shown  = "${{O.net.host}} ${{var.app_secret}} ${{var.rotate_secret}}"
+          }}
+        }}"""
+    repository.root("app", app.replace("SCRIPT", 'base64gzip("agent ${var.api_key}")'))
+    repository.plan(PLAN, TF_VAR_api_key="qz7x")
+    assert 'shown = "db1 orders true"' in summary(repository)
+    assert "H4sI" not in review(repository)
+
+    repository.kl(APPLY, TF_VAR_api_key="qz7x")
+    repository.root("app", app.replace("SCRIPT", '"agent"'))
+    repository.plan(PLAN, TF_VAR_api_key="qz7x")
+    assert 'script = "agent"' in summary(repository)
+    assert "H4sI" not in review(repository)
+
+
+@pytest.mark.slow
+def test_the_checksum_of_a_secret_with_a_neutral_name_is_masked_downstream(repository):
+    app = """variable "login" { default = "winter" }
+        R "holder" { input = sensitive(var.login) }
+        R "job" { input = sha1(var.login) }
+        output "sum" { value = md5(var.login) }"""
+    repository.root("app", app)
+    repository.root("reader", 'READ(app)\nR "a" { input = O.app.sum }')
+    repository.plan(PLAN)
+    assert summary(repository).count("input = (sensitive value)") == 3
+    assert leaked(repository, "winter") == []

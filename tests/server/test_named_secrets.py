@@ -38,6 +38,7 @@ def review(backend, before, after, actions=("update",), **more):
     change = {"address": "acme_app.a", "type": "acme_app", "actions": actions}
     change |= {"before": before, "after": after, **more}
     plan = {"state": backend.name, "terraform_version": "1.15.0", "objects": [change]}
+    plan["review_id"] = "r"
     response = backend.server.client.post("/v1/plan-values", json=plan)
     assert response.status_code == 200, response.text
     assert PLANTED not in response.text
@@ -129,8 +130,8 @@ def test_a_rerun_accepts_the_defaults_that_a_provider_adds_beside_a_masked_field
     reviewed = review(backend, task("v1", essential=True), task("v2"))["values"] | {"unbound": []}
     applied, missed = task("v2", essential=True), task("v1", essential=True)
     assert review(backend, applied, applied, ["no-op"], reviewed=reviewed)["unreviewed"] == []
-    [difference] = review(backend, missed, missed, ["no-op"], reviewed=reviewed)["unreviewed"]
-    assert difference["path"] == "containers.image"
+    differences = review(backend, missed, missed, ["no-op"], reviewed=reviewed)["unreviewed"]
+    assert "containers.image" in [difference["path"] for difference in differences]
 
 
 @pytest.mark.slow

@@ -9,11 +9,12 @@ from tests.support.documents import resource, state
 UNKNOWN, MASK = "(known after apply)", "(sensitive value)"
 
 
-def masked(backend, before, after, actions=("update",), secret=(), **more):
+def masked(backend, before, after, actions=("update",), secret=(), review_id=None, **more):
     marks = [[{"type": "get_attr", "value": name} for name in path.split(".")] for path in secret]
     change = {"address": "thing.a", "type": "thing", "actions": actions, "marks": marks}
     change |= {"before": before, "after": after, **more}
     plan = {"state": backend.name, "terraform_version": "1.15.0", "objects": [change]}
+    plan["review_id"] = review_id
     response = backend.server.client.post("/v1/plan-values", json=plan)
     assert response.status_code == 200, response.text
     return response.json()[0]
@@ -177,3 +178,72 @@ def test_an_update_is_bound_although_its_old_value_is_masked(backend, old, tag, 
     reviewed = {"before": {"a": old}, "after": {"a": {"tag": "v2", "key": MASK}}}
     found = masked(backend, stored, stored, ["no-op"], reviewed=reviewed)
     assert [difference["path"] for difference in found["unreviewed"]] == paths
+
+
+def compared(backend, reviewed, planned, secret=("a",), actions=("update",), review_id="r"):
+    """Return the paths at which an apply stops. Each plan is an old and a new value."""
+    sides = [[{"a": value} for value in plan] for plan in (reviewed, planned)]
+    values = masked(backend, *sides[0], secret=secret, review_id="r")["values"]
+    assert "qz7x" not in json.dumps(values)
+    found = masked(backend, *sides[1], actions, review_id=review_id, reviewed=values)["unreviewed"]
+    assert "qz7x" not in json.dumps(found)
+    return [difference["path"] for difference in found]
+
+
+@pytest.mark.parametrize(
+    ("reviewed", "planned", "paths"),
+    [
+        ("qz7x v2", "qz7x v2", []),
+        ("qz7x v2", "qz7x latest", ["a"]),
+        ("qz7x", "", ["a"]),
+        ("qz7x", UNKNOWN, ["a"]),
+        (4711, 4712, ["a"]),
+        (["qz7x", "b"], ["b", "qz7x"], ["a"]),
+        ({"b": "qz7x"}, {"c": "qz7x"}, ["a"]),
+        ({"b": "qz7x"}, {"b": "qz7x", "c": "more"}, ["a"]),
+        ([{"b": "qz7x", "c": None}], [{"b": "qz7x", "c": []}], []),
+    ],
+)
+def test_a_masked_value_is_bound_by_its_digest(backend, reviewed, planned, paths):
+    assert compared(backend, ("old", reviewed), ("old", planned)) == paths
+
+
+def test_a_digest_holds_only_for_its_review(backend):
+    assert compared(backend, ("old", "qz7x"), ("old", "qz7x"), review_id="other") == ["a"]
+
+
+def test_equal_secrets_have_other_digests(backend):
+    values = dict.fromkeys("ab", "qz7x")
+    found = masked(backend, None, values, ["create"], "ab", review_id="r")["values"]
+    assert len(set(found["digests"].values())) == 2
+
+
+@pytest.mark.parametrize(("stored", "paths"), [("old", ["a"]), ("qz7x", []), ("QZ7X", [])])
+def test_a_masked_value_may_stay_unless_it_is_the_old_one(backend, stored, paths):
+    assert compared(backend, ("old", "qz7x"), (stored, stored), actions=["no-op"]) == paths
+
+
+def test_a_digest_leaves_out_the_shown_fields_that_the_cloud_may_change(backend):
+    def plan(replicas, pin):
+        return {"replicas": replicas, "pin": "old"}, {"replicas": replicas, "pin": pin}
+
+    assert compared(backend, plan(1, "qz7x"), plan(5, "qz7x"), ["a.pin"]) == []
+    assert compared(backend, plan(1, "qz7x"), plan(5, "other"), ["a.pin"]) == ["a"]
+
+
+def test_a_masked_field_of_a_json_string_is_bound(backend):
+    def plan(password):
+        return "{}", json.dumps({"image": "v2", "DB_PASSWORD": password})
+
+    assert compared(backend, plan("qz7x"), plan("qz7x"), secret=()) == []
+    assert compared(backend, plan("qz7x"), plan("other"), secret=()) == ["a"]
+
+
+def test_an_attribute_with_an_unknown_part_has_no_digest(backend):
+    found = masked(backend, None, {"a": ["qz7x", UNKNOWN]}, ["create"], "a", review_id="r")
+    assert "digests" not in found["values"]
+
+
+def test_the_old_id_of_an_object_with_a_masked_field_shows(backend):
+    before = {"id": "shop-task", "task": json.dumps({"name": "shop-task", "DB_PASS": "qz7x"})}
+    assert masked(backend, before, None, ["delete"])["values"]["before"]["id"] == "shop-task"

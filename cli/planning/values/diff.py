@@ -5,7 +5,6 @@ indented and escaped, so none can end that block or control a terminal.
 """
 
 import re
-from base64 import b64encode
 from collections.abc import Collection, Iterable, Iterator
 from decimal import Decimal
 from difflib import SequenceMatcher
@@ -25,13 +24,6 @@ UNKNOWN: Final = "(known after apply)"
 UNKNOWN_BLOCKS: Final = "(blocks known after apply)"
 _MASK: Final = "(sensitive value)"
 _CHANGED_MASK: Final = "(new sensitive value)"
-# Inside a string, this stands for a checksum or a copy of a masked value.
-_CHANGED_PART: Final = b"(new sensitive part)"
-# That label as it is, and at each of the three alignments of base64.
-_CHANGED_PART_FORMS: Final = (
-    _CHANGED_PART,
-    *(b64encode(_CHANGED_PART[start : start + 18]) for start in range(3)),
-)
 _PLACEHOLDERS: Final = (UNKNOWN, UNKNOWN_BLOCKS, _MASK, _CHANGED_MASK)
 _LONG: Final = 120  # characters of a value on one line
 _CONTEXT_CHARACTERS: Final = 30
@@ -51,15 +43,22 @@ class ChangeValues(Struct, frozen=True, omit_defaults=True):
     # None if the object does not exist then.
     before: Attributes | None = None
     after: Attributes | None = None
+    # In a review file, these bind its masked attributes (sql/functions/reviews/value_digests.sql).
+    digests: dict[str, str] = {}
+    old_digests: dict[str, str] = {}
 
     @property
     def changes_secret(self) -> bool:
         """Return whether a masked value changes, or is added."""
         before, after, mask = _encode(self.before), _encode(self.after), _MASK.encode()
-        has_new_label = any(
-            label in after for label in (_CHANGED_MASK.encode(), *_CHANGED_PART_FORMS)
-        )
-        return has_new_label or after.count(mask) > before.count(mask)
+        return _CHANGED_MASK.encode() in after or after.count(mask) > before.count(mask)
+
+    def hidden_attributes(self) -> Iterator[str]:
+        """Yield the names of the new values that have an unknown or a masked part."""
+        for name, value in (self.after or {}).items():
+            text = _encode(value).decode()
+            if any(placeholder in text for placeholder in _PLACEHOLDERS):
+                yield name
 
 
 class _Line(NamedTuple):

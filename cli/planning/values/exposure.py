@@ -1,27 +1,25 @@
 """Decide which attributes of a plan's objects may be shown, by the secrets that can reach them.
 
 The secrets are the sensitive outputs of upstream states, all outputs of an upstream state that kl
-cannot ask about, and the sensitive arguments of blocks that only pass values on.
+cannot ask about, the sensitive arguments of blocks that only pass values on, and the root variables
+that are named like a secret.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
-from functools import cache, partial, reduce
-from operator import getitem
+from functools import cache, partial
 from typing import Final, NamedTuple
 
-from cli.configuration.addresses import Node, is_root_output, node_of
-from cli.configuration.ignore_changes import find_ignore_changes
+from cli.configuration.addresses import Node, is_root_output, node_of, show
 from cli.configuration.remote_state_urls import reading_blocks
-from cli.configuration.secret_flow import SafeParts, SecretFlow
+from cli.configuration.remote_states import is_remote_state
+from cli.configuration.secret_flow import SafeParts, SecretFlow, is_login, secret_variables
 from cli.planning.planned_reads import planned_urls
 from cli.planning.root_module import RootModule
 from cli.planning.values.identifiers import Identifiers
-from cli.planning.values.kept import find_holding, find_passwords
-from cli.policies.plan_json import Json, PlanJson, ResourceChange, decode_values
-from cli.policies.plans import true_paths
+from cli.policies.plan_json import Json, PlanJson, ResourceChange
+from cli.policies.plans import marked_parts, true_paths
 from cli.terraform.plan import Plan
 from pyengine.errors import KilolockError
 from pyengine.state_url import StateUrl
@@ -45,8 +43,8 @@ class Previewed:
     secrets: tuple[object, ...] = field(default=(), repr=False)
     # A provider block may read an output that is still unknown.
     has_unknown_provider: bool = False
-    # The checksums and copies of secrets in those outputs.
-    parts: tuple[str, ...] = field(default=(), repr=False)
+    # By the URL of their state, the names of the outputs with an unknown part.
+    unknown: Mapping[str, Collection[str]] = field(default_factory=dict)
 
 
 class Shown(NamedTuple):
@@ -81,16 +79,12 @@ class Exposure:
         self._searchable: set[Node] = set()
         # The values of the sensitive outputs that the plan has read, and the last apply before it.
         self.secrets: list[object] = []
-        self._passwords: set[str] = set()
+        # The upstream outputs that are secret, and those that are unknown, named as inputs.
+        self.secret_inputs: set[str] = set()
+        self.unknown_inputs: set[str] = set()
 
         for block in reading_blocks(root.configuration):
             self._add_upstream(block)
-        # The paths in the `ignore_changes` of each block.
-        self.ignored = {
-            node_of(address): paths
-            for address, paths in find_ignore_changes(root.configuration).items()
-        }
-        self._add_kept_passwords()
         self._sensitive = _sensitive_inputs(plan_json)
         for block, names in self._sensitive.items():
             if block in root.configuration:
@@ -98,6 +92,14 @@ class Exposure:
         self._copying = self._sensitive.keys() & self._flow.exposed.keys()
         # The values of their sensitive arguments.
         self.secret_arguments = list(_sensitive_values(plan_json, self._copying))
+
+        # The values of the variables that are named like a secret.
+        self.variables: dict[str, Json] = {}
+        for variable in secret_variables(root.configuration):
+            self._flow.add_variable(variable)
+            if not _is_only_login(root, variable):  # the server gets no provider's credentials
+                value = plan_json.variables.get(variable.name, {}).get("value")
+                self.variables[variable.name] = value
 
     @property
     def outputs(self) -> set[str]:
@@ -120,14 +122,14 @@ class Exposure:
             former = state.stored_dependencies(resource.address, resource.deposed or "")
         else:
             former = set(reading_blocks(self._root.configuration))
-        upstream = set(filter(_is_remote_state, former)) - self._harmless
+        upstream = set(filter(is_remote_state, former)) - self._harmless
         is_removal = resource.change.actions in (("delete",), ("forget",))
         if upstream and (is_removal or not upstream <= self._searchable & self._closure(block)):
             return Shown({}, safe)
         if any(self._gave_secret(source, block) for source in former):
             return Shown({}, safe)
-        had_upstream = any(map(_is_remote_state, former)) or not self._copying.isdisjoint(former)
-        return Shown(safe, safe, had_upstream)
+        had_upstream = any(map(is_remote_state, former)) or not self._copying.isdisjoint(former)
+        return Shown(safe, safe, had_upstream or bool(self.variables))
 
     def _gave_secret(self, source: Node, block: Node) -> bool:
         """Return whether a former dependency may have passed on a secret, and no longer does."""
@@ -143,15 +145,19 @@ class Exposure:
         """Follow the secret outputs of the states that the instances of a block read."""
         names: set[str] = set()
         reads = list(self._reads(block))
+        start = f"{show(block)}.outputs."
+        for url, _ in reads:
+            self.secret_inputs.update(start + name for name in self._ask(url) or ())
+            self.unknown_inputs.update(
+                start + name for name in self._previewed.unknown.get(url, ())
+            )
         for url, outputs in reads:
             secret = self._ask(url)
             if secret is None:
                 self._flow.add_outputs(block, None)
                 return
             names |= secret
-            read = {name: outputs[name] for name in secret if name in outputs}
-            self.secrets += read.values()
-            self._passwords.update(find_passwords(read))
+            self.secrets += [outputs[name] for name in secret if name in outputs]
 
         self._flow.add_outputs(block, names)
         for url, outputs in map(self._read_of, self._plan.state.former_values(block)):
@@ -164,18 +170,6 @@ class Exposure:
             self._harmless.add(block)
         elif environments == {self._own_url.environment}:  # another may be in another database
             self._searchable.add(block)
-
-    def _add_kept_passwords(self) -> None:
-        """Follow the passwords that `ignore_changes` keeps, whatever their block now reads.
-
-        The server searches new values only for the secrets that look random.
-        """
-        if not self._passwords:
-            return
-        for block, paths in self.ignored.items():
-            instances = list(self._plan.state.values(block))
-            if holding := find_holding(instances, paths, self._passwords):
-                self._flow.add_item(block, frozenset(instances[0].keys() - holding))
 
     def _reads(self, block: Node) -> Iterator[tuple[str, dict[str, Json]]]:
         """Yield the URL and the outputs of each instance. Another backend has the URL ""."""
@@ -222,13 +216,17 @@ def _closure_of(root: RootModule, block: Node) -> set[Node]:
     return configuration.closure([block], order=True) if block in configuration else set()
 
 
-def _is_remote_state(node: Node) -> bool:
-    return node.key.startswith("data.terraform_remote_state.")
+def _is_only_login(root: RootModule, variable: Node) -> bool:
+    """Return whether a variable reaches a provider or a remote state, but no stored value."""
+    flow = SecretFlow(root.dependents, lambda _block, _arguments: set())
+    flow.add_variable(variable)
+    is_stored = any(node.is_object or is_root_output(node) for node in flow.exposed)
+    return not is_stored and any(map(is_login, root.dependents.reach([variable])))
 
 
 def copies_arguments(block: Node) -> bool:
     """Return whether a block may compute an unmarked result from a sensitive argument."""
-    return block.type in _LOCAL_TYPES or (block.kind == "data" and not _is_remote_state(block))
+    return block.type in _LOCAL_TYPES or (block.kind == "data" and not is_remote_state(block))
 
 
 def _untyped(value: Json) -> dict[str, Json]:
@@ -260,7 +258,4 @@ def _sensitive_values(plan: PlanJson, blocks: set[Node]) -> Iterator[Json]:
     """Yield the marked parts of these blocks' objects."""
     for resource in plan.prior_resources() if blocks else ():
         if node_of(resource.address) in blocks:
-            values = decode_values(resource.values)
-            for path in true_paths(resource.sensitive_values):
-                with suppress(LookupError, TypeError):  # a schema also marks absent values
-                    yield reduce(getitem, path, values)
+            yield from marked_parts(resource.values, resource.sensitive_values)

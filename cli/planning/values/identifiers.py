@@ -1,7 +1,7 @@
 """Find the identifiers of a resource that do not follow from its secret arguments.
 
 The ARN of a function says nothing about the password in its environment. If it counted as a secret,
-so would every policy that names the function, and a review would neither show nor bind those.
+so would every policy that names the function, and a reviewer would see none of those.
 But an identifier may also be made of a secret name, or be the checksum of a secret content. The
 plan has the real values, which tell these cases apart.
 """
@@ -14,8 +14,8 @@ from typing import Final
 from msgspec import Raw
 
 from cli.configuration.addresses import Node, node_of
-from cli.configuration.secret_flow import IDENTIFIER
 from cli.policies.plan_json import Json, PlanJson, decode_values
+from pyengine._secret_names import is_locator
 
 _CHECKSUM: Final = re.compile(r"[0-9a-f]{32}")
 
@@ -38,7 +38,7 @@ class Identifiers:
             for argument in secret_arguments:
                 secrets += filter(None, map(_letters, _names_in(attributes.get(argument))))
 
-            for name in filter(IDENTIFIER.search, attributes):
+            for name in filter(is_locator, attributes):
                 found.add(name)
                 text = str(attributes[name])
                 if _CHECKSUM.search(text) or any(secret in _letters(text) for secret in secrets):

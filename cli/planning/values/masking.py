@@ -12,17 +12,17 @@ from msgspec import Raw, Struct
 from msgspec.structs import asdict, replace
 
 from cli import client
-from cli.configuration.addresses import Node, node_of
+from cli.configuration.addresses import Node
 from cli.configuration.cut import find_encryption
-from cli.output import encode_json
+from cli.output import encode_json, shorten
 from cli.planning.root_module import RootModule
 from cli.planning.values.diff import Attributes, ChangeValues
 from cli.planning.values.exposure import Exposure, MoreSecrets, Previewed
-from cli.planning.values.kept import find_kept
 from cli.planning.values.unknown import planned_attributes
 from cli.policies.plan_json import Change, Json, PlanJson, ResourceChange, decode_values, parse_plan
-from cli.policies.plans import encode_plan, identify, is_change
+from cli.policies.plans import compact, encode_plan, identify, is_change, marked_parts
 from cli.terraform.plan import Plan
+from pyengine.errors import KilolockError
 
 # Data sources that compose a document, and return their arguments unchanged.
 _COMPOSING: Final = ("_policy_document", "google_iam_policy", "cloudinit_config", "template_file")
@@ -36,22 +36,33 @@ class Bound(Struct, frozen=True):
     after: Attributes
     # The setting unbound_attributes at the time of the review.
     unbound: list[str]
+    digests: dict[str, str]
+    old_digests: dict[str, str]
 
 
 class Unreviewed(Struct, frozen=True):
     """A planned value that is not the reviewed one. Both are masked."""
 
     path: str
-    reviewed: Json
-    planned: Json
+    reviewed: Json = None
+    planned: Json = None
+    # The attribute at `path` has another digest. Neither value is given then.
+    is_masked: bool = False
+
+
+class _Secrets(Struct, frozen=True):
+    """The root variables that are secrets, and the changed outputs that contain one."""
+
+    variables: list[str]
+    outputs: list[str]
 
 
 class _Masked(Struct, frozen=True):
-    """An element of the result of kl.plan_values: an object, or the last one for the outputs."""
+    """An element of the result of kl.plan_values: an object, or the last one with the secrets."""
 
     values: ChangeValues | None = None
     unreviewed: list[Unreviewed] = []
-    output_parts: list[str] = []
+    secrets: _Secrets | None = None
 
 
 @dataclass(frozen=True)
@@ -63,17 +74,23 @@ class PlanValues:
     unreviewed: dict[str, list[Unreviewed]] = field(default_factory=dict)
     # The root module's outputs that may pass on a secret.
     secret_outputs: set[str] = field(default_factory=set)
-    # The checksums and copies of secrets in its changed outputs.
-    output_parts: list[str] = field(default_factory=list, repr=False)
+    # The names of the variables and upstream outputs that are unmarked secrets, or still unknown.
+    secret_inputs: set[str] = field(default_factory=set)
+    unknown_inputs: set[str] = field(default_factory=set)
+    plan_json: PlanJson = field(default_factory=lambda: PlanJson(""), repr=False)
     # The sensitive outputs that the plan has read, which an instance key must not show.
     secrets: list[object] = field(default_factory=list, repr=False)
+    # The addresses of the actions that it invokes.
+    actions: list[str] = field(default_factory=list)
     # Why the plan has no values, if so.
     omission: str | None = None
 
     @property
     def notices(self) -> list[str]:
-        """Return the notice for a reviewer who gets no values."""
-        return [f"no values are shown or bound, because {self.omission}"] if self.omission else []
+        """Return the notices about the values that a reviewer does not get."""
+        if self.omission:
+            return [f"no values are shown or bound, because {self.omission}"]
+        return [f"the arguments of {shorten(self.actions)} are not shown"] if self.actions else []
 
 
 def read_values(
@@ -83,10 +100,14 @@ def read_values(
     *,
     previewed: Previewed | None = None,
     more_secrets: MoreSecrets = None,
+    review_id: str = "",
     bounds: Mapping[str, Bound] | None = None,
 ) -> PlanValues:
-    """Return the values of a plan's changes. `show` returns the plan as JSON."""
-    if not (plan.changes or bounds):
+    """Return the values of a plan's changes. `show` returns the plan as JSON.
+
+    With `review_id`, the server binds the masked values. An apply adds that review's `bounds`.
+    """
+    if not (plan.changes or plan.invocations) and bounds is None:
         return PlanValues()
     if omission := _find_omission(root):
         outputs = {change.node.name for change in plan.changes if change.node.kind == "output"}
@@ -101,24 +122,40 @@ def read_values(
             resource, root.configuration, has_unknown_provider=previewed.has_unknown_provider
         )
         objects.append(_describe(resource, after, exposure, bounds))
-    body = encode_plan(
-        plan_json,
-        objects,
-        root.state.name,
-        root.state.slice_name,
-        previewed.secrets,
-        _with_sha1(exposure.secrets + exposure.secret_arguments),
-        previewed_parts=previewed.parts,
+    secrets = exposure.secrets + exposure.secret_arguments
+    encoded = replace(
+        encode_plan(plan_json, objects, root.state.name, root.state.slice_name, previewed.secrets),
+        read_secrets=Raw(encode_json(secrets)),
+        variables=Raw(encode_json(exposure.variables)),
+        checksums=Raw(encode_json(_sha1_checksums(plan_json, [*secrets, *previewed.secrets]))),
+        review_id=review_id,
     )
-    response = client.use_server(root.settings, lambda server: server.plan_values(body))
-    result = PlanValues(secret_outputs=exposure.outputs, secrets=exposure.secrets)
-    for entry in msgspec.convert(decode_values(response), list[_Masked]):
-        if entry.values is None:
-            result.output_parts.extend(entry.output_parts)
-            continue
-        result.changes.append(entry.values)
-        if entry.unreviewed:
-            result.unreviewed[entry.values.address] = entry.unreviewed
+    response = client.use_server(root.settings, lambda server: server.plan_values(compact(encoded)))
+    return _result_of(response, plan, plan_json, exposure)
+
+
+def _result_of(response: bytes, plan: Plan, plan_json: PlanJson, exposure: Exposure) -> PlanValues:
+    entries = msgspec.convert(decode_values(response), list[_Masked])
+    found = entries[-1].secrets if entries else None
+    if found is None:
+        raise KilolockError(
+            "server_too_old",
+            "the server is too old for -values (it cannot bind masked values);"
+            " upgrade kld, or use the kl of the server's release",
+        )
+    result = PlanValues(
+        secret_outputs=exposure.outputs.union(found.outputs),
+        secret_inputs=exposure.secret_inputs.union(f"var.{name}" for name in found.variables),
+        unknown_inputs=exposure.unknown_inputs,
+        plan_json=plan_json,
+        secrets=exposure.secrets,
+        actions=sorted(set(plan.invocations)),
+    )
+    for entry in entries:
+        if entry.values:
+            result.changes.append(entry.values)
+            if entry.unreviewed:
+                result.unreviewed[entry.values.address] = entry.unreviewed
     return result
 
 
@@ -134,10 +171,17 @@ def _find_omission(root: RootModule) -> str | None:
     return find_encryption(configuration)
 
 
-def _with_sha1(secrets: list[object]) -> list[object]:
-    """Add the one digest that the server's search for traces does not compute."""
-    texts = [secret.encode() for secret in secrets if isinstance(secret, str)]
-    return [*secrets, *(hashlib.sha1(text, usedforsecurity=False).hexdigest() for text in texts)]
+def _sha1_checksums(plan: PlanJson, more: list[object]) -> list[str]:
+    """Hash the secrets of a plan with the one function that PostgreSQL lacks."""
+    secrets = list(more)
+    for change in (resource.change for resource in plan.resource_changes):
+        secrets += marked_parts(change.before, change.before_sensitive)
+        secrets += marked_parts(change.after, change.after_sensitive)
+    for secret in secrets:  # the list grows during the loop
+        if isinstance(secret, dict | list):
+            secrets += secret.values() if isinstance(secret, dict) else secret
+    texts = {secret for secret in secrets if secret and isinstance(secret, str)}
+    return [hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest() for text in texts]
 
 
 def _reviewable(plan: PlanJson, bounds: Mapping[str, Bound]) -> Iterator[ResourceChange]:
@@ -184,11 +228,9 @@ def _describe(
         after=Raw(encode_json(after)),
     )
     shown = exposure.of(resource)
-    kept = list(find_kept(change, exposure.ignored.get(node_of(resource.address), ())))
     return asdict(described) | {
         "shown_before": shown.before,
         "shown_after": shown.after,
         "had_upstream": shown.had_upstream,
-        "kept": kept,
         "reviewed": bounds.get(resource.address),
     }

@@ -1,27 +1,27 @@
 """Stop the apply of a root whose planned values are not those of its review file.
 
 Only `kl plan -values` writes values into that file. The server compares them, by the rules in
-sql/functions/reviews/unreviewed_values.sql.
+sql/functions/reviews/unreviewed_values.sql. bound_inputs.py covers those that it cannot compare.
 """
 
 from collections.abc import Callable, Iterable
 from typing import Final
-
-from msgspec import UNSET
 
 from cli.configuration.addresses import node_of
 from cli.output import encode_json, escaped, shorten
 from cli.planning.root_module import RootModule
 from cli.planning.summary import ChangeRecord, records_of
 from cli.planning.values.diff import UNKNOWN, Json, contrast
-from cli.planning.values.masking import Bound, Unreviewed, read_values
+from cli.planning.values.masking import Bound, PlanValues, Unreviewed, read_values
 from cli.roots.outcome import Status
+from cli.roots.reviewing.bound_inputs import InputComparison, InputFlow, is_variable
 from cli.roots.reviewing.review_file import ReviewedRoot
 from cli.roots.reviewing.secret_outputs import SecretOutputs
 from cli.roots.running.work import RootTask
 from cli.terraform.plan import Plan
 
 _MOST_NAMED: Final = 3
+_MOST_ENTRIES: Final = 10
 _MOST_CHARACTERS: Final = 200
 
 
@@ -30,18 +30,26 @@ def name_other_values(
     module: RootModule,
     plan: Plan,
     show: Callable[[], bytes],
+    notify: Callable[[str], None],
     reviewed: ReviewedRoot | None,
 ) -> str | None:
     """Name the planned values that differ from the reviewed ones. `show` gives the plan's JSON."""
-    if reviewed is None or reviewed.values is UNSET:
+    if reviewed is None or not (reviewed.values or reviewed.inputs):
         return None
     if kept := _find_kept(plan, reviewed):
         return f"its plan lacks the reviewed removal of {shorten(kept)}; review again"
     bounds = _bounds_of(reviewed)
-    if not bounds:
+    if not (bounds or reviewed.inputs):
         return None
     upstream = SecretOutputs(module, task)
-    planned = read_values(module, plan, show, more_secrets=upstream.of, bounds=bounds)
+    planned = read_values(
+        module,
+        plan,
+        show,
+        more_secrets=upstream.of,
+        review_id=task.options.review_id,
+        bounds=bounds,
+    )
     if planned.omission:
         return f"its reviewed values cannot be checked, because {planned.omission}; review again"
 
@@ -50,19 +58,58 @@ def name_other_values(
     if missing:
         return f"its plan lacks these reviewed objects: {shorten(sorted(missing))}; review again"
 
-    differences = []
-    for address, found in planned.unreviewed.items():
-        differences += [(address, difference) for difference in found]
-    if not differences:
+    inputs = InputComparison(
+        InputFlow(module.configuration, planned, reviewed.unbound_attributes or []),
+        task.options.review_keys.get(task.root, b""),  # an older file has no key, and no inputs
+        reviewed.changes,
+        reviewed.values or [],
+        reviewed.inputs or {},
+    )
+    if inputs.emptied:
+        names = shorten(inputs.emptied)
+        return escaped(f"these secrets were set in the review, but are empty now: {names}")
+    if reason := _name_differences(plan, planned, inputs, reviewed):
+        return escaped(reason)
+    if inputs.freed:
+        notify(
+            escaped(f"these inputs differ from the review, and are free: {', '.join(inputs.freed)}")
+        )
+    return None
+
+
+def _name_differences(
+    plan: Plan, planned: PlanValues, inputs: InputComparison, reviewed: ReviewedRoot
+) -> str | None:
+    """Name the values or the inputs that differ, and the entries that would free them."""
+    descriptions, entries = [], []
+    for address, differences in planned.unreviewed.items():
+        block = node_of(address)
+        for difference in differences:
+            if not difference.is_masked:
+                descriptions.append(_describe(address, difference))
+                entries.append(_entry_for(address, difference))
+            elif not inputs.excuse(block, difference.path):
+                descriptions.append(f"{address} has another masked value in {difference.path}")
+                entries += inputs.causes(block, difference.path) or [
+                    _entry_for(address, difference)
+                ]
+
+    # After a complete apply, a data source may well have newer results.
+    other = [name for name in inputs.violations() if plan.has_changes or is_variable(name)]
+    if descriptions:
+        reason = f"these values were not reviewed: {shorten(descriptions, _MOST_NAMED)}"
+    elif other:
+        reason, entries = f"these inputs differ from the reviewed ones: {shorten(other)}", other
+    else:
         return None
-    names = [_describe(address, difference) for address, difference in differences]
-    reason = f"these values were not reviewed: {shorten(names, _MOST_NAMED)}; review again"
     if reviewed.result == Status.INCOMPLETE.value:
-        return escaped(f"its review was incomplete, and {reason}")
-    entry = encode_json(_entry_for(*differences[0])).decode()
-    return escaped(
-        f"{reason}; if a value differs in every job, first set unbound_attributes = [{entry}]"
-        " in .kl.toml"
+        return f"its review was incomplete, and {reason}; review again"
+    listed = ", ".join(
+        encode_json(entry).decode() for entry in sorted(set(entries))[:_MOST_ENTRIES]
+    )
+    return (
+        f"{reason}; review again; if a value differs in every job, first set"
+        f" unbound_attributes = [{listed}] in .kl.toml"
     )
 
 
@@ -85,7 +132,11 @@ def _bounds_of(reviewed: ReviewedRoot) -> dict[str, Bound]:
             change, before = changes[values.address], values.before or {}
             causes = {name: before.get(name) for name in (*change.attributes, *change.forced_by)}
             after = _free_defaults(values.after) if change.kind == "data" else values.after
-            bounds[values.address] = Bound(causes, after, reviewed.unbound_attributes or [])
+            old_digests = {
+                name: text for name, text in values.old_digests.items() if name in causes
+            }
+            unbound = reviewed.unbound_attributes or []
+            bounds[values.address] = Bound(causes, after, unbound, values.digests, old_digests)
     return bounds
 
 

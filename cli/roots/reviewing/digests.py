@@ -5,7 +5,7 @@ writes a variable file itself, so not every assignment in one is hashed:
 
 - Ephemeral variables may differ between plan and apply, and undeclared ones have no effect.
 - With -values, a secret may differ, too. Only its name counts, and how many of its values are not
-  empty, so an apply that has lost the secret still stops.
+  empty, so an apply that has lost the secret still stops. bound_inputs.py compares its value.
 
 Any other value may be a secret as well, and a plain digest would confirm a guess of it. So a review
 with values has only HMACs, with a key from the server (sql/functions/reviews/review_keys.sql).
@@ -15,7 +15,7 @@ import hashlib
 import hmac
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 import msgspec
@@ -23,6 +23,7 @@ from msgspec import Struct
 
 from cli.configuration.addresses import Node
 from cli.configuration.checkout import Checkout
+from cli.configuration.directory import ModuleDirectory
 from cli.configuration.evaluation import Value, assigned_in_file
 from cli.roots.files import VariableFiles, files_digest, short_digests
 from cli.roots.root import DiscoveredRoot
@@ -60,8 +61,12 @@ def keyed_digest(root: DiscoveredRoot, checkout: Checkout | None, key: bytes | N
         return NO_DIGEST
     plain = _hash_inputs(root, checkout, _hash_assignments(checkout, hide_secrets=True))
     # With its name in the HMAC, a file does not reveal that it equals another.
-    files = {name: _hmac(key, "file", name, digest)[:8] for name, digest in plain.files.items()}
-    return RootDigest(_hmac(key, "root", plain.whole), files, key_id=_hmac(key, "key")[:8])
+    files = {
+        name: keyed_hash(key, "file", name, digest)[:8] for name, digest in plain.files.items()
+    }
+    return RootDigest(
+        keyed_hash(key, "root", plain.whole), files, key_id=keyed_hash(key, "key")[:8]
+    )
 
 
 def unkeyed_digests(root: DiscoveredRoot, checkout: Checkout | None) -> Iterator[RootDigest]:
@@ -74,7 +79,8 @@ def unkeyed_digests(root: DiscoveredRoot, checkout: Checkout | None) -> Iterator
     yield _hash_inputs(root, checkout, checkout.variables.file_digests)  # earlier releases
 
 
-def _hmac(key: bytes, *parts: str) -> str:
+def keyed_hash(key: bytes, *parts: str) -> str:
+    """Return the HMAC of some strings."""
     return hmac.digest(key, msgspec.msgpack.encode(parts), "sha256").hex()
 
 
@@ -89,7 +95,9 @@ def _hash_inputs(root: DiscoveredRoot, checkout: Checkout, files: VariableFiles)
 def _hash_assignments(checkout: Checkout, *, hide_secrets: bool) -> VariableFiles:
     """Hash each variable file, unless it sets only ephemeral or undeclared variables."""
     variables = checkout.variables
-    passwords = _password_variables(checkout) if hide_secrets and variables.assignments else set()
+    passwords = set()
+    if hide_secrets and variables.assignments:
+        passwords = password_variables(checkout.module(""), variables.texts)
     files = []
     for label, digest in variables.file_digests:
         if digest not in variables.assignments:  # kl cannot parse it
@@ -124,13 +132,13 @@ def _is_lasting(checkout: Checkout, name: str) -> bool:
     return variable in checkout and checkout.fact(variable, "ephemeral") != "true"
 
 
-def _password_variables(checkout: Checkout) -> set[str]:
-    """Return the variables that are named or used as a password.
+def password_variables(root: ModuleDirectory, given: Iterable[str]) -> set[str]:
+    """Return the `given` variables that are named like a password, and all that are used as one.
 
     Many configurations do not mark those, because the provider marks their argument.
     """
-    names = {name for name in checkout.variables.texts if secrecy(name) >= PASSWORD}
-    for source in checkout.module("").sources.values():
+    names = {name for name in given if secrecy(name) >= PASSWORD}
+    for source in root.sources.values():
         for argument, variable in _PASSED_ON.findall(source):
             if secrecy(argument.decode()) >= PASSWORD:
                 names.add(variable.decode())
@@ -144,15 +152,19 @@ def _without_secret(checkout: Checkout, name: str, text: bytes, passwords: set[s
     if not (is_sensitive or name in passwords):
         return text
     value = assigned_in_file(text.decode(errors="replace"))
-    is_switch = value in (True, False, "true", "false")  # as for manage_master_user_password
-    return text if is_switch and not is_sensitive else _count_filled(value)
+    return text if is_switch(value) and not is_sensitive else count_filled(value)
 
 
-def _count_filled(value: Value) -> int:
+def is_switch(value: Value) -> bool:
+    """Return whether a value is no secret, as that of manage_master_user_password."""
+    return value in (True, False, "true", "false")
+
+
+def count_filled(value: Value) -> int:
     """Count the strings, numbers and Booleans in a value, except blank strings."""
     if isinstance(value, dict):
         value = list(value.values())
     if isinstance(value, list):
-        return sum(map(_count_filled, value))
+        return sum(map(count_filled, value))
     is_empty = value is None or (isinstance(value, str) and not value.strip())
     return 0 if is_empty else 1

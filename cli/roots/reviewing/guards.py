@@ -6,7 +6,7 @@ Before the new plan is applied, `check_review` checks that the root has the revi
 (bound_values.py). Each returns the reason to stop, or None.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
 
 from msgspec import UNSET
@@ -15,6 +15,7 @@ from cli.configuration.checkout import Checkout
 from cli.output import shorten
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round, Workplace
+from cli.planning.state_client import StateClient
 from cli.planning.summary import ChangeRecord, records_of
 from cli.roots.outcome import Status
 from cli.roots.reviewing.bound_values import name_other_values
@@ -27,14 +28,20 @@ from cli.roots.running.work import RootTask
 from pyengine.module_directory import CONFIGURATION
 
 
-def check_review(task: RootTask, module: RootModule, last: Round) -> str | None:
-    """Return why the review file does not cover the plan, or None if nothing is wrong."""
+def check_review(
+    task: RootTask, module: RootModule, last: Round, notify: Callable[[str], None]
+) -> str | None:
+    """Return why the review file does not cover the plan, or None if nothing is wrong.
+
+    `notify` gets a notice about the differences that the review allows.
+    """
     review, root = task.options.review, task.root
     if review is None:
         return None
     show = Workplace(module, last.run, task.request.flags).show
+    compare_values = partial(name_other_values, task, module, last.plan, show, notify)
     if not last.needs_apply:  # it may be empty because it lacks a reviewed value
-        return name_other_values(task, module, last.plan, show, review.by_name.get(root.name))
+        return compare_values(review.by_name.get(root.name))
     # An upstream apply, or anyone else, may have written a file since the run began.
     checkout = task.repository.read_again(root)
     key = task.options.review_keys.get(root)
@@ -43,12 +50,12 @@ def check_review(task: RootTask, module: RootModule, last: Round) -> str | None:
 
     changes = records_of(last.plan)
     reviewed = review.by_name[root.name]
-    unreviewed = name_unreviewed(changes, reviewed)
+    unreviewed = name_unreviewed(module.state, changes, reviewed)
     # The plan could undo a colleague's change since the review, even within the reviewed
     # attributes.
     if later := name_later_changes(module.state, changes, review, reviewed):
         return f"{later}; {unreviewed or 'review again'}"
-    return unreviewed or name_other_values(task, module, last.plan, show, reviewed)
+    return unreviewed or compare_values(reviewed)
 
 
 def find_difference(
@@ -129,10 +136,13 @@ def _name_differing(reviewed: dict[str, str], current: dict[str, str]) -> list[s
     return names
 
 
-def name_unreviewed(changes: list[ChangeRecord], reviewed: ReviewedRoot) -> str | None:
+def name_unreviewed(
+    state: StateClient, changes: list[ChangeRecord], reviewed: ReviewedRoot
+) -> str | None:
     """Name the changes that go beyond a review."""
+    positions = state.call_server("unreviewed_changes", reviewed=reviewed.changes, planned=changes)
     names = []
-    for change in reviewed.find_unreviewed(changes):
+    for change in (changes[position] for position in positions):
         name = f"{change.action} {change.address}"
         if details := change.details():
             name += f" ({details})"

@@ -5,15 +5,14 @@ apply plans each root again, and compares that plan with the addresses, actions 
 in this file. With -values, the file also has the masked values, and binds them.
 
 `review_of` makes a review, and `read_review` loads one. guards.py stops an apply that goes beyond
-it, by the rules in `_covers`.
+it, by the rules in sql/functions/reviews.
 
 The structs are the file's format. A field that older files lack defaults to UNSET, which is not
 encoded, so that the checksums of those files still hold.
 """
 
 import hashlib
-from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from decimal import Decimal
 from functools import cached_property
 from pathlib import Path
@@ -28,7 +27,7 @@ from cli.planning.summary import ChangeRecord
 from cli.planning.values.diff import ChangeValues
 from cli.policies.report import Report
 from cli.roots.finding.repository import Repository
-from cli.roots.outcome import Outcomes
+from cli.roots.outcome import BoundInput, Outcomes
 from cli.roots.reviewing.digests import RootDigest
 from cli.roots.reviewing.given_variables import find_given
 from cli.roots.root import DiscoveredRoot
@@ -42,8 +41,8 @@ _VERSION: Final = 1
 _STRICTER_VERSION: Final = 2
 # For a file with values. Its digests need keys, which releases before 0.9.4 do not fetch.
 _KEYED_VERSION: Final = 3
-_CREATE_FIRST: Final = ("create", "delete")
-_REPLACEMENTS: Final = (("delete", "create"), _CREATE_FIRST)
+# For a file that also binds masked values and inputs, which releases before 0.10 would leave free.
+_BINDING_VERSION: Final = 4
 
 
 class ReviewedRoot(Struct, frozen=True):
@@ -71,6 +70,8 @@ class ReviewedRoot(Struct, frozen=True):
     # With -values: the masked values of its changes, and the attributes that they do not bind.
     values: list[ChangeValues] | UnsetType = UNSET
     unbound_attributes: list[str] | UnsetType = UNSET
+    # With -values: the inputs that may reach its unknown and masked values (bound_inputs.py).
+    inputs: dict[str, BoundInput] | UnsetType = UNSET
 
     def removed_addresses(self) -> list[str]:
         """Return the stored addresses of the objects that leave the state without a replacement."""
@@ -80,23 +81,6 @@ class ReviewedRoot(Struct, frozen=True):
             if is_removal and change.changes_object and not change.deposed:
                 addresses.append(change.moved_from or change.address)
         return addresses
-
-    def find_unreviewed(self, changes: Iterable[ChangeRecord]) -> list[ChangeRecord]:
-        """Return the changes that go beyond this root's review."""
-        reviewed = defaultdict(list)
-        for change in self.changes:
-            reviewed[change.address].append(change)
-
-        unreviewed = []
-        for change in changes:
-            if change.kind == "data":  # reading a data source changes nothing
-                continue
-            candidates = reviewed[change.address]
-            if not any(_covers(candidate, change) for candidate in candidates):
-                unreviewed.append(change)
-            elif change.kind == "action":  # a reviewed Terraform action covers one invocation
-                candidates.pop()
-        return unreviewed
 
 
 class Review(Struct, frozen=True, kw_only=True, dict=True):
@@ -174,13 +158,14 @@ def review_of(
             key_id=digests[root].key_id or UNSET,
             values=outcome.values or UNSET,
             unbound_attributes=outcome.unbound_attributes or UNSET,
+            inputs=outcome.inputs or UNSET,
             variables=(find_given(root) or UNSET) if outcome.changes else UNSET,
         )
         for root, outcome in outcomes.items()
     ]
     version = _VERSION
     if request.with_values:
-        version = _KEYED_VERSION
+        version = _BINDING_VERSION
     elif any(root.variables for root in roots):
         version = _STRICTER_VERSION
     return Review(
@@ -226,7 +211,7 @@ def read_review(path: Path) -> Review:
         document = msgspec.json.Decoder(float_hook=Decimal).decode(textfile.read_text(path))
         if not isinstance(document, dict) or document.get("format") != FORMAT:
             problem = "is not a review file"
-        elif document.get("version") not in (_VERSION, _STRICTER_VERSION, _KEYED_VERSION):
+        elif document.get("version") not in range(_VERSION, _BINDING_VERSION + 1):
             problem = "is from a newer release of kl"
         else:
             review = msgspec.convert(document, Review)
@@ -250,37 +235,3 @@ def url_of(root: DiscoveredRoot) -> str:
         return ""
     url = root.address.server + state_path(root.address.state)
     return with_slice(url, root.address.slice) if root.address.slice else url
-
-
-def _covers(reviewed: ChangeRecord, change: ChangeRecord) -> bool:
-    """Return whether a reviewed change allows a planned change at the same address.
-
-    It allows itself, a smaller change, and the remainder after an apply that failed halfway. So a
-    failed apply can be repeated with the same review.
-    """
-    if change.kind == "output":
-        return True
-
-    is_unreviewed_move = change.moved_from not in (None, reviewed.moved_from)
-    is_unreviewed_import = change.is_import and not reviewed.is_import
-    if is_unreviewed_move or is_unreviewed_import:
-        return False
-
-    if change.deposed != reviewed.deposed:
-        # A replacement that has created the new object may leave the old one behind, as deposed.
-        deletes_old_object = (
-            change.deposed and not reviewed.deposed and change.actions == ("delete",)
-        )
-        return bool(deletes_old_object and reviewed.actions in _REPLACEMENTS)
-
-    if change.actions == reviewed.actions == ("update",):
-        return set(change.attributes) <= set(reviewed.attributes)
-    if change.actions in (reviewed.actions, ("no-op",)):
-        return True
-    if set(reviewed.actions) == {"forget", "create"}:  # a replacement with `destroy = false`
-        return change.actions in (("update",), ("create",))
-    if reviewed.actions in _REPLACEMENTS:
-        # Creating first is always allowed. Destroying first must have been reviewed as such.
-        return change.actions in (("update",), ("create",), _CREATE_FIRST)
-    # A creation that has failed leaves a tainted object, which the next plan replaces.
-    return reviewed.actions == ("create",) and change.actions in _REPLACEMENTS and change.is_tainted

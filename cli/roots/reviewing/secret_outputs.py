@@ -14,11 +14,12 @@ from cli.configuration.addresses import Node, is_root_output, node_of
 from cli.configuration.graph import Configuration
 from cli.configuration.remote_state_urls import StateRead
 from cli.configuration.reverse_graph import Dependents
-from cli.configuration.secret_flow import IDENTIFIER, SecretFlow
+from cli.configuration.secret_flow import SecretFlow, secret_variables
 from cli.planning.root_module import RootModule
 from cli.planning.values.exposure import copies_arguments, read_secret_outputs
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.work import RootTask
+from pyengine._secret_names import is_locator
 from pyengine.errors import KilolockError
 from pyengine.state_url import StateUrl, state_path
 
@@ -64,6 +65,8 @@ class SecretOutputs:
                 flow.add_outputs(read.node, stored | self.of(read.address))
             else:
                 flow.add_outputs(read.node, None)
+        for variable in secret_variables(writer.checkout):
+            flow.add_variable(variable)
         return {node.name for node in flow.exposed if is_root_output(node)}
 
     def _hidden_reads(self, writer: DiscoveredRoot) -> Iterator[StateRead]:
@@ -88,7 +91,7 @@ def _new_flow(dependents: Dependents) -> SecretFlow:
         used = {attribute for _, attribute in dependents.of(block)}
         if block.kind == "data" or block.type.startswith("local_"):
             used.discard("id")  # it may be a checksum
-        return set(filter(IDENTIFIER.search, used)) - secret_arguments
+        return set(filter(is_locator, used)) - secret_arguments
 
     return SecretFlow(dependents, find_unrelated)
 

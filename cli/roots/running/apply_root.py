@@ -46,6 +46,7 @@ class RootApply:
         # The checks also yield these parts of the outcome.
         self._awaits: list[str] = []
         self._policies = Report()
+        self._notices: list[str] = []
 
     def run(self) -> RootOutcome:
         """Plan, check and apply the root, and return its outcome."""
@@ -75,6 +76,7 @@ class RootApply:
             outcome = _succeeded(task, module, planned)
         outcome.effects = Effects.of(planned.last.plan, planned.links)
         outcome.policies = self._policies
+        outcome.notices += self._notices
         outcome.notices += warn_of_added_violations(module, self._policies, failure)
         return outcome
 
@@ -100,7 +102,9 @@ class RootApply:
         checks: dict[Guard, Check] = {
             **scope_checks(module, task.request, planned),
             Guard.WRONG_ACCOUNT: planned.find_wrong_account,
-            Guard.UNREVIEWED: partial(guards.check_review, task, module, planned.last),
+            Guard.UNREVIEWED: partial(
+                guards.check_review, task, module, planned.last, self._notify
+            ),
             Guard.PENDING_IMPORT: name_awaited,
             **link_checks(links, partial(find_refusal, roots=root_names(task.repository))),
             Guard.LOOKED_UP: lambda: name_lookups(links(), task.repository),
@@ -109,6 +113,10 @@ class RootApply:
         if self._is_attended:  # the user sees the conflicts despite -ignore-other-states
             return judge(Entrance.PROMPT, checks)
         return judge(Entrance.UNATTENDED, checks, current_invocation().overrides)
+
+    def _notify(self, notice: str) -> None:
+        self._notices.append(notice)
+        print_notice(notice)
 
     def _find_links(self, planned: Planned) -> list[Link]:
         """Return a plan's links, including the imports of other roots. Show them to a user."""

@@ -21,7 +21,7 @@ from cli.configuration.items import FallbackError
 from cli.configuration.remote_state_urls import reading_blocks
 from cli.configuration.remote_states import unaffected_outputs
 from cli.notices import as_warning
-from cli.output import print_notice, print_output, shorten
+from cli.output import print_notice, print_output
 from cli.planning.accounts import find_wrong_account
 from cli.planning.affected_states import reader_notices
 from cli.planning.entry import no_input, plan_request
@@ -35,10 +35,11 @@ from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Round, Workplace
 from cli.planning.summary import addresses_in
 from cli.planning.values.exposure import Previewed
-from cli.planning.values.masking import read_values
+from cli.planning.values.masking import PlanValues, read_values
 from cli.planning.verdict import Entrance, Guard, judge
 from cli.policies.checking import stored_policies
 from cli.roots.outcome import RootOutcome, Status
+from cli.roots.reviewing.bound_inputs import InputFlow
 from cli.roots.reviewing.failures import PendingUpstream, find_failed_lookups
 from cli.roots.reviewing.later_changes import read_version_id
 from cli.roots.reviewing.lookups import find_changing
@@ -175,7 +176,7 @@ class RootPlan:
             used_urls,
             tuple(self._secrets()),
             any(state.unknown for state in states.values()) and self._reaches_provider(),
-            tuple(part for writer in writers for part in task.outcomes[writer].output_parts),
+            {url: state.unknown.keys() for url, state in states.items()},
         )
         return self._conclude_preview(last, names, previewed, lambda: plan_json_texts[-1])
 
@@ -330,23 +331,20 @@ class RootPlan:
         """Give an outcome the values for -values, and its masked addresses. Return the notices."""
         notices, secrets = [], list(previewed.secrets)
         if self.task.request.with_values:
-            upstream = SecretOutputs(self.module, self.task)
             values = read_values(
-                self.module, last.plan, show, previewed=previewed, more_secrets=upstream.of
+                self.module,
+                last.plan,
+                show,
+                previewed=previewed,
+                more_secrets=SecretOutputs(self.module, self.task).of,
+                review_id=self.task.options.review_id,
             )
             outcome.values, outcome.secret_outputs = values.changes, values.secret_outputs
-            outcome.output_parts = values.output_parts
             notices += values.notices
             secrets += values.secrets
-
-        unbound = list(self.module.settings.unbound_attributes)
-        if unbound and outcome.values and self.task.options.out:
-            outcome.unbound_attributes = unbound
-            notices.append(f"by unbound_attributes, the apply may set any {', '.join(unbound)}")
-
-        masked = [values.address for values in outcome.values if values.changes_secret]
-        if masked and self.task.options.out:
-            notices.append(f"the review does not bind the masked new values of {shorten(masked)}")
+            key = self.task.options.review_keys.get(self.task.root)
+            if key and not values.omission:
+                notices += self._bind_inputs(outcome, values, key)
 
         outcome.masked_addresses = mask_keys(addresses_in(outcome.changes), secrets)
         if outcome.masked_addresses and self.task.options.out:
@@ -354,6 +352,17 @@ class RootPlan:
                 as_warning("a for_each key is a sensitive output, and is in the review file")
             )
         return notices
+
+    def _bind_inputs(self, outcome: RootOutcome, values: PlanValues, key: bytes) -> list[str]:
+        """Give an outcome the inputs for its review file. Return the notices."""
+        unbound = list(self.module.settings.unbound_attributes)
+        outcome.inputs = InputFlow(self.module.configuration, values, unbound).record(
+            key, outcome.changes, outcome.values, binds_secrets=self.task.options.binds_secrets
+        )
+        if not (unbound and (outcome.values or outcome.inputs)):
+            return []
+        outcome.unbound_attributes = unbound
+        return [f"by unbound_attributes, the apply may set any {', '.join(unbound)}"]
 
     def _pass_on_json(
         self,

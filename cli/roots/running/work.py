@@ -57,6 +57,8 @@ class RunOptions:
     review: Review | None
     # Where a plan writes its review file.
     out: Path | None
+    # Whether that file also binds the secret inputs.
+    binds_secrets: bool = False
     # The absolute path of the directory for -plan-json.
     plan_json: Path | None
     # Where -summary writes the report in Markdown.
@@ -64,7 +66,8 @@ class RunOptions:
     # How many roots may run at a time.
     most_jobs: int
     fail_fast: bool
-    # Each root's key for the digests in `review`, if that has values.
+    # The ID of the review with values that is written or applied, and each root's key for it.
+    review_id: str = ""
     review_keys: Mapping[DiscoveredRoot, bytes] = field(default_factory=dict, repr=False)
 
 

@@ -69,7 +69,7 @@ Raises: KL001, KL101, KL102, KL206, KL310.';
 -- The rows of kl_internal.plan_objects for one plan. As in a state, a mark applies to all instances
 -- of a resource, and to their values before and after the change.
 --
--- A review cannot bind a masked value, so with is_review a mask covers no more than Terraform's
+-- A reviewer must see what changes, so with is_review a mask covers no more than Terraform's
 -- does: only the marked element of a list, and only the marked part of a dynamic value. And
 -- an upstream secret that was once in an attribute masks only its old value, since the client tells
 -- whether the new one depends on a secret.

@@ -283,8 +283,7 @@ language sql immutable
 set search_path = pg_catalog, pg_temp
 as $$
     select p_steps ->> 0 in ('tags', 'tags_all', 'labels') or (
-        attribute.name ~ '(^|_)(id|arn|(host|user)?name|host|user|region|location|zone'
-            '|database|schema|role|owner|namespace|project|environment|engine|type)s?$'
+        attribute.name ~ kl_internal.name_ending('setting')
         and attribute.name <> 'secret_id'  -- the password of a role in Vault
     )
     from (

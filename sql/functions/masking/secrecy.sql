@@ -37,6 +37,8 @@ begin
         v_level := 3;
     elsif v_name ~ kl_internal.name_ending('mention') then
         return 1;
+    elsif v_name ~ kl_internal.name_ending('label') then
+        return -1;
     elsif v_name ~ kl_internal.name_ending('key') then
         return case when kl_internal.is_like_name(p_value) then 0 else 1 end;
     else
@@ -81,9 +83,11 @@ as $$
             | (?:kms|default)[\w-]*(?:encryption|master) [_-]?key
             | bypass | compass | nopasswd | chpasswd | client_certificate | external_id'
         when 'identifier' then '
-            (?:arn|id|name|version|type|url|uri|endpoint|path|file|tag|digest|host) s?
-            | ^user | ^region | namespace | prefix
+            (?:arn|id|name|version|type|url|uri|endpoint|path|file) s? | ^user | ^region
             | (?:public|kms|s3|object|hash|range|sort|partition|cache|tag|site) [_-]?keys?'
+        -- Identifiers, unless the name mentions a secret: a password_digest confirms a guess.
+        when 'label' then '
+            (?:tag|digest|host) s? | namespace | prefix'
         when 'mention' then '
             (?:passw|passphrase|secret|token|connection.?string) .* | pw | ^keys?
             | (?:api|access|account|encryption|master|primary|private|secondary) .?key .*
@@ -96,6 +100,15 @@ as $$
             pass (?:words?|wd|phrase)? | pwd? | secrets? | tokens? | string | binary | credentials?
             | key (?:s|_base|_pem|_openssh|_pem_pkcs8)? | sig (?:nature)? | hook (?:.?ur[il])?
             | dsn'
+        -- Results that seldom follow from a secret argument. Unlike a URL or a digest, no locator
+        -- has room for one.
+        when 'locator' then '
+            (?:^|_) (?:id|arn|name|address|endpoint|host|hostname|fqdn|port|region|self_link
+            | version) s?'
+        -- Settings whose words, such as "production", are all over an estate.
+        when 'setting' then '
+            (?:^|_) (?:id|arn|(?:host|user)?name|host|user|region|location|zone
+            | database|schema|role|owner|namespace|project|environment|engine|type) s?'
         when 'plural' then '
             passwords | secrets | tokens | keys'
         when 'variant' then '

@@ -3,12 +3,14 @@
 -- 1. Mask it as for a policy (mask_plans.sql).
 -- 2. Mask the attributes that may depend on a secret. Only the client has the configuration, so it
 --    names the other parts in shown_before and shown_after. Null stands for all.
--- 3. Mask the old values that may come from a secret (old_values.sql).
--- 4. Label the masked values that change.
--- 5. Mask the checksums and copies of secrets (sensitive_parts.sql).
--- 6. Keep only the attributes that a reviewer needs.
--- 7. For an apply, compare the real values with the reviewed ones (unreviewed_values.sql).
+-- 3. Mask the attributes that contain a known secret (traces.sql). An old value has no
+--    configuration any more, so only this search can tell.
+-- 4. Mask the old values that cannot be searched.
+-- 5. Label the masked values that change, and keep only the attributes that a reviewer needs.
+-- 6. For a review file, add digests of the masked values (value_digests.sql). For its apply,
+--    compare the real values with the reviewed ones (unreviewed_values.sql).
 --
+-- mask_changes.sql has steps 2 to 5. A mask never frees a value, so it can be coarse.
 -- An unknown value arrives as the string "(known after apply)".
 create or replace function kl.plan_values(p_plan text)
 returns text
@@ -18,12 +20,13 @@ set jit = off
 set enable_memoize = off  -- it would hash each document, and none repeats
 as $$
 declare
-    v_plan     jsonb;
-    v_masked   jsonb;
-    v_state_id uuid;
-    v_secrets  record;
-    v_found    text[];  -- null if there are no secrets to search for
-    v_parts    text[];
+    v_plan      jsonb;
+    v_masked    jsonb;
+    v_state_id  uuid;
+    v_variables jsonb;
+    v_strong    text[];
+    v_weak      text[];
+    v_key       bytea;
 begin
     perform kl_internal.require_permission('state:read', p_any_slice => true);
     v_plan := kl_internal.whole_jsonb(p_plan::json);
@@ -34,33 +37,43 @@ begin
     join kl_internal.states as state
         on state.environment_id = place.environment_id and state.name = place.name
     where state.deleted_at is null;
-    v_secrets := kl_internal.secrets_to_search(v_state_id, v_plan);
-    if v_secrets.strings || v_secrets.held <> '{}' then
-        -- Few secrets are anywhere in a plan, and only those are worth a search of each object.
-        v_found := array(
-            select kl_internal.traces_in(kl_internal.unwrapped(v_masked), v_secrets.strings)
-        );
-        v_secrets.credentials := array(
-            select unnest(v_secrets.credentials) intersect select unnest(v_found)
-        );
+
+    v_variables := kl_internal.secret_variables(v_plan -> 'variables');
+    select
+        coalesce(array_agg(trace.text) filter (where not trace.is_weak), '{}'),
+        coalesce(array_agg(trace.text) filter (where trace.is_weak), '{}')
+    into v_strong, v_weak
+    from kl_internal.traces_of_plan(v_state_id, v_plan, v_masked, v_variables) as trace;
+
+    if v_plan ->> 'review_id' <> '' then
+        select decode(derived.key, 'hex') into v_key
+        from kl.review_keys(
+            v_plan ->> 'review_id', array[v_plan ->> 'state'], array[v_plan ->> 'slice']
+        ) as derived;
     end if;
-    v_parts := kl_internal.sensitive_parts_of_plan(v_state_id, v_plan, v_masked);
 
     return coalesce(json_agg(entry.value order by entry.address, entry.deposed_key), '[]')::text
     from (
         select
             change.object ->> 'address', change.object ->> 'deposed_key',
-            kl_internal.review_change(change.object, sides.shown_old, sides.shown_new, v_parts)
-        from kl_internal.masked_changes(v_plan, v_masked) as change
-        cross join kl_internal.mask_change(
-            change.object, change.old, change.new, v_found, v_secrets.credentials, v_secrets.held
-        ) as sides
+            kl_internal.review_change(change.object, change.old, change.new, v_key)
+        from kl_internal.mask_changes(v_plan, v_masked, v_strong, v_weak) as change
         union all
-        -- For the previews that read these outputs. An older client expects only objects.
-        select null, null, json_build_object('output_parts', kl_internal.parts_present(
-            jsonb_path_query_array(v_plan, '$.outputs[*].value'), v_parts
+        -- A client that sends no review_id expects only objects.
+        select null, null, json_build_object('secrets', json_build_object(
+            'variables', array(select jsonb_object_keys(v_variables)),
+            'outputs', array(
+                select distinct v_plan -> 'outputs' -> (found.no::integer - 1) ->> 'name'
+                from kl_internal.find_traces(
+                    array(
+                        select output.entry -> 'value'
+                        from jsonb_array_elements(v_plan -> 'outputs') as output (entry)
+                    ),
+                    v_strong
+                ) as found
+            )
         ))
-        where jsonb_typeof(v_plan -> 'previewed_parts') = 'array'
+        where v_plan ->> 'review_id' is not null
     ) as entry (address, deposed_key, value);
 exception
     when data_exception or program_limit_exceeded then  -- PostgreSQL would log the value
@@ -88,71 +101,12 @@ as $$
         and concat(masked.deposed_key) = concat(clear.value ->> 'deposed_key');
 $$;
 
--- Steps 1 to 4 for one object. p_old and p_new are masked as for a policy. The last three arguments
--- come from secrets_to_search, and p_strings is null if that has found nothing.
-create or replace function kl_internal.mask_change(
-    p_object      jsonb,
-    p_old         jsonb,
-    p_new         jsonb,
-    p_strings     text[],
-    p_credentials text[],
-    p_held        text[],
-    out shown_old jsonb,
-    out shown_new jsonb
-)
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
-as $$
-declare
-    v_before     constant jsonb := nullif(p_object -> 'before', 'null');
-    v_after      constant jsonb := nullif(p_object -> 'after', 'null');
-    v_is_exposed constant boolean := p_object @> '{"had_upstream": true}' and p_strings is not null;
-begin
-    shown_old := kl_internal.mask_other_parts(
-        kl_internal.mask_shifted(p_old, v_after, p_new),
-        coalesce(nullif(p_object -> 'shown_before', 'null'), 'true')
-    );
-    shown_new := kl_internal.mask_other_parts(
-        kl_internal.mask_shifted(p_new, v_before, p_old),
-        coalesce(nullif(p_object -> 'shown_after', 'null'), 'true')
-    );
-    if p_strings is not null or p_object -> 'shown_before' = '{}' then
-        shown_old := kl_internal.mask_kept(shown_old, p_object -> 'kept');
-        shown_new := kl_internal.mask_kept(shown_new, p_object -> 'kept');
-    end if;
-
-    -- A new value may copy an old one of another object. But a mask leaves it unbound, so only a
-    -- credential that it cannot have by chance counts.
-    shown_new := kl_internal.mask_found(shown_new, null, array(
-        select credential.text
-        from unnest(p_credentials) as credential (text)
-        where kl_internal.looks_random(credential.text)
-    ));
-    shown_old := case
-        when v_is_exposed then kl_internal.mask_found(shown_old, shown_new, p_strings, p_held)
-        else kl_internal.mask_found(shown_old, shown_new, p_credentials)
-    end;
-    shown_old := kl_internal.mask_computed(v_before, shown_old, v_after);
-    if v_is_exposed then  -- last, because a secret with a gap leaves no trace
-        shown_old := kl_internal.mask_digests(shown_old, shown_new);
-    end if;
-
-    -- An attribute that stays the same must not look changed.
-    select shown_old || coalesce(jsonb_object_agg(attribute.key, attribute.value), '{}')
-    into shown_old
-    from jsonb_each(shown_new) as attribute
-    where v_before -> attribute.key = v_after -> attribute.key;
-    shown_new := kl_internal.label_masks(shown_new, v_before, v_after);
-end;
-$$;
-
--- Steps 5 to 7 for one object. p_old and p_new are from mask_change.
+-- One object of the result. p_old and p_new are from mask_changes. p_key is null without a review.
 create or replace function kl_internal.review_change(
     p_object jsonb,
     p_old    jsonb,
     p_new    jsonb,
-    p_parts  text[]
+    p_key    bytea
 )
 returns json
 language plpgsql stable
@@ -162,8 +116,7 @@ as $$
 declare
     v_before     constant jsonb := nullif(p_object -> 'before', 'null');
     v_after      constant jsonb := nullif(p_object -> 'after', 'null');
-    v_parts      constant text[] :=
-        kl_internal.parts_present(jsonb_build_array(v_before, v_after), p_parts);
+    v_key        constant bytea := kl_internal.keyed_hash(p_key, p_object ->> 'address');
     -- Nothing of the old object carries over to a new one, and an import chooses an ID.
     v_carried    constant jsonb := case
         when p_object -> 'actions' ? 'create' then null
@@ -175,36 +128,22 @@ declare
         from jsonb_each(v_carried) as attribute
         where attribute.value = v_after -> attribute.key
     );
-    v_free       text[];
+    v_values     jsonb := jsonb_build_object(
+        'address', p_object ->> 'address', 'deposed', concat(p_object ->> 'deposed_key'),
+        'before', p_old - v_unchanged, 'after', p_new - v_unchanged
+    );
     v_unreviewed jsonb := '[]';
 begin
     if p_object -> 'reviewed' <> 'null' then
-        -- A part that the review has shown is bound.
-        v_free := array(
-            select part.text
-            from unnest(v_parts) as part (text)
-            where part.text not in (
-                select unnest(kl_internal.parts_present(p_object #> '{reviewed,after}', v_parts))
-            )
-        );
         v_unreviewed := kl_internal.unreviewed_values(
-            p_object ->> 'type',
-            kl_internal.mask_parts(p_object -> 'reviewed', v_free),
-            kl_internal.mask_parts(v_carried, v_free),
-            kl_internal.mask_parts(v_after, v_free),
-            kl_internal.mask_parts(p_new, v_free)
+            p_object ->> 'type', p_object -> 'reviewed', v_carried, v_after, p_new, v_key
         );
-        v_unreviewed := kl_internal.without_added_defaults(v_unreviewed, p_object);
+    elsif v_key is not null and v_after is not null and p_object -> 'actions' <> '["read"]' then
+        v_values := v_values || kl_internal.value_digests(
+            v_key, p_old - v_unchanged, p_new - v_unchanged, v_before, v_after
+        );
     end if;
-    return json_build_object(
-        'values', json_build_object(
-            'address', p_object ->> 'address',
-            'deposed', concat(p_object ->> 'deposed_key'),
-            'before', kl_internal.mask_parts(p_old - v_unchanged, v_parts),
-            'after', kl_internal.mask_new_parts(p_new - v_unchanged, p_old, v_parts)
-        ),
-        'unreviewed', v_unreviewed
-    );
+    return json_build_object('values', v_values, 'unreviewed', v_unreviewed);
 end;
 $$;
 
@@ -229,97 +168,4 @@ language sql immutable
 set search_path = pg_catalog, pg_temp
 as $$
     select jsonb_path_query_array(p_path, 'strict $.**.value ? (@.type() == "string")');
-$$;
-
--- Step 1. A mark does not follow its element to another position in a list. So mask, in each
--- attribute, the values that are masked on the other side of the change. A name does follow its
--- value, and a mask for the password "postgres" would leave the image beside it unbound.
-create or replace function kl_internal.mask_shifted(
-    p_masked       jsonb,
-    p_other        jsonb,
-    p_other_masked jsonb
-)
-returns jsonb
-language sql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-    select jsonb_object_agg(attribute.key, case
-        when p_other -> attribute.key <> p_other_masked -> attribute.key
-        then kl_internal.mask_copies(attribute.value, array(
-            select kl_internal.hidden_values(
-                p_other -> attribute.key, p_other_masked -> attribute.key
-            )
-            except all
-            select named.value
-            from kl_internal.hidden_values(
-                p_other -> attribute.key, kl_internal.mask_named(p_other -> attribute.key, '', '')
-            ) as named (value)
-            where kl_internal.is_like_name(named.value #>> '{}')
-        ))
-        else attribute.value
-    end)
-    from jsonb_each(p_masked) as attribute;
-$$;
-
--- Step 2. p_shown is true for a whole value, or names some fields, as in {"spec": {"image": true}}.
-create or replace function kl_internal.mask_other_parts(p_value jsonb, p_shown jsonb)
-returns jsonb
-language plpgsql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-    if p_value is null or p_shown = 'true' or p_value in ('null', '[]', '{}', '""') then
-        return p_value;
-    elsif p_shown is not null and jsonb_typeof(p_value) = 'object' then
-        return jsonb_object_agg(
-            field.key, kl_internal.mask_other_parts(field.value, p_shown -> field.key)
-        )
-        from jsonb_each(p_value) as field;
-    elsif p_shown is not null and jsonb_typeof(p_value) = 'array' then
-        return jsonb_agg(kl_internal.mask_other_parts(element.value, p_shown) order by element.no)
-        from jsonb_array_elements(p_value) with ordinality as element (value, no);
-    end if;
-    return '"(sensitive value)"';
-end;
-$$;
-
--- Step 4. Two masks look alike, so the new one says if the value behind it changes.
-create or replace function kl_internal.label_masks(p_shown jsonb, p_before jsonb, p_after jsonb)
-returns jsonb
-language plpgsql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-    if p_shown is null or p_shown = p_after or p_before = p_after then
-        return p_shown;
-    elsif p_after in ('"(known after apply)"', '"(blocks known after apply)"') then
-        return p_after;
-    elsif jsonb_typeof(p_shown) = 'object' then
-        return jsonb_object_agg(field.key, kl_internal.label_masks(
-            field.value, p_before -> field.key, p_after -> field.key
-        ))
-        from jsonb_each(p_shown) as field;
-    elsif jsonb_typeof(p_shown) = 'array' then
-        return jsonb_agg(
-            case  -- an element that has only moved is unchanged
-                when p_after -> element.no in (
-                    select old.value from kl_internal.members(p_before) as old
-                ) then p_shown -> element.no
-                else kl_internal.label_masks(
-                    p_shown -> element.no, p_before -> element.no, p_after -> element.no
-                )
-            end
-            order by element.no
-        )
-        from generate_series(0, jsonb_array_length(p_shown) - 1) as element (no);
-    elsif kl_internal.decoded(p_shown) <> p_shown then  -- JSON with masked fields
-        return to_jsonb(kl_internal.label_masks(
-            kl_internal.decoded(p_shown), kl_internal.decoded(p_before),
-            kl_internal.decoded(p_after)
-        )::text);
-    elsif coalesce(p_before, 'null') = 'null' then
-        return '"(sensitive value)"';
-    end if;
-    return '"(new sensitive value)"';
-end;
 $$;

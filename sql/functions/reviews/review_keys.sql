@@ -34,8 +34,8 @@ end;
 $$;
 
 comment on function kl.review_keys(text, text[], text[]) is
-'Return the keys with which a review file hashes the files of its root modules: one row for each
-state, in the given order.
+'Return the keys with which a review file hashes the files, inputs and masked values of its root
+modules: one row for each state, in the given order.
 
 p_review_id: the "id" of the review file. The other arguments are as for kl.state_heads, and the
 states need not exist. It needs state:read, and stores nothing.

@@ -12,7 +12,8 @@ declare
     );
     v_strings text[];
     v_secrets text[];
-    v_held    text[];
+    v_names   constant text[] := array(select jsonb_object_keys(v_outputs));
+    v_traced  text[];
 begin
     with strings as materialized (
         select string.*, array(
@@ -30,27 +31,24 @@ begin
             from strings as string
             cross join unnest(string.credentials) as credential (text)
             where kl_internal.looks_random(credential.text)
-        ),
-        kl_internal.searchable(array(
-            select credential.text
-            from strings as string
-            cross join unnest(string.credentials) as credential (text)
-            -- Private keys and signed tokens share their headers with public values.
-            where length(credential.text) <= 128 and strpos(
-                (select kl_internal.readable_inputs(p_state)),
-                kl_internal.letters_and_digits(kl_internal.json_escaped(string.value))
-            ) > 0
-        ))
-    into v_strings, v_secrets, v_held;
+        )
+    into v_strings, v_secrets;
 
+    v_traced := array(
+        select v_names[found.no]
+        from kl_internal.find_traces(
+            array(select v_outputs -> unnest(v_names) -> 'value'),
+            kl_internal.all_traces(v_secrets) || array(select kl_internal.own_traces(
+                array(select kl_internal.stored_secrets(v_state.id, p_slice))
+            ))
+        ) as found
+    );
     return array(
         select output.key
         from jsonb_each(v_outputs) as output
-        cross join kl_internal.unwrapped(output.value -> 'value') as layers (value)
         where output.value -> 'sensitive' = 'true'
-            or (v_secrets <> '{}' and kl_internal.is_unsearchable(layers.value))
-            or kl_internal.has_trace(layers.value, v_secrets)
-            or kl_internal.has_fragment(kl_internal.without_words(layers.value), null, v_held)
+            or output.key = any (v_traced)
+            or (v_secrets <> '{}' and kl_internal.is_unsearchable(output.value -> 'value'))
             -- A region beside a password is in every ARN, so only its exact copy counts.
             or kl_internal.has_any(output.value -> 'value', jsonb_build_object('values', v_strings))
         union
@@ -66,32 +64,13 @@ end;
 $$;
 
 comment on function kl.secret_outputs(text, text) is
-'Name the outputs of a state that are or were sensitive, or pass on a secret of another state.
+'Name the outputs of a state that are or were sensitive, or contain a known secret.
 
 kl plan -values masks the attributes that depend on them. The permission outputs:read is enough.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL205, KL206.';
 
--- The letters and digits of the outputs that a state has read, if the caller may read the whole
--- state. So the caller already has any secret that is in this text.
-create or replace function kl_internal.readable_inputs(p_state text)
-returns text
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_state kl_internal.states;
-begin
-    v_state := kl_internal.find_state(p_state, 'state:read');
-    return string_agg(kl_internal.letters_and_digits(remote.outputs::text), ' ')
-    from kl_internal.stored_inputs(v_state.id, p_since => null) as remote;
-exception
-    when sqlstate 'KL101' or sqlstate 'KL102' then
-        return null;
-end;
-$$;
-
--- The terraform_remote_state objects of a state: the current ones, or all since a version.
-create or replace function kl_internal.stored_inputs(p_state_id uuid, p_since bigint)
+-- The terraform_remote_state objects of a state, in all versions.
+create or replace function kl_internal.stored_inputs(p_state_id uuid)
 returns table (backend text, outputs jsonb)
 language sql stable
 set search_path = pg_catalog, pg_temp
@@ -102,7 +81,7 @@ as $$
         from kl_internal.blocks as block
         where block.state_id = p_state_id and block.type = 'terraform_remote_state'
     ) as block
-    cross join lateral kl_internal.instances_of(p_state_id, block.config_path, p_since) as instance
+    cross join kl_internal.instances_of(p_state_id, block.config_path, p_since => 0) as instance
     cross join lateral kl_internal.object_of(p_state_id, instance.id) as object
     cross join kl_internal.projected(object.body) as parsed (body);
 $$;
@@ -163,11 +142,14 @@ as $$
     from (
         select distinct output.key, output.value
         from unnest(p_reader_ids) as reader (id)
-        cross join lateral kl_internal.stored_inputs(reader.id, p_since => 0) as remote
+        cross join lateral kl_internal.stored_inputs(reader.id) as remote
         cross join lateral kl_internal.members(remote.outputs) as output
         where remote.backend <> 'http' and output.key is not null and (
             jsonb_typeof(output.value) = 'object'
-            or kl_internal.secrecy(output.key, null) >= 1
+            or (
+                kl_internal.secrecy(output.key, null) >= 1
+                and output.key !~* kl_internal.name_ending('label')
+            )
         )
     ) as output
     cross join lateral kl_internal.long_strings('', jsonb_build_object(output.key, output.value))

@@ -1,121 +1,127 @@
--- The secrets that a value may have in one of the forms that Terraform's functions give them: as
--- they are, in another case, escaped, in base64 or hashed. The search is for values whose
--- configuration is not at hand. It accepts more coincidences than the permanent marks could.
-create or replace function kl_internal.traces_in(p_value jsonb, p_secrets text[])
+-- The one search of a review: whether a value contains a whole known secret (known_secrets.sql).
+--
+-- A *trace* is a form that Terraform's functions give to a secret: a copy, base64 or a checksum.
+-- Values and traces are first reduced to their letters and digits. So neither the escapes of JSON
+-- and URLs, nor the indentation of YAML, nor a change of case hides a copy.
+
+-- The traces that each value has, with that value's position in p_values.
+create or replace function kl_internal.find_traces(p_values jsonb[], p_traces text[])
+returns table (no bigint, trace text)
+language sql stable
+set search_path = pg_catalog, pg_temp
+set enable_mergejoin = off  -- the planner cannot estimate the positions, and would sort them
+as $$
+    with texts as materialized (
+        select given.no, given.value, kl_internal.letters_and_digits(given.value::text)::bytea
+        from unnest(p_values) with ordinality as given (value, no)
+        where p_traces <> '{}'
+            and jsonb_typeof(given.value) not in ('null', 'boolean')
+            and given.value #>> '{}' <> all (kl_internal.placeholders())
+    )
+    -- Hashing the 8 characters at each position takes the same time for any number of traces.
+    select text.no, trace.text
+    from (
+        select
+            text.no, text.letters, generate_series(1, length(text.letters) - 7) as start
+        from texts as text (no, value, letters)
+    ) as text
+    join unnest(p_traces) as trace (text)
+        on substr(text.letters, text.start, 8) = substr(convert_to(trace.text, 'UTF8'), 1, 8)
+        and substr(text.letters, text.start, length(trace.text)) = convert_to(trace.text, 'UTF8')
+    union
+    select text.no, trace.text
+    from unnest(p_traces) as trace (text)
+    join texts as text (no, value, letters) on case
+        when trace.text ^@ '"' then strpos(text.value::text, trace.text) > 0
+        else position(convert_to(trace.text, 'UTF8') in text.letters) > 0
+    end
+    where length(trace.text) < 8 or trace.text ^@ '"';
+$$;
+
+-- The traces of a secret's copies: as it is, and in base64 at each of the three alignments. A
+-- secret with hardly any letters counts only as a whole string.
+create or replace function kl_internal.copy_traces(p_secret text)
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_text    constant text := p_value::text;
-    v_letters constant text := kl_internal.letters_and_digits(v_text);
-    v_secret  text;
-    v_plain   text;
+    v_bytes   constant bytea := convert_to(p_secret, 'UTF8');
+    v_letters constant text := kl_internal.letters_and_digits(to_json(p_secret)::text);
+    v_length  integer;
 begin
-    if p_value <@ '[null, true, false, "", [], {}]' then
-        return;
+    return next case when length(v_letters) >= 4 then v_letters else to_json(p_secret)::text end;
+    if length(v_bytes) < 8 then
+        return next to_json(encode(v_bytes, 'base64'))::text;
     end if;
-    foreach v_secret in array p_secrets loop
-        v_plain := kl_internal.letters_and_digits(kl_internal.json_escaped(v_secret));
-        if (length(v_plain) >= 4 and strpos(v_letters, v_plain) > 0)
-            or (length(v_plain) < 4 and v_secret = any (regexp_split_to_array(v_text, '\W+')))
-            or exists (
-                select
-                from kl_internal.encoded_forms(convert_to(v_secret, 'UTF8')) as form (text)
-                where form.text <> '' and strpos(v_text, form.text) > 0
-            )
-        then
-            return next v_secret;
-        end if;
+    for v_start in 1 .. 3 loop
+        v_length := (length(v_bytes) - v_start + 1) / 3 * 3;
+        continue when v_length < 6;
+        return next kl_internal.letters_and_digits(
+            encode(substr(v_bytes, v_start, v_length), 'base64')
+        );
     end loop;
 end;
 $$;
 
-create or replace function kl_internal.has_trace(p_value jsonb, p_secrets text[])
-returns boolean
+-- The traces of a secret's checksums: their first 8 characters, in hexadecimal and in base64.
+-- PostgreSQL has no SHA-1, so the client sends those.
+create or replace function kl_internal.checksum_traces(p_secrets text[])
+returns setof text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_has_md5 boolean;
+begin
+    begin
+        v_has_md5 := md5(p_secrets[1]) is not null;
+    exception
+        when internal_error then  -- FIPS mode
+            v_has_md5 := false;
+    end;
+    return query
+        select left(kl_internal.letters_and_digits(encode(digest.bytes, encoding.name)), 8)
+        from unnest(p_secrets) as secret (text)
+        cross join convert_to(secret.text, 'UTF8') as plain (bytes)
+        cross join unnest(array[
+            sha256(plain.bytes), sha512(plain.bytes),
+            case when v_has_md5 then decode(md5(plain.bytes), 'hex') end
+        ]) as digest (bytes)
+        cross join unnest('{hex,base64}'::text[]) as encoding (name)
+        where digest.bytes is not null;
+end;
+$$;
+
+-- Both kinds of traces.
+create or replace function kl_internal.all_traces(p_secrets text[])
+returns text[]
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select p_secrets <> '{}' and exists (select from kl_internal.traces_in(p_value, p_secrets));
+    select array(
+        select kl_internal.copy_traces(unnest(p_secrets))
+        union
+        select kl_internal.checksum_traces(p_secrets)
+    );
 $$;
 
 -- The part of a JSON text that neither a change of case nor the escapes of JSON and URLs alter.
 create or replace function kl_internal.letters_and_digits(p_text text)
 returns text
 language sql immutable
-set search_path = pg_catalog, pg_temp
 as $$
-    select lower(regexp_replace(p_text, '\\+(u00..|[nrt])|%[0-9A-F]{2}|[^A-Za-z0-9]', '', 'g'));
+    select lower(regexp_replace(
+        p_text collate "C", '(?:\\+(?:u00..|[nrt])|%[0-9A-F]{2}|[^A-Za-z0-9])+', '', 'g'
+    )) collate "default";
 $$;
 
--- Strings that give a secret away: itself in quotes, base64 at each alignment, and its digests.
-create or replace function kl_internal.encoded_forms(p_secret bytea)
-returns setof text
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    select to_json(convert_from(p_secret, 'UTF8'))::text
-    union all
-    select '"' || encode(p_secret, 'base64') || '"'
-    union all
-    select encode(
-        substr(p_secret, shift.start, least((length(p_secret) - shift.start + 1) / 3 * 3, 54)),
-        'base64'  -- 54 bytes fit into its first line
-    )
-    from generate_series(1, 3) as shift (start)
-    union all
-    select left(encode(digest.bytes, encoding.name), 8)
-    from unnest(array[decode(md5(p_secret), 'hex'), sha256(p_secret), sha512(p_secret)])
-        as digest (bytes)
-    cross join unnest('{hex,base64}'::text[]) as encoding (name);
-$$;
-
--- An array of a value and the texts that it has in base64, at any depth, as in a cloud-init file.
-create or replace function kl_internal.unwrapped(p_value jsonb)
-returns jsonb
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    with recursive layers (value) as (
-        select p_value
-        union
-        select to_jsonb(decoded.text)
-        from layers as layer
-        cross join regexp_matches(layer.value::text, '\\+[nrt]|([A-Za-z0-9+/]{6,}=*)', 'g')
-            as encoded (match)
-        cross join kl_internal.from_base64(encoded.match[1]) as decoded (text)
-        where decoded.text is not null
-    )
-    select jsonb_agg(layer.value) from layers as layer;
-$$;
-
--- The text that a string encodes in base64. Null for any other string, and for binary data.
-create or replace function kl_internal.from_base64(p_text text)
-returns text
-language plpgsql immutable strict
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_escaped text;
-begin
-    if length(p_text) % 4 <> 0 or p_text !~ '^[A-Za-z0-9+/]+={0,2}$' then
-        return null;
-    end if;
-    begin
-        v_escaped := replace(encode(decode(p_text, 'base64'), 'escape'), '\000', '');  -- UTF-16
-        return convert_from(decode(v_escaped, 'escape'), 'UTF8');
-    exception
-        when data_exception then
-            return null;
-    end;
-end;
-$$;
-
--- Whether a value has a result of base64gzip or bcrypt, which cannot be searched.
+-- Whether a value has a result of base64gzip or bcrypt, which cannot be searched. The last three
+-- patterns are the first one in base64, as in a cloud-init file.
 create or replace function kl_internal.is_unsearchable(p_value jsonb)
 returns boolean
 language sql immutable
 set search_path = pg_catalog, pg_temp
 as $$
-    select p_value::text ~ '"H4sI|H4sIA|\$2a\$';
+    select p_value::text ~ '"H4sI|H4sIA|\$2a\$|SDRzSU|g0c0lB|INHNJQ';
 $$;

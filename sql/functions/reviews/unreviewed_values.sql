@@ -1,36 +1,69 @@
--- How a review binds values. Each new value that the reviewer saw must be the one that the apply
--- plans. These stay free:
+-- How a review binds values. Each new value must be the one that the apply plans: a shown one by
+-- itself, and a masked one by its digest (value_digests.sql). These stay free:
 --
--- - Values that were unknown or masked in the review, and the unbound attributes of .kl.toml.
+-- - Unknown values, whose inputs the client binds, and the unbound attributes of .kl.toml.
 -- - Values that the apply leaves as they are. The cloud may have changed them, as with
 --   ignore_changes, or an earlier attempt has applied them, and the provider has normalized them.
---   But a value is not free to stay at the old one that the review showed it leaving. If that
---   one was masked, any stored value may be it.
+--   But a value is not free to stay at the old one that the review showed it leaving.
 --
 -- The comparison uses the real planned values, and reports the masked ones.
 
--- The differences of one object: [{"path": "tags.Team", "reviewed": ..., "planned": ...}].
--- p_reviewed has the review's before and after, and the list unbound.
+-- The differences of one object: [{"path": "tags.Team", "reviewed": ..., "planned": ...}], or
+-- [{"path": "password", "is_masked": true}] for another digest. p_reviewed has the review's values
+-- of the object, and the list unbound. Files before version 4 have no digests.
 create or replace function kl_internal.unreviewed_values(
     p_type     text,
     p_reviewed jsonb,
     p_before   jsonb,
     p_after    jsonb,
-    p_shown    jsonb
+    p_shown    jsonb,
+    p_key      bytea
 )
 returns jsonb
-language sql stable
+language plpgsql stable
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
-    select coalesce(jsonb_agg(difference.value order by attribute.key), '[]')
-    from jsonb_each(p_reviewed -> 'after') as attribute
-    cross join lateral kl_internal.unreviewed_below(
-        attribute.key, (select kl_internal.unbound_paths(p_type, p_reviewed -> 'unbound')),
-        coalesce(p_reviewed -> 'before' -> attribute.key, attribute.value), attribute.value,
-        p_before -> attribute.key, coalesce(p_after -> attribute.key, 'null'),
-        p_shown -> attribute.key
-    ) as difference (value)
-    where p_after is not null;
+declare
+    v_unbound     constant text[] := kl_internal.unbound_paths(p_type, p_reviewed -> 'unbound');
+    v_differences jsonb[] := '{}';
+    v_name        text;
+    v_reviewed    jsonb;
+    v_old         jsonb;
+    v_planned     jsonb;
+begin
+    for v_name, v_reviewed in
+        select attribute.key, attribute.value
+        from jsonb_each(p_reviewed -> 'after') as attribute
+        where p_after is not null
+        order by attribute.key
+    loop
+        v_old := coalesce(p_reviewed -> 'before' -> v_name, v_reviewed);
+        v_planned := coalesce(p_after -> v_name, 'null');
+        if p_reviewed -> 'old_digests' ? v_name then
+            if p_reviewed -> 'old_digests' ->> v_name
+                = kl_internal.digest_of_masked(p_key, v_name, null, p_before -> v_name)
+            then
+                v_old := coalesce(p_before -> v_name, v_old);
+            elsif v_planned = p_before -> v_name then
+                continue;
+            end if;
+        end if;
+        -- The same for a shown old value, or a new object that an earlier attempt has created.
+        continue when v_planned = p_before -> v_name and p_reviewed -> 'digests' ? v_name
+            and not (p_reviewed -> 'before' ? v_name and v_old = v_planned);
+
+        v_differences := v_differences || array(select kl_internal.unreviewed_below(
+            v_name, v_unbound, v_old, v_reviewed, p_before -> v_name, v_planned, p_shown -> v_name
+        ));
+        if p_reviewed -> 'digests' ? v_name and p_reviewed -> 'digests' ->> v_name
+            <> kl_internal.digest_of_masked(p_key, v_name, v_reviewed, v_planned)
+        then
+            v_differences := v_differences || jsonb_build_object('path', v_name, 'is_masked', true);
+        end if;
+    end loop;
+    return to_jsonb(v_differences);
+end;
 $$;
 
 -- The entries that apply to a type, without that type. A tag or a label includes its copies.
@@ -89,7 +122,6 @@ begin
         or (v_is_kept and v_must_leave is not true)
         -- A preview's unknown output has no type, so it converts no other element of its map.
         or (v_kind in ('number', 'boolean') and p_after = to_jsonb(p_reviewed::text))
-        or (v_kind = 'string' and kl_internal.fills_parts(p_reviewed #>> '{}', p_after #>> '{}'))
     then
         return;
     end if;
@@ -144,9 +176,7 @@ begin
         return query select unnest(v_inner);
     else
         -- It may have a secret that only the review has recognized.
-        if p_shown is not null and p_shown <> 'null' and kl_internal.has_more_parts(
-            kl_internal.unwrapped(p_reviewed)::text, kl_internal.unwrapped(p_shown)::text
-        ) then
+        if p_shown <> 'null' and p_reviewed::text ~ 'sensitive (value|part)\)' then
             p_shown := '"(sensitive value)"';
         end if;
         return next jsonb_build_object('path', p_path, 'reviewed', p_reviewed, 'planned', p_shown);

@@ -1,4 +1,4 @@
-"""The search for secrets in values whose configuration is not at hand."""
+"""The search for upstream secrets in values whose configuration is not at hand."""
 
 import base64
 import hashlib
@@ -44,19 +44,15 @@ def shown_before(backend, old, new="none", secrets=(URL,), **more):
     "old",
     [
         "jdbc://db1/x?password=Zq7xK2m9Tw4v&ssl=true",
-        "mysql -pZq7xK2m9",
-        "key-7XK2",
-        "v4wT9m",
-        {"Zq7x": 1},
-        encoded("H=db1\nP=Zq7xK2m9Tw4v"),
-        "Basic " + encoded("é:K2m9T"),
-        encoded("content: " + encoded("P=Zq7xK2m9Tw4v")),
-        base64.b64encode("$p = Zq7xK2m9Tw4v".encode("utf-16-le")).decode(),
+        "ZQ7XK2M9TW4V",
+        {"Zq7xK2m9Tw4v": 1},
+        *(encoded(f"{start}=Zq7xK2m9Tw4v\nH=db1") for start in ("P", "PW", "PWD")),
+        hashlib.sha512(URL.encode()).hexdigest()[:8],
         encoded("content: H4sIAAAAAAAA/0rLz"),
         "admin:$2a$10$abc",
     ],
 )
-def test_an_old_value_with_a_fragment_is_masked(backend, old):
+def test_an_old_value_with_a_secret_is_masked(backend, old):
     assert shown_before(backend, old) == MASK
 
 
@@ -77,6 +73,12 @@ def test_an_unrelated_old_value_shows(backend, old, new):
 
 def test_a_sensitive_word_that_the_new_value_shows_masks_nothing(backend):
     assert shown_before(backend, "read orders-1", "* orders-1", ["orders"]) == "read orders-1"
+
+
+@pytest.mark.parametrize("old", [["7!"], encoded("7!")])
+def test_a_tiny_secret_counts_only_as_a_whole_string(backend, old):
+    assert shown_before(backend, old, secrets=["7!"]) == MASK
+    assert shown_before(backend, "v7!", secrets=["7!"]) == "v7!"
 
 
 def test_a_secret_outlasts_the_dependencies_of_its_object(backend):
@@ -129,13 +131,7 @@ def test_a_replacement_shows_no_change_where_there_is_none(backend):
     assert shown_before(backend, "small", "small", **options) == "small"
 
 
-@pytest.mark.parametrize("digest", [SALTED.hexdigest(), base64.b64encode(SALTED.digest()).decode()])
-def test_an_old_digest_is_masked_if_there_is_a_secret(backend, digest):
-    assert shown_before(backend, {"sum": f"v1 {digest}"}) == {"sum": f"v1 {MASK}"}
-    assert shown_before(backend, digest, secrets=[]) == digest
-
-
-def test_a_masked_new_value_does_not_make_a_fragment_public(backend):
+def test_a_masked_new_value_does_not_make_a_secret_public(backend):
     old, new = {"b": "Zq7xK2m9Tw4v"}, {"b": "none", "c": "Zq7xK2m9Tw4v"}
     safe = {"a": {"b": True}}
     assert shown_before(backend, old, new, shown_before=safe, shown_after=safe) == MASK
@@ -144,16 +140,16 @@ def test_a_masked_new_value_does_not_make_a_fragment_public(backend):
 @pytest.mark.parametrize(
     "secret", [URL, encoded(URL), "Name=stproduction01;Key=Zq7xK2m9Tw4v", {"a": "Zq7xK2m9Tw4v"}]
 )
-def test_an_output_with_a_fragment_is_secret(backend, secret):
+def test_an_output_with_a_credential_is_secret(backend, secret):
     outputs = {
         "stage": "prod",
-        "cut": "key-Zq7xK",
-        "reversed": "v4wT9m2Kx7qZ",
+        "cut": "key-Zq7xK2m9Tw4v",
+        "encoded": encoded("app:Zq7xK2m9Tw4v"),
         "host": "orders.c9akciq32.eu-west-1.internal:5432",
         "arn": "arn:aws:sns:eu-west-1:1:orders-production",
     }
     reader = reader_of(backend, secret, held=secret, outputs=outputs)
-    assert backend.server.call("secret_outputs", state=reader.name) == ["cut", "reversed"]
+    assert backend.server.call("secret_outputs", state=reader.name) == ["cut", "encoded"]
 
 
 def test_no_answer_confirms_a_part_of_a_guess(backend):

@@ -1,0 +1,239 @@
+-- Steps 2 to 5 of plan_values.sql: each object of a plan, with its old and new values as a review
+-- shows them. p_masked is from kl.mask_plans, and the traces are from traces_of_plan.
+create or replace function kl_internal.mask_changes(
+    p_plan   jsonb,
+    p_masked jsonb,
+    p_strong text[],
+    p_weak   text[]
+)
+returns table (object jsonb, old jsonb, new jsonb)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with changes as materialized (
+        select
+            row_number() over () as no, change.object,
+            kl_internal.mask_other_parts(
+                kl_internal.mask_shifted(change.old, change.object -> 'after', change.new),
+                coalesce(nullif(change.object -> 'shown_before', 'null'), 'true')
+            ) as old,
+            kl_internal.mask_other_parts(
+                kl_internal.mask_shifted(change.new, change.object -> 'before', change.old),
+                coalesce(nullif(change.object -> 'shown_after', 'null'), 'true')
+            ) as new,
+            -- Its earlier configuration may have read a secret.
+            change.object @> '{"had_upstream": true}' and p_strong || p_weak <> '{}' as was_exposed
+        from kl_internal.masked_changes(p_plan, p_masked) as change
+    ),
+    attributes as materialized (
+        select
+            row_number() over () as no, change.no as change_no, change.was_exposed, side.is_new,
+            attribute.key as name, attribute.value
+        from changes as change
+        cross join lateral (values (false, change.old), (true, change.new)) as side (is_new, shown)
+        cross join jsonb_each(side.shown) as attribute
+        where attribute.value not in ('null', 'true', 'false', '""', '[]', '{}')
+    ),
+    found as materialized (
+        select
+            attribute.change_no, attribute.was_exposed, attribute.is_new, attribute.name,
+            hit.trace, hit.trace in (select unnest(p_strong)) as is_strong
+        from kl_internal.find_traces(
+            array(select attribute.value from attributes as attribute order by attribute.no),
+            p_strong || p_weak
+        ) as hit
+        join attributes as attribute on attribute.no = hit.no
+    ),
+    hidden (change_no, is_new, name) as materialized (
+        select found.change_no, found.is_new, found.name from found where found.is_strong
+        union
+        -- A weak trace that the new value shows, too, is no secret.
+        select found.change_no, false, found.name
+        from found
+        where found.was_exposed
+        group by found.change_no, found.name, found.trace
+        having not bool_or(found.is_new)
+        union
+        select attribute.change_no, false, attribute.name
+        from attributes as attribute
+        where attribute.was_exposed and not attribute.is_new
+            and kl_internal.is_unsearchable(attribute.value)
+    ),
+    masks as (
+        select
+            hidden.change_no,
+            jsonb_object_agg(hidden.name, '(sensitive value)'::text)
+                filter (where not hidden.is_new) as old,
+            jsonb_object_agg(hidden.name, '(sensitive value)'::text)
+                filter (where hidden.is_new) as new
+        from hidden
+        group by hidden.change_no
+    )
+    select change.object, sides.shown_old, sides.shown_new
+    from changes as change
+    left join masks as mask on mask.change_no = change.no
+    cross join kl_internal.finish_masks(
+        nullif(change.object -> 'before', 'null'), nullif(change.object -> 'after', 'null'),
+        change.old || coalesce(mask.old, '{}'), change.new || coalesce(mask.new, '{}')
+    ) as sides;
+$$;
+
+-- Steps 4 and 5 for one object. p_old and p_new are the masked forms of p_before and p_after.
+create or replace function kl_internal.finish_masks(
+    p_before      jsonb,
+    p_after       jsonb,
+    p_old         jsonb,
+    p_new         jsonb,
+    out shown_old jsonb,
+    out shown_new jsonb
+)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    -- An attribute that stays the same must not look changed.
+    select
+        kl_internal.mask_computed(p_before, p_old, p_after)
+        || coalesce(jsonb_object_agg(attribute.key, attribute.value), '{}')
+    into shown_old
+    from jsonb_each(p_new) as attribute
+    where p_before -> attribute.key = p_after -> attribute.key;
+    shown_new := kl_internal.label_masks(p_new, p_before, p_after);
+end;
+$$;
+
+-- Step 1. A mark does not follow its element to another position in a list. So mask, in each
+-- attribute, the values that are masked on the other side of the change. A name does follow its
+-- value, and a mask for the password "postgres" would hide the image beside it.
+create or replace function kl_internal.mask_shifted(
+    p_masked       jsonb,
+    p_other        jsonb,
+    p_other_masked jsonb
+)
+returns jsonb
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select jsonb_object_agg(attribute.key, case
+        when p_other -> attribute.key <> p_other_masked -> attribute.key
+        then kl_internal.mask_copies(attribute.value, array(
+            select kl_internal.hidden_values(
+                p_other -> attribute.key, p_other_masked -> attribute.key
+            )
+            except all
+            select named.value
+            from kl_internal.hidden_values(
+                p_other -> attribute.key, kl_internal.mask_named(p_other -> attribute.key, '', '')
+            ) as named (value)
+            where kl_internal.is_like_name(named.value #>> '{}')
+        ))
+        else attribute.value
+    end)
+    from jsonb_each(p_masked) as attribute;
+$$;
+
+-- Step 2. p_shown is true for a whole value, or names some fields, as in {"spec": {"image": true}}.
+create or replace function kl_internal.mask_other_parts(p_value jsonb, p_shown jsonb)
+returns jsonb
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if p_value is null or p_shown = 'true' or p_value in ('null', '[]', '{}', '""') then
+        return p_value;
+    elsif p_shown is not null and jsonb_typeof(p_value) = 'object' then
+        return jsonb_object_agg(
+            field.key, kl_internal.mask_other_parts(field.value, p_shown -> field.key)
+        )
+        from jsonb_each(p_value) as field;
+    elsif p_shown is not null and jsonb_typeof(p_value) = 'array' then
+        return jsonb_agg(kl_internal.mask_other_parts(element.value, p_shown) order by element.no)
+        from jsonb_array_elements(p_value) with ordinality as element (value, no);
+    end if;
+    return '"(sensitive value)"';
+end;
+$$;
+
+-- Step 4. A provider may have computed an old value from a secret of the same object, as a checksum
+-- or in the response of an API. Such a computed attribute has no known new value.
+create or replace function kl_internal.mask_computed(p_before jsonb, p_shown jsonb, p_after jsonb)
+returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_names  text[];
+    v_values jsonb[];
+    v_own    text[];
+    v_traced bigint[];
+begin
+    select array_agg(attribute.key), array_agg(attribute.value) into v_names, v_values
+    from jsonb_each(p_shown) as attribute
+    where p_shown <> p_before
+        and attribute.value not in ('null', '""', '[]', '{}', '"(sensitive value)"')
+        and coalesce(p_after -> attribute.key, 'null') in ('null', '"(known after apply)"');
+    if v_names is null then
+        return p_shown;
+    end if;
+
+    v_own := array(
+        select string.value
+        from kl_internal.named_secrets('', p_before, p_shown) as hidden (pair)
+        cross join jsonb_each(hidden.pair) as secret
+        cross join kl_internal.sensitive_strings('', secret.value, p_shortest => 1) as string
+        where string.is_secret or length(string.value) >= 8
+    );
+    v_traced := array(
+        select found.no
+        from kl_internal.find_traces(v_values, kl_internal.all_traces(v_own)) as found
+    );
+    return p_shown || coalesce(jsonb_object_agg(attribute.name, '(sensitive value)'::text), '{}')
+    from unnest(v_names, v_values) with ordinality as attribute (name, value, no)
+    where attribute.no = any (v_traced)
+        or attribute.value #>> '{}' ~ '^("?[0-9a-f]{32,}"?|[A-Za-z0-9+/]{6,}==?)$'
+        or (v_own <> '{}' and kl_internal.is_unsearchable(attribute.value));
+end;
+$$;
+
+-- Step 5. Two masks look alike, so the new one says if the value behind it changes.
+create or replace function kl_internal.label_masks(p_shown jsonb, p_before jsonb, p_after jsonb)
+returns jsonb
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if p_shown is null or p_shown = p_after or p_before = p_after then
+        return p_shown;
+    elsif p_after in ('"(known after apply)"', '"(blocks known after apply)"') then
+        return p_after;
+    elsif jsonb_typeof(p_shown) = 'object' then
+        return jsonb_object_agg(field.key, kl_internal.label_masks(
+            field.value, p_before -> field.key, p_after -> field.key
+        ))
+        from jsonb_each(p_shown) as field;
+    elsif jsonb_typeof(p_shown) = 'array' then
+        return jsonb_agg(
+            case  -- an element that has only moved is unchanged
+                when p_after -> element.no in (
+                    select old.value from kl_internal.members(p_before) as old
+                ) then p_shown -> element.no
+                else kl_internal.label_masks(
+                    p_shown -> element.no, p_before -> element.no, p_after -> element.no
+                )
+            end
+            order by element.no
+        )
+        from generate_series(0, jsonb_array_length(p_shown) - 1) as element (no);
+    elsif kl_internal.decoded(p_shown) <> p_shown then  -- JSON with masked fields
+        return to_jsonb(kl_internal.label_masks(
+            kl_internal.decoded(p_shown), kl_internal.decoded(p_before),
+            kl_internal.decoded(p_after)
+        )::text);
+    elsif coalesce(p_before, 'null') = 'null' then
+        return '"(sensitive value)"';
+    end if;
+    return '"(new sensitive value)"';
+end;
+$$;
