@@ -73,7 +73,7 @@ def test_values(server, tmp_path, capsys, workload):
         assert done.results == {"app": "applied"}
         return planned - start, used() - planned
 
-    table = SizeTable(f"with -values against without, CPU time (limit for a plan: 1.5); {title}")
+    table = SizeTable(f"with -values against without, CPU time; {title}", {"plan": 1.5})
     for size in sizes:
         terraform = Terraform(tmp_path.resolve() / str(size), programs()["terraform"])
         repository = Monorepo(terraform, server.url, f"{workload}-{size}")
