@@ -96,7 +96,8 @@ class ValueFlow:
     def reads(self, block: Node, names: Iterable[str], omitted: frozenset[str]) -> Reads:
         """Return what some members of a block read, except through the `omitted` paths."""
         found: Reads = set()
-        todo = [(block, Part((name,), part.omitted)) for name, part in _parts_of(names, omitted)]
+        parts = {name: Part((), omitted).below(name) for name in names}
+        todo = [(block, Part((name,), part.omitted)) for name, part in parts.items() if part]
         seen = set(todo)
         while todo:
             for target in self._direct(*todo.pop()):
@@ -177,12 +178,6 @@ class ValueFlow:
             (top,) = _members_of(hcl.syntax_tree(without_comments))
             members += _members_of(top) if top.type == "block" else [top]
         return members if texts else None
-
-
-def _parts_of(names: Iterable[str], omitted: frozenset[str]) -> Iterator[tuple[str, Part]]:
-    for name in names:
-        if part := Part((), omitted).below(name):
-            yield name, part
 
 
 def _extended(steps: list[str], part: Part) -> Part:

@@ -213,9 +213,14 @@ def is_change(resource: ResourceChange) -> bool:
 
 
 def identify(resource: ResourceChange, *, is_exact: bool = False) -> _Object:
-    """Return an object with its address and its marks, but without values."""
+    """Return an object with its address and its marks, but without values.
+
+    With `is_exact`, a mark covers only its own element of a list, unless that may have moved.
+    """
     change = resource.change
-    sensitive = [*true_paths(change.before_sensitive), *true_paths(change.after_sensitive)]
+    old, new = list(true_paths(change.before_sensitive)), list(true_paths(change.after_sensitive))
+    has_both_sides = _NULL not in (change.before, change.after)
+    shifted = {path[:1] for path in set(old) ^ set(new)} if has_both_sides else set()
     return _Object(
         resource.address,
         resource.type,
@@ -225,8 +230,8 @@ def identify(resource: ResourceChange, *, is_exact: bool = False) -> _Object:
         resource.deposed,
         resource.previous_address,
         marks=[
-            [_mark_step(step, is_exact=is_exact) for step in path]
-            for path in dict.fromkeys(sensitive)
+            [_mark_step(step, is_exact=is_exact and path[:1] not in shifted) for step in path]
+            for path in dict.fromkeys(old + new)
         ],
     )
 

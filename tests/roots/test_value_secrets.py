@@ -384,3 +384,13 @@ def test_the_checksum_of_a_secret_with_a_neutral_name_is_masked_downstream(repos
     repository.plan(PLAN)
     assert summary(repository).count("input = (sensitive value)") == 3
     assert leaked(repository, "winter") == []
+
+
+@pytest.mark.slow
+def test_a_secret_that_shifts_in_its_list_stays_masked(repository):
+    repository.root("app", 'R "a" { input = ["first", sensitive("qz7x")] }')
+    repository.apply()
+    repository.root("app", 'R "a" { input = [sensitive("qz7x"), "last"] }')
+    repository.plan(PLAN)
+    assert "(sensitive value)" in summary(repository)
+    assert leaked(repository, "qz7x") == []

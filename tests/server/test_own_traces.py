@@ -81,7 +81,7 @@ def test_the_copy_of_a_credential_is_masked(backend, holder, value):
 @pytest.mark.parametrize(
     ("holder", "value"),
     [
-        (parameter("v2", kind="String"), md5("v2")),
+        (parameter("v2", kind="String"), "v2"),
         (parameter("4711"), md5("0815")),
         (parameter(""), md5("")),
         (parameter("production"), "production"),

@@ -152,13 +152,6 @@ def test_an_output_that_copies_a_part_of_a_sensitive_one_is_secret(backend):
     assert backend.server.call("secret_outputs", state=reader.name) == ["copy"]
 
 
-def test_a_secret_that_has_shifted_in_its_list_stays_masked(backend):
-    marks = [[{"type": "get_attr", "value": "env"}, {"element": 0}]]
-    found = masked(backend, {"env": ["new", "qz7x", "v1"]}, {"env": ["qz7x", "v2"]}, marks=marks)
-    assert found["values"]["before"] == {"env": [MASK, MASK, "v1"]}
-    assert found["values"]["after"] == {"env": [MASK, "v2"]}
-
-
 @pytest.mark.parametrize(
     ("own_port", "other_port", "stops"), [(22, 80, False), (23, 80, True), (22, 81, True)]
 )

@@ -103,21 +103,6 @@ def test_a_credential_is_masked_although_the_new_value_has_it_too(backend):
 def test_a_name_beside_a_password_is_no_credential(backend, name):
     secret = {"password": "Zq7xK2m9Tw4v", "setting": name}
     assert shown_before(backend, [name, "v1"], [name, "v2"], [secret]) == [name, "v1"]
-    reader = reader_of(backend, secret, held=secret, outputs={"label": f"uses {name}"})
-    assert backend.server.call("secret_outputs", state=reader.name) == []
-
-
-def test_a_password_that_was_cut_from_a_neutral_field_is_masked(backend):
-    assert shown_before(backend, "wintersun2019", secrets=[{"conn": "app:wintersun2019"}]) == MASK
-
-
-@pytest.mark.parametrize(
-    "token", ["5b1f0c9e-7a42-4d6b-9c13-e08f2a7d64b5", "xK3_a9Zq-Lm27Rt_bV5n", "k3j4h5g6f7d8s9a0"]
-)
-def test_a_token_that_was_cut_from_the_path_of_a_url_is_masked(backend, token):
-    secrets = [f"https://hooks.internal/notifications-production/{token}/start"]
-    assert shown_before(backend, f"ping {token}", secrets=secrets) == MASK
-    assert shown_before(backend, "notifications-production", secrets=secrets) != MASK
 
 
 def test_a_long_sensitive_name_does_not_mask_its_neighbours(backend):

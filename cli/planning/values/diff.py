@@ -47,12 +47,6 @@ class ChangeValues(Struct, frozen=True, omit_defaults=True):
     digests: dict[str, str] = {}
     old_digests: dict[str, str] = {}
 
-    @property
-    def changes_secret(self) -> bool:
-        """Return whether a masked value changes, or is added."""
-        before, after, mask = _encode(self.before), _encode(self.after), _MASK.encode()
-        return _CHANGED_MASK.encode() in after or after.count(mask) > before.count(mask)
-
     def hidden_attributes(self) -> Iterator[str]:
         """Yield the names of the new values that have an unknown or a masked part."""
         for name, value in (self.after or {}).items():

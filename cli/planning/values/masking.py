@@ -80,17 +80,10 @@ class PlanValues:
     plan_json: PlanJson = field(default_factory=lambda: PlanJson(""), repr=False)
     # The sensitive outputs that the plan has read, which an instance key must not show.
     secrets: list[object] = field(default_factory=list, repr=False)
-    # The addresses of the actions that it invokes.
-    actions: list[str] = field(default_factory=list)
     # Why the plan has no values, if so.
     omission: str | None = None
-
-    @property
-    def notices(self) -> list[str]:
-        """Return the notices about the values that a reviewer does not get."""
-        if self.omission:
-            return [f"no values are shown or bound, because {self.omission}"]
-        return [f"the arguments of {shorten(self.actions)} are not shown"] if self.actions else []
+    # For a reviewer, about the values that are left out.
+    notices: list[str] = field(default_factory=list)
 
 
 def read_values(
@@ -111,7 +104,8 @@ def read_values(
         return PlanValues()
     if omission := _find_omission(root):
         outputs = {change.node.name for change in plan.changes if change.node.kind == "output"}
-        return PlanValues(secret_outputs=outputs, omission=omission)
+        notice = f"no values are shown or bound, because {omission}"
+        return PlanValues(secret_outputs=outputs, omission=omission, notices=[notice])
 
     previewed, bounds = previewed or Previewed(), bounds or {}
     plan_json = parse_plan(show(), "the plan")
@@ -149,8 +143,9 @@ def _result_of(response: bytes, plan: Plan, plan_json: PlanJson, exposure: Expos
         unknown_inputs=exposure.unknown_inputs,
         plan_json=plan_json,
         secrets=exposure.secrets,
-        actions=sorted(set(plan.invocations)),
     )
+    if actions := shorten(sorted(set(plan.invocations))):
+        result.notices.append(f"the arguments of {actions} are not shown")
     for entry in entries:
         if entry.values:
             result.changes.append(entry.values)

@@ -4,17 +4,18 @@ Only `kl plan -values` writes values into that file. The server compares them, b
 sql/functions/reviews/unreviewed_values.sql. bound_inputs.py covers those that it cannot compare.
 """
 
+import json
 from collections.abc import Callable, Iterable
 from typing import Final
 
 from cli.configuration.addresses import node_of
-from cli.output import encode_json, escaped, shorten
+from cli.output import escaped, shorten
 from cli.planning.root_module import RootModule
 from cli.planning.summary import ChangeRecord, records_of
 from cli.planning.values.diff import UNKNOWN, Json, contrast
 from cli.planning.values.masking import Bound, PlanValues, Unreviewed, read_values
 from cli.roots.outcome import Status
-from cli.roots.reviewing.bound_inputs import InputComparison, InputFlow, is_variable
+from cli.roots.reviewing.bound_inputs import Differences, ReviewInputs, is_variable
 from cli.roots.reviewing.review_file import ReviewedRoot
 from cli.roots.reviewing.secret_outputs import SecretOutputs
 from cli.roots.running.work import RootTask
@@ -58,58 +59,58 @@ def name_other_values(
     if missing:
         return f"its plan lacks these reviewed objects: {shorten(sorted(missing))}; review again"
 
-    inputs = InputComparison(
-        InputFlow(module.configuration, planned, reviewed.unbound_attributes or []),
-        task.options.review_keys.get(task.root, b""),  # an older file has no key, and no inputs
-        reviewed.changes,
-        reviewed.values or [],
-        reviewed.inputs or {},
+    values, unbound = reviewed.values or [], reviewed.unbound_attributes or []
+    inputs = ReviewInputs(module.configuration, planned, reviewed.changes, values, unbound)
+    # An older file has neither a key nor inputs.
+    differences = inputs.compare(
+        task.options.review_keys.get(task.root, b""), reviewed.inputs or {}
     )
-    if inputs.emptied:
-        names = shorten(inputs.emptied)
+    if names := shorten(sorted(differences.emptied)):
         return escaped(f"these secrets were set in the review, but are empty now: {names}")
-    if reason := _name_differences(plan, planned, inputs, reviewed):
+    if reason := _name_differences(plan, planned, inputs, differences, reviewed):
         return escaped(reason)
-    if inputs.freed:
-        notify(
-            escaped(f"these inputs differ from the review, and are free: {', '.join(inputs.freed)}")
-        )
+    if names := ", ".join(sorted(differences.free)):
+        notify(escaped(f"these inputs differ from the review, and are free: {names}"))
     return None
 
 
 def _name_differences(
-    plan: Plan, planned: PlanValues, inputs: InputComparison, reviewed: ReviewedRoot
+    plan: Plan,
+    planned: PlanValues,
+    inputs: ReviewInputs,
+    differences: Differences,
+    reviewed: ReviewedRoot,
 ) -> str | None:
     """Name the values or the inputs that differ, and the entries that would free them."""
-    descriptions, entries = [], []
-    for address, differences in planned.unreviewed.items():
-        block = node_of(address)
-        for difference in differences:
+    descriptions, entries, masked = [], set(), set()
+    for address, found in planned.unreviewed.items():
+        for difference in found:
+            place = node_of(address), difference.path
             if not difference.is_masked:
                 descriptions.append(_describe(address, difference))
-                entries.append(_entry_for(address, difference))
-            elif not inputs.excuse(block, difference.path):
+                entries.add(_entry_for(address, difference))
+                continue
+            masked.add(place)
+            if not inputs.is_excused(*place, differences):
                 descriptions.append(f"{address} has another masked value in {difference.path}")
-                entries += inputs.causes(block, difference.path) or [
-                    _entry_for(address, difference)
-                ]
+                if not inputs.find_causes([place], differences):
+                    entries.add(_entry_for(address, difference))
 
     # After a complete apply, a data source may well have newer results.
-    other = [name for name in inputs.violations() if plan.has_changes or is_variable(name)]
+    causes = inputs.find_causes(masked, differences)
+    other = sorted(name for name in causes if plan.has_changes or is_variable(name))
     if descriptions:
         reason = f"these values were not reviewed: {shorten(descriptions, _MOST_NAMED)}"
     elif other:
-        reason, entries = f"these inputs differ from the reviewed ones: {shorten(other)}", other
+        reason = f"these inputs differ from the reviewed ones: {shorten(other)}"
     else:
         return None
     if reviewed.result == Status.INCOMPLETE.value:
         return f"its review was incomplete, and {reason}; review again"
-    listed = ", ".join(
-        encode_json(entry).decode() for entry in sorted(set(entries))[:_MOST_ENTRIES]
-    )
+    listed = json.dumps(sorted(entries | causes)[:_MOST_ENTRIES], ensure_ascii=False)
     return (
         f"{reason}; review again; if a value differs in every job, first set"
-        f" unbound_attributes = [{listed}] in .kl.toml"
+        f" unbound_attributes = {listed} in .kl.toml"
     )
 
 

@@ -113,7 +113,7 @@ def _explain_files(
     names = differing(files)
     where = shorten(names, 5) or "its [[root]] table in .kl.toml, or the order of -var-file"
     reason = f"its files differ from the reviewed ones: {where}; review again"
-    has_new_secret = any(values.changes_secret for values in reviewed.values or ())
+    has_new_secret = any(values.digests for values in reviewed.values or ())
     if has_new_secret and any(name.endswith((".tfvars", ".tfvars.json")) for name in names):
         reason += "; if a secret differs in every job, first declare its variable sensitive"
     return reason

@@ -39,7 +39,7 @@ from cli.planning.values.masking import PlanValues, read_values
 from cli.planning.verdict import Entrance, Guard, judge
 from cli.policies.checking import stored_policies
 from cli.roots.outcome import RootOutcome, Status
-from cli.roots.reviewing.bound_inputs import InputFlow
+from cli.roots.reviewing.bound_inputs import ReviewInputs
 from cli.roots.reviewing.failures import PendingUpstream, find_failed_lookups
 from cli.roots.reviewing.later_changes import read_version_id
 from cli.roots.reviewing.lookups import find_changing
@@ -356,9 +356,9 @@ class RootPlan:
     def _bind_inputs(self, outcome: RootOutcome, values: PlanValues, key: bytes) -> list[str]:
         """Give an outcome the inputs for its review file. Return the notices."""
         unbound = list(self.module.settings.unbound_attributes)
-        outcome.inputs = InputFlow(self.module.configuration, values, unbound).record(
-            key, outcome.changes, outcome.values, binds_secrets=self.task.options.binds_secrets
-        )
+        configuration = self.module.configuration
+        inputs = ReviewInputs(configuration, values, outcome.changes, outcome.values, unbound)
+        outcome.inputs = inputs.record(key, binds_secrets=self.task.options.binds_secrets)
         if not (unbound and (outcome.values or outcome.inputs)):
             return []
         outcome.unbound_attributes = unbound

@@ -95,20 +95,8 @@ $$;
 
 -- The strings of a sensitive value that are long enough to search for, including those in nested
 -- JSON, trimmed if they stay long enough. A string is a secret if it is the whole value, or is
--- named like a secret. Inlined.
+-- named like a secret.
 create or replace function kl_internal.long_strings(p_name text, p_value jsonb)
-returns table (value text, is_secret boolean)
-language sql stable
-as $$
-    select * from kl_internal.sensitive_strings(p_name, p_value, p_shortest => 8);
-$$;
-
--- The same for any least length.
-create or replace function kl_internal.sensitive_strings(
-    p_name     text,
-    p_value    jsonb,
-    p_shortest integer
-)
 returns table (value text, is_secret boolean)
 language sql stable
 set search_path = pg_catalog, pg_temp
@@ -149,7 +137,7 @@ as $$
         select kl_internal.decoded(field.value) #>> '{}' where field.value #>> '{}' like '"%'
     ) as string (text)
     where jsonb_typeof(field.value) = 'string'
-        and length(string.text) >= p_shortest and string.text <> '(scrubbed)';
+        and length(string.text) >= 8 and string.text <> '(scrubbed)';
 $$;
 
 -- The object, array or string that a string encodes as JSON. Any other value is returned as it is.

@@ -4,26 +4,28 @@
 -- What a configuration may hash or copy: each secret, and its fields at any depth. Each element of
 -- p_secrets has the form {"name": value}.
 create or replace function kl_internal.secret_texts(p_secrets jsonb[])
-returns table (name text, text text)
+returns table (name text, text text, is_field boolean)
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    with recursive fields (name, value) as (
-        select secret.key, secret.value
+    with recursive fields (name, value, is_field) as (
+        select secret.key, secret.value, false
         from unnest(p_secrets) as given (pair)
         cross join jsonb_each(given.pair) as secret
         union
-        select coalesce(child.name, field.name), child.value
+        select
+            coalesce(child.name, field.name), child.value, field.is_field or child.name is not null
         from fields as field
         cross join kl_internal.fields_of_secret(field.value) as child
     )
-    select field.name, field.value #>> '{}'
+    select field.name, field.value #>> '{}', field.is_field
     from fields as field
     where jsonb_typeof(field.value) in ('string', 'number')
         and field.value #>> '{}' <> all (kl_internal.placeholders() || '{""}');
 $$;
 
--- The members of a document, or the credentials in a URL, a connection string or a file.
+-- The members of a document, the text in base64, or the credentials in a URL, a connection string
+-- or a file.
 create or replace function kl_internal.fields_of_secret(p_value jsonb)
 returns table (name text, value jsonb)
 language plpgsql stable
@@ -40,6 +42,8 @@ declare
 begin
     if jsonb_typeof(v_document) in ('object', 'array') then
         return query select member.key, member.value from kl_internal.members(v_document) as member;
+    elsif v_text ~ '^[A-Za-z0-9+/]{8,}={0,2}$' then
+        return query select null, to_jsonb(kl_internal.from_base64(v_text));
     elsif v_text ~ '[=:\s]' then
         return query
             select null, to_jsonb(btrim(v_text, E' \r\n')) where octet_length(v_text) <= 16384
@@ -87,103 +91,16 @@ begin
 end;
 $$;
 
--- The parts of a sensitive output that grant access. A URL or a document also has names, such as
--- "production" or "readonly", which unrelated values share. p_is_secret is false for a field of a
--- sensitive object that is not named like a secret. A part is not certain if only its name or only
--- its randomness suggests it.
-create or replace function kl_internal.credentials_in(p_string text, p_is_secret boolean)
-returns table (value text, is_certain boolean)
-language plpgsql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_compound constant text := '\n.|://|^\s*[[{]\s*["{]|^[A-Za-z _]{3,}=.*[;& ]\w+=|^arn:'
-        '|^/[a-z]+/|[a-z0-9-]{3}\.[a-z]{2,8}(:\d+|/|$)';
-    -- ARNs and certificates, the latter also in base64.
-    v_public   constant text := '\marn:[^\s"]+|BEGIN CERTIFICATE-+[^-]+'
-        '|LS0tLS1CRUdJTiBDRVJU[^\s"]*';
-    v_in_url   constant text := ':([^:@/\s]+)@';
-    v_text     text;
-begin
-    foreach v_text in array array_remove(array[p_string, kl_internal.from_base64(p_string)], null)
-    loop
-        if p_is_secret and v_text !~ v_compound then
-            return query select v_text, true;
-            continue;
-        end if;
-        v_text := regexp_replace(v_text, v_public, ' ', 'g');
-        v_text := regexp_replace(v_text, '([A-Za-z0-9+/]{64})\r?\n', '\1', 'g');  -- as in PEM
-        return query
-            select (regexp_matches(v_text, v_in_url, 'g'))[1], true
-            union
-            select named.value, kl_internal.looks_random(named.value)
-            from kl_internal.assignments(v_text) as named
-            where kl_internal.secrecy(named.name, null) >= 1
-            union
-            select run.match[1], false
-            from regexp_matches(v_text, '[A-Za-z0-9+/]{100,}|[^\s"''=:@,;&?/._-]{12,}', 'g')
-                as run (match)
-            where kl_internal.looks_random(run.match[1]);
-    end loop;
-end;
-$$;
-
--- Unlike a name, a commit or the ID of a cloud object, a generated secret mixes both cases with
--- digits, and has few words.
-create or replace function kl_internal.looks_random(p_text text)
-returns boolean
-language sql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-    select (p_text ~ '^[0-9a-f]{32,}$' and length(p_text) <> 40) or (
-        p_text ~ '[a-z][A-Z0-9]' and p_text ~ '\d[A-Z]|[A-Z]\d'
-        and length(regexp_replace(p_text, '[A-Z]?[a-z]{3,}|[_-]', '', 'g')) >= 8
-    );
-$$;
-
--- What a configuration may cut or decode out of a secret, such as the password of a URL.
-create or replace function kl_internal.parts_of_secret(p_secret text)
-returns setof text
-language plpgsql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    -- Neither the lines of a PEM key nor the scheme of a URL are worth a search.
-    v_delimiter constant text := '-----BEGIN[^-]*-----[^-]*|\w+://|[\s"''=:@,;&?<>]';
-    v_in_path   constant text := '[/:]([\w-]{16,})(?![\w.-])';
-begin
-    return query
-        select part.text
-        from unnest(array[p_secret, kl_internal.from_base64(p_secret)]) as whole (text)
-        cross join unnest(whole.text || regexp_split_to_array(whole.text, v_delimiter))
-            as part (text)
-        where length(kl_internal.letters_and_digits(part.text)) >= 8
-        union
-        -- The URL of a webhook has its token in the path.
-        select segment.match[1]
-        from regexp_matches(p_secret, v_in_path, 'g') as segment (match)
-        where strpos(p_secret, '://') > 0 and segment.match[1] ~ '\d|[a-z][A-Z]';
-end;
-$$;
-
 -- The text that a string encodes in base64. Null for any other string, and for binary data.
 create or replace function kl_internal.from_base64(p_text text)
 returns text
 language plpgsql immutable strict
 set search_path = pg_catalog, pg_temp
 as $$
-declare
-    v_escaped text;
 begin
-    if length(p_text) % 4 <> 0 or p_text !~ '^[A-Za-z0-9+/]+={0,2}$' then
+    return convert_from(decode(p_text, 'base64'), 'UTF8');
+exception
+    when data_exception then
         return null;
-    end if;
-    begin
-        v_escaped := replace(encode(decode(p_text, 'base64'), 'escape'), '\000', '');  -- UTF-16
-        return convert_from(decode(v_escaped, 'escape'), 'UTF8');
-    exception
-        when data_exception then
-            return null;
-    end;
 end;
 $$;

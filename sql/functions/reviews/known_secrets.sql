@@ -7,47 +7,38 @@
 --     triggers = sha256(var.login)    (would confirm a guess)
 
 -- The traces for a plan. p_masked is from kl.mask_plans, and p_variables from secret_variables.
--- A weak trace is that of a string which unrelated values may have, such as a host in a secret URL.
+-- The weak ones count only in old values, whose configuration may have read any field.
 create or replace function kl_internal.traces_of_plan(
     p_state_id  uuid,
     p_plan      jsonb,
     p_masked    jsonb,
-    p_variables jsonb
+    p_variables jsonb,
+    out strong  text[],
+    out weak    text[]
 )
-returns table (text text, is_weak boolean)
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    with upstream as materialized (
-        select secret.* from kl_internal.upstream_strings(p_state_id, p_plan) as secret
+    with given (pair) as materialized (
+        select kl_internal.secrets_read_by(p_state_id)
+        union
+        select jsonb_build_object('secret', jsonb_path_query(p_plan, '$.read_secrets[*]'))
+        union
+        select p_variables
     ),
-    traces (text, is_weak) as (
-        select kl_internal.own_traces(array(
-            select kl_internal.secrets_of(change.object ->> 'type', side.clear, side.shown)
-            from kl_internal.masked_changes(p_plan, p_masked) as change
-            cross join lateral (
-                values
-                    (change.object -> 'before', change.old), (change.object -> 'after', change.new)
-            ) as side (clear, shown)
-            union
-            select kl_internal.stored_secrets(p_state_id, concat(p_plan ->> 'slice'))
-            union
-            select p_variables
-        )), false
-        union all
-        select left(jsonb_array_elements_text(p_plan -> 'checksums'), 8), false
-        union all
-        select unnest(kl_internal.all_traces(array(
-            select secret.text from upstream as secret where secret.is_certain
-        ))), false
-        union all
-        select unnest(kl_internal.all_traces(array(
-            select secret.text from upstream as secret
-            union
-            select variable.text from kl_internal.secret_texts(array[p_variables]) as variable
-        ))), true
+    own (pair) as (
+        select kl_internal.named_secrets('', side.clear, side.shown)
+        from kl_internal.masked_changes(p_plan, p_masked) as change
+        cross join lateral (
+            values (change.object -> 'before', change.old), (change.object -> 'after', change.new)
+        ) as side (clear, shown)
+        union
+        select kl_internal.stored_secrets(p_state_id, concat(p_plan ->> 'slice'))
     )
-    select trace.text, bool_and(trace.is_weak) from traces as trace group by trace.text;
+    select
+        kl_internal.traces_of(array(table given union table own), p_least => 3)
+            || array(select left(jsonb_array_elements_text(p_plan -> 'checksums'), 8)),
+        kl_internal.traces_of(array(table given), p_least => 1);
 $$;
 
 -- The root variables that are secrets. The client sends those that are named like one. But a value
@@ -64,56 +55,6 @@ as $$
         from jsonb_path_query(variable.value, 'strict $.** ? (@.type() == "string" && @ != "")')
             as string (value)
     ) is not true;
-$$;
-
--- The sensitive strings of all upstream states, and their parts. A certain one is a credential.
-create or replace function kl_internal.upstream_strings(p_state_id uuid, p_plan jsonb)
-returns table (text text, is_certain boolean)
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    with direct as materialized (
-        select string.* from kl_internal.strings_used_by(array[p_state_id]) as string
-        union
-        select string.*
-        from jsonb_path_query(p_plan, '$.read_secrets[*]') as output (value)
-        cross join kl_internal.sensitive_strings('', output.value, p_shortest => 1) as string
-    ),
-    -- A root in between may no longer have the output that passed a secret on.
-    known as materialized (
-        select string.*
-        from kl_internal.strings_used_by(kl_internal.with_upstreams(p_state_id)) as string
-        union
-        table direct
-    )
-    select direct.value, false from direct
-    union
-    select kl_internal.parts_of_secret(direct.value), false from direct
-    union
-    select kl_internal.parts_of_secret(known.value), false from known where known.is_secret
-    union
-    select
-        credential.value,
-        credential.is_certain and not kl_internal.is_like_name(credential.value)
-    from known
-    cross join kl_internal.credentials_in(known.value, known.is_secret) as credential
-    where length(kl_internal.letters_and_digits(credential.value)) >= 8;
-$$;
-
--- The traces of a state's own secrets: the checksums of all, and the copies of its credentials.
-create or replace function kl_internal.own_traces(p_secrets jsonb[])
-returns setof text
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    with secrets as materialized (
-        select secret.* from kl_internal.secret_texts(p_secrets) as secret
-    )
-    select kl_internal.checksum_traces(array(select distinct secret.text from secrets as secret))
-    union
-    select kl_internal.copy_traces(secret.text)
-    from secrets as secret
-    where kl_internal.is_credential(secret.name, secret.text);
 $$;
 
 -- The masked values of the stored resources, which a scoped plan may lack. A slice gets only its
@@ -147,7 +88,7 @@ as $$
                 select known.type from kl_internal.type_shapes as known where known.marks <> '[]'
             )
     )
-    select kl_internal.secrets_of(content.type, attributes.clear, kl_internal.masked_attributes(
+    select kl_internal.named_secrets('', attributes.clear, kl_internal.masked_attributes(
         jsonb_build_object('attributes', attributes.clear), content.type, content.marks
     ))
     from marked as block
@@ -155,20 +96,6 @@ as $$
     cross join lateral kl_internal.content_of(p_state_id, instance.id) as content
     cross join kl_internal.untyped_attributes(content.document) as attributes (clear)
     where instance.path <@ (select (kl_internal.find_slice(p_state_id, p_slice)).writes);
-$$;
-
--- The masked values of one object.
-create or replace function kl_internal.secrets_of(p_type text, p_clear jsonb, p_shown jsonb)
-returns setof jsonb
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-    if p_type = 'aws_ssm_parameter' and p_clear ->> 'type' in ('String', 'StringList') then
-        return;  -- the provider calls every parameter sensitive
-    end if;
-    return query select kl_internal.named_secrets('', p_clear, p_shown);
-end;
 $$;
 
 -- The largest masked values below a field, each with its nearest name other than "value".

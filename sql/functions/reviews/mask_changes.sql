@@ -1,5 +1,5 @@
--- Steps 2 to 5 of plan_values.sql: each object of a plan, with its old and new values as a review
--- shows them. p_masked is from kl.mask_plans, and the traces are from traces_of_plan.
+-- Steps 2 to 5 of plan_values.sql. This returns each object of a plan with its masked old and new
+-- values. p_masked is from kl.mask_plans, and the traces are from traces_of_plan.
 create or replace function kl_internal.mask_changes(
     p_plan   jsonb,
     p_masked jsonb,
@@ -14,15 +14,13 @@ as $$
         select
             row_number() over () as no, change.object,
             kl_internal.mask_other_parts(
-                kl_internal.mask_shifted(change.old, change.object -> 'after', change.new),
-                coalesce(nullif(change.object -> 'shown_before', 'null'), 'true')
+                change.old, coalesce(nullif(change.object -> 'shown_before', 'null'), 'true')
             ) as old,
             kl_internal.mask_other_parts(
-                kl_internal.mask_shifted(change.new, change.object -> 'before', change.old),
-                coalesce(nullif(change.object -> 'shown_after', 'null'), 'true')
+                change.new, coalesce(nullif(change.object -> 'shown_after', 'null'), 'true')
             ) as new,
             -- Its earlier configuration may have read a secret.
-            change.object @> '{"had_upstream": true}' and p_strong || p_weak <> '{}' as was_exposed
+            change.object @> '{"had_upstream": true}' and p_weak <> '{}' as was_exposed
         from kl_internal.masked_changes(p_plan, p_masked) as change
     ),
     attributes as materialized (
@@ -69,68 +67,11 @@ as $$
         from hidden
         group by hidden.change_no
     )
-    select change.object, sides.shown_old, sides.shown_new
-    from changes as change
-    left join masks as mask on mask.change_no = change.no
-    cross join kl_internal.finish_masks(
-        nullif(change.object -> 'before', 'null'), nullif(change.object -> 'after', 'null'),
-        change.old || coalesce(mask.old, '{}'), change.new || coalesce(mask.new, '{}')
-    ) as sides;
-$$;
-
--- Steps 4 and 5 for one object. p_old and p_new are the masked forms of p_before and p_after.
-create or replace function kl_internal.finish_masks(
-    p_before      jsonb,
-    p_after       jsonb,
-    p_old         jsonb,
-    p_new         jsonb,
-    out shown_old jsonb,
-    out shown_new jsonb
-)
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
-as $$
-begin
-    -- An attribute that stays the same must not look changed.
     select
-        kl_internal.mask_computed(p_before, p_old, p_after)
-        || coalesce(jsonb_object_agg(attribute.key, attribute.value), '{}')
-    into shown_old
-    from jsonb_each(p_new) as attribute
-    where p_before -> attribute.key = p_after -> attribute.key;
-    shown_new := kl_internal.label_masks(p_new, p_before, p_after);
-end;
-$$;
-
--- Step 1. A mark does not follow its element to another position in a list. So mask, in each
--- attribute, the values that are masked on the other side of the change. A name does follow its
--- value, and a mask for the password "postgres" would hide the image beside it.
-create or replace function kl_internal.mask_shifted(
-    p_masked       jsonb,
-    p_other        jsonb,
-    p_other_masked jsonb
-)
-returns jsonb
-language sql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-    select jsonb_object_agg(attribute.key, case
-        when p_other -> attribute.key <> p_other_masked -> attribute.key
-        then kl_internal.mask_copies(attribute.value, array(
-            select kl_internal.hidden_values(
-                p_other -> attribute.key, p_other_masked -> attribute.key
-            )
-            except all
-            select named.value
-            from kl_internal.hidden_values(
-                p_other -> attribute.key, kl_internal.mask_named(p_other -> attribute.key, '', '')
-            ) as named (value)
-            where kl_internal.is_like_name(named.value #>> '{}')
-        ))
-        else attribute.value
-    end)
-    from jsonb_each(p_masked) as attribute;
+        change.object, change.old || coalesce(mask.old, '{}'),
+        change.new || coalesce(mask.new, '{}')
+    from changes as change
+    left join masks as mask on mask.change_no = change.no;
 $$;
 
 -- Step 2. p_shown is true for a whole value, or names some fields, as in {"spec": {"image": true}}.
@@ -178,17 +119,10 @@ begin
         return p_shown;
     end if;
 
-    v_own := array(
-        select string.value
-        from kl_internal.named_secrets('', p_before, p_shown) as hidden (pair)
-        cross join jsonb_each(hidden.pair) as secret
-        cross join kl_internal.sensitive_strings('', secret.value, p_shortest => 1) as string
-        where string.is_secret or length(string.value) >= 8
+    v_own := kl_internal.traces_of(
+        array(select kl_internal.named_secrets('', p_before, p_shown)), p_least => 1
     );
-    v_traced := array(
-        select found.no
-        from kl_internal.find_traces(v_values, kl_internal.all_traces(v_own)) as found
-    );
+    v_traced := array(select found.no from kl_internal.find_traces(v_values, v_own) as found);
     return p_shown || coalesce(jsonb_object_agg(attribute.name, '(sensitive value)'::text), '{}')
     from unnest(v_names, v_values) with ordinality as attribute (name, value, no)
     where attribute.no = any (v_traced)

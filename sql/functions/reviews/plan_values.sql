@@ -24,8 +24,7 @@ declare
     v_masked    jsonb;
     v_state_id  uuid;
     v_variables jsonb;
-    v_strong    text[];
-    v_weak      text[];
+    v_traces    record;
     v_key       bytea;
 begin
     perform kl_internal.require_permission('state:read', p_any_slice => true);
@@ -39,12 +38,7 @@ begin
     where state.deleted_at is null;
 
     v_variables := kl_internal.secret_variables(v_plan -> 'variables');
-    select
-        coalesce(array_agg(trace.text) filter (where not trace.is_weak), '{}'),
-        coalesce(array_agg(trace.text) filter (where trace.is_weak), '{}')
-    into v_strong, v_weak
-    from kl_internal.traces_of_plan(v_state_id, v_plan, v_masked, v_variables) as trace;
-
+    v_traces := kl_internal.traces_of_plan(v_state_id, v_plan, v_masked, v_variables);
     if v_plan ->> 'review_id' <> '' then
         select decode(derived.key, 'hex') into v_key
         from kl.review_keys(
@@ -57,7 +51,7 @@ begin
         select
             change.object ->> 'address', change.object ->> 'deposed_key',
             kl_internal.review_change(change.object, change.old, change.new, v_key)
-        from kl_internal.mask_changes(v_plan, v_masked, v_strong, v_weak) as change
+        from kl_internal.mask_changes(v_plan, v_masked, v_traces.strong, v_traces.weak) as change
         union all
         -- A client that sends no review_id expects only objects.
         select null, null, json_build_object('secrets', json_build_object(
@@ -69,7 +63,7 @@ begin
                         select output.entry -> 'value'
                         from jsonb_array_elements(v_plan -> 'outputs') as output (entry)
                     ),
-                    v_strong
+                    v_traces.strong
                 ) as found
             )
         ))
@@ -128,22 +122,27 @@ declare
         from jsonb_each(v_carried) as attribute
         where attribute.value = v_after -> attribute.key
     );
-    v_values     jsonb := jsonb_build_object(
-        'address', p_object ->> 'address', 'deposed', concat(p_object ->> 'deposed_key'),
-        'before', p_old - v_unchanged, 'after', p_new - v_unchanged
-    );
+    v_new        constant jsonb := kl_internal.label_masks(p_new, v_before, v_after) - v_unchanged;
+    v_old        jsonb := kl_internal.mask_computed(v_before, p_old, v_after) - v_unchanged;
+    v_digests    jsonb := '{}';
     v_unreviewed jsonb := '[]';
 begin
+    -- An attribute that a replacement repeats must not look changed.
+    select v_old || coalesce(jsonb_object_agg(attribute.key, attribute.value), '{}') into v_old
+    from jsonb_each(v_new) as attribute
+    where v_before -> attribute.key = v_after -> attribute.key;
+
     if p_object -> 'reviewed' <> 'null' then
         v_unreviewed := kl_internal.unreviewed_values(
-            p_object ->> 'type', p_object -> 'reviewed', v_carried, v_after, p_new, v_key
+            p_object ->> 'type', p_object -> 'reviewed', v_carried, v_after, p_new || v_new, v_key
         );
     elsif v_key is not null and v_after is not null and p_object -> 'actions' <> '["read"]' then
-        v_values := v_values || kl_internal.value_digests(
-            v_key, p_old - v_unchanged, p_new - v_unchanged, v_before, v_after
-        );
+        v_digests := kl_internal.value_digests(v_key, v_old, v_new, v_before, v_after);
     end if;
-    return json_build_object('values', v_values, 'unreviewed', v_unreviewed);
+    return json_build_object('unreviewed', v_unreviewed, 'values', v_digests || jsonb_build_object(
+        'address', p_object ->> 'address', 'deposed', concat(p_object ->> 'deposed_key'),
+        'before', v_old, 'after', v_new
+    ));
 end;
 $$;
 
@@ -155,17 +154,9 @@ set search_path = pg_catalog, pg_temp
 as $$
     select coalesce(jsonb_agg(stored.path), '[]')
     from jsonb_array_elements(p_stored) as stored (path)
-    where kl_internal.keys_of_mark(stored.path) not in (
-        select kl_internal.keys_of_mark(planned.path)
+    cross join cast('strict $.**.value ? (@.type() == "string")' as jsonpath) as names (query)
+    where jsonb_path_query_array(stored.path, names.query) not in (
+        select jsonb_path_query_array(planned.path, names.query)
         from jsonb_array_elements(p_planned) as planned (path)
     );
-$$;
-
--- The attribute names and map keys in a sensitive path.
-create or replace function kl_internal.keys_of_mark(p_path jsonb)
-returns jsonb
-language sql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-    select jsonb_path_query_array(p_path, 'strict $.**.value ? (@.type() == "string")');
 $$;

@@ -38,6 +38,32 @@ as $$
     where length(trace.text) < 8 or trace.text ^@ '"';
 $$;
 
+-- The traces of some secrets, as secret_texts takes them, that have at least a strength:
+--
+--   3  a checksum, or the copy of a credential. No value has it by chance.
+--   2  the copy of a whole secret, or of a field that is named or looks like one.
+--   1  the copy of another long field, such as a host beside a password.
+create or replace function kl_internal.traces_of(p_secrets jsonb[], p_least integer)
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with secrets as materialized (
+        select secret.* from kl_internal.secret_texts(p_secrets) as secret
+    )
+    select array(
+        select kl_internal.checksum_traces(array(select secret.text from secrets as secret))
+        union
+        select kl_internal.copy_traces(secret.text)
+        from secrets as secret
+        where (p_least <= 1 and length(secret.text) >= 8)
+            or (p_least <= 2 and not secret.is_field)
+            or (p_least <= 2 and kl_internal.secrecy(secret.name, secret.text) >= 1)
+            or (p_least <= 2 and kl_internal.is_credential('secret', secret.text))
+            or kl_internal.is_credential(secret.name, secret.text)
+    );
+$$;
+
 -- The traces of a secret's copies: as it is, and in base64 at each of the three alignments. A
 -- secret with hardly any letters counts only as a whole string.
 create or replace function kl_internal.copy_traces(p_secret text)
@@ -91,19 +117,6 @@ begin
         cross join unnest('{hex,base64}'::text[]) as encoding (name)
         where digest.bytes is not null;
 end;
-$$;
-
--- Both kinds of traces.
-create or replace function kl_internal.all_traces(p_secrets text[])
-returns text[]
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    select array(
-        select kl_internal.copy_traces(unnest(p_secrets))
-        union
-        select kl_internal.checksum_traces(p_secrets)
-    );
 $$;
 
 -- The part of a JSON text that neither a change of case nor the escapes of JSON and URLs alter.
