@@ -227,7 +227,8 @@ def secret_variables(configuration: Configuration) -> list[Node]:
             given = arguments(configuration.module(""), variable.key)
             is_setting = given.get("type") in ("bool", "number")
             is_switch = given.get("default") in ("true", "false")
-            if not (is_setting or is_switch or "sensitive" in given or "ephemeral" in given):
+            is_declared = "sensitive" in given or given.get("ephemeral") == "true"
+            if not (is_setting or is_switch or is_declared):
                 found.append(variable)
     return found
 

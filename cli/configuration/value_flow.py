@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from tree_sitter import Node as Syntax
 
 # Functions whose result has each field of their arguments in the same place.
-_ASSEMBLING: Final = frozenset(
-    {b"merge", b"concat", b"tomap", b"tolist", b"jsonencode", b"yamlencode", b"sensitive"}
+_ASSEMBLING: Final = re.compile(
+    rb"merge|concat|flatten|try|coalesce|to(?:map|list|set)|(?:json|yaml)encode|sensitive"
 )
 # Syntax whose value is that of its children.
 _CONTAINERS: Final = ("config_file", "body", "collection_value", "object", "tuple")
@@ -149,7 +149,8 @@ class ValueFlow:
         wanted = _extended(steps, part)
         for node, attribute in self._configuration.resolve(module, reference):
             if node.is_object:
-                yield Read(node, wanted.path or (() if attribute == ALL else (attribute,)))
+                path = _extended(list(wanted.path), _WHOLE).path
+                yield Read(node, path or (() if attribute == ALL else (attribute,)))
             elif node.kind == "module":
                 yield node, Part(("count",))
             elif node.kind == "output":
@@ -214,7 +215,7 @@ def _leaves(syntax: "Syntax", part: Part) -> Iterator[_Leaf]:
         if function == b"lookup" and key and (arguments[1].text or b"").startswith(b'"'):
             yield from _leaves(arguments[0], Part((key, *part.path), part.omitted))
             arguments = arguments[2:]
-        elif function not in _ASSEMBLING:
+        elif not _ASSEMBLING.fullmatch(function or b""):
             yield text, _WHOLE
             return
         for argument in arguments:

@@ -133,6 +133,7 @@ def test_a_preview_binds_the_known_outputs(repository):
     [
         'output "image" { value = "shop:${var.tag}" }',
         'R "a" {\nprovisioner "local-exec" { command = "echo ${var.tag}" }\n}',
+        'R "a" {\nconnection { host = var.tag }\nprovisioner "local-exec" { command = "true" }\n}',
     ],
 )
 def test_an_output_and_a_provisioner_bind_their_variables(repository, app):
@@ -181,3 +182,53 @@ def test_the_form_in_which_a_variable_is_given_does_not_matter(repository):
     repository.plan(PLAN)
     assert '"var.on"' in review(repository)
     assert repository.kl(APPLY, TF_VAR_on="true").results == APPLIED
+
+
+@pytest.mark.slow
+def test_a_free_secret_does_not_free_the_variable_that_selects_it(repository):
+    install_providers(repository.terraform, "local")
+    app = """data "local_sensitive_file" "key" { filename = "../../${var.tag}" }
+        R "a" { input = data.local_sensitive_file.key.content }"""
+    repository.root("app", TAG + app)
+    repository.write("../v1", "for production")
+    repository.write("../v2", "for staging")
+    repository.plan(PLAN, TF_VAR_tag="v2")
+    assert "ones: var.tag;" in stop(repository)
+    repository.write("../v2", "rotated")
+    assert repository.kl(APPLY, TF_VAR_tag="v2").results == APPLIED
+
+
+@pytest.mark.slow
+def test_a_free_token_does_not_free_the_result_of_its_lookup(repository):
+    install_providers(repository.terraform, "external")
+    app = """data "external" "release" {
+          program = ["cat", "../../feed"]
+          query   = { token = var.pin }
+        }
+        R "a" { input = "shop:${data.external.release.result.tag}" }"""
+    repository.root("app", PIN + app)
+    repository.write("../feed", '{"tag": "v2", "time": "1"}')
+    repository.plan(PLAN, TF_VAR_pin="job1")
+    repository.write("../feed", '{"tag": "latest", "time": "2"}')
+    assert "ones: data.external.release.result.tag;" in stop(repository, TF_VAR_pin="job2")
+    repository.write("../feed", '{"tag": "v2", "time": "3"}')
+    assert repository.kl(APPLY, TF_VAR_pin="job2").results == APPLIED
+
+
+@pytest.mark.slow
+def test_an_entry_lets_a_secret_become_empty(repository):
+    repository.root("app", PIN + 'R "a" { input = var.pin }')
+    repository.plan(PLAN, TF_VAR_pin="set")
+    assert 'unbound_attributes = ["var.pin"]' in stop(repository, TF_VAR_pin="")
+    repository.write(".kl.toml", 'unbound_attributes = ["var.pin"]')
+    repository.plan(PLAN, TF_VAR_pin="set")
+    assert repository.kl(APPLY, TF_VAR_pin="").results == APPLIED
+
+
+@pytest.mark.slow
+def test_the_old_checksum_of_a_secret_variable_is_masked(repository):
+    repository.root("app", 'variable "db_password" {}\nR "a" { input = sha1(var.db_password) }')
+    repository.apply(TF_VAR_db_password="winter")
+    repository.edit("app/main.tf", "sha1(var.db_password)", '"none"')
+    repository.plan(PLAN, TF_VAR_db_password="winter")
+    assert 'input = (sensitive value) -> "none"' in summary(repository)

@@ -25,7 +25,13 @@ from cli.terraform.plan import Plan
 from pyengine.errors import KilolockError
 
 # Data sources that compose a document, and return their arguments unchanged.
-_COMPOSING: Final = ("_policy_document", "google_iam_policy", "cloudinit_config", "template_file")
+COMPOSING: Final = (
+    "_policy_document",
+    "google_iam_policy",
+    "cloudinit_config",
+    "template_file",
+    "null_data_source",
+)
 
 
 class Bound(Struct, frozen=True):
@@ -121,7 +127,9 @@ def read_values(
         encode_plan(plan_json, objects, root.state.name, root.state.slice_name, previewed.secrets),
         read_secrets=Raw(encode_json(secrets)),
         variables=Raw(encode_json(exposure.variables)),
-        checksums=Raw(encode_json(_sha1_checksums(plan_json, [*secrets, *previewed.secrets]))),
+        checksums=Raw(
+            encode_json(_sha1_checksums(plan_json, secrets, previewed.secrets, exposure.variables))
+        ),
         review_id=review_id,
     )
     response = client.use_server(root.settings, lambda server: server.plan_values(compact(encoded)))
@@ -166,14 +174,14 @@ def _find_omission(root: RootModule) -> str | None:
     return find_encryption(configuration)
 
 
-def _sha1_checksums(plan: PlanJson, more: list[object]) -> list[str]:
+def _sha1_checksums(plan: PlanJson, *more: object) -> list[str]:
     """Hash the secrets of a plan with the one function that PostgreSQL lacks."""
     secrets = list(more)
     for change in (resource.change for resource in plan.resource_changes):
         secrets += marked_parts(change.before, change.before_sensitive)
         secrets += marked_parts(change.after, change.after_sensitive)
     for secret in secrets:  # the list grows during the loop
-        if isinstance(secret, dict | list):
+        if isinstance(secret, dict | list | tuple):
             secrets += secret.values() if isinstance(secret, dict) else secret
     texts = {secret for secret in secrets if secret and isinstance(secret, str)}
     return [hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest() for text in texts]
@@ -193,7 +201,7 @@ def _reviewable(plan: PlanJson, bounds: Mapping[str, Bound]) -> Iterator[Resourc
 
     # After an upstream apply, the plan itself can read such a data source.
     for read in plan.prior_resources():
-        if read.address in unseen and read.mode == "data" and read.type.endswith(_COMPOSING):
+        if read.address in unseen and read.mode == "data" and read.type.endswith(COMPOSING):
             change = Change(("read",), after=read.values, after_sensitive=read.sensitive_values)
             yield ResourceChange(read.address, "data", read.type, "", change)
 

@@ -8,8 +8,9 @@ These depend on their inputs:
 - A masked argument whose digest differs because of a *free* input: a secret, unless the plan had
   -bind-secrets, or one in `unbound_attributes`. So a new password does not free the tag beside it.
 
-A data source is an input by its results. If the review has none, or a free input explains other
-ones, it stands for the inputs of its own arguments.
+A data source is an input by its results. It stands for the inputs of its own arguments if the
+review has no results, if it returns another free secret, or if it only composes a document of a
+free input.
 
 The plan records a digest of each input that may matter (`record`). The apply has the same files, so
 it can follow the references again (`compare`).
@@ -28,7 +29,7 @@ from cli.configuration.secret_flow import is_login
 from cli.configuration.value_flow import FileRead, Read, Reads, ValueFlow
 from cli.planning.summary import ChangeRecord
 from cli.planning.values.diff import ChangeValues
-from cli.planning.values.masking import PlanValues
+from cli.planning.values.masking import COMPOSING, PlanValues
 from cli.policies.plan_json import Json
 from cli.policies.plans import true_paths
 from cli.roots.outcome import BoundInput
@@ -36,8 +37,14 @@ from cli.roots.reviewing.digests import count_filled, keyed_hash
 from cli.roots.reviewing.inputs import Input, PlanInputs
 
 _encode: Final = msgspec.json.Encoder(order="sorted").encode
-# By the kind of a block, the member that takes effect although a review shows no values of it.
-_COMMANDS: Final = {"resource": "provisioner", "output": "value", "action": "config"}
+# By the kind of a block, the members that take effect although a review shows no values of them.
+_COMMANDS: Final = {
+    "resource": ("provisioner", "connection"),
+    "output": ("value",),
+    "action": ("config",),
+}
+# An entry for an argument also leads into its copies, as in unreviewed_values.sql.
+_ORIGINALS: Final = {"tags_all": "tags", "terraform_labels": "labels", "effective_labels": "labels"}
 
 
 @dataclass(frozen=True)
@@ -84,7 +91,8 @@ class ReviewInputs:
             if block.kind == "output" and output and list(true_paths(output.after_unknown)):
                 self._unknown |= self._reads(block, "value")
             elif block.kind != "resource" or "create" in change.actions:
-                self._commands |= self._reads(block, _COMMANDS.get(block.kind, ""))
+                for name in _COMMANDS.get(block.kind, ()):
+                    self._commands |= self._reads(block, name)
 
     def record(self, key: bytes, *, binds_secrets: bool) -> dict[str, BoundInput]:
         """Return the inputs for a review file."""
@@ -94,11 +102,11 @@ class ReviewInputs:
 
         recorded = {}
         for name, found in sorted(inputs.items()):
-            is_listed = any(_is_within(name, entry) for entry in filter(_is_input, self._unbound))
+            is_secret = found.is_secret and not self._is_listed(name)
             recorded[name] = BoundInput(
                 _digest_of(key, name, found),
-                is_free=is_listed or (found.is_secret and not binds_secrets),
-                filled=count_filled(found.value) if found.is_secret else 0,
+                is_free=self._is_listed(name) or (is_secret and not binds_secrets),
+                filled=count_filled(found.value) if is_secret else 0,
             )
         return recorded
 
@@ -116,10 +124,9 @@ class ReviewInputs:
 
     def is_excused(self, block: Node, name: str, differences: Differences) -> bool:
         """Return whether something free explains another digest of a masked attribute."""
-        paths = [path for path in self._omitted(block) if not _is_input(path)]
-        if self._is_argument(block, name):  # any entry may reach a copy such as tags_all
-            paths = [path for path in self._omitted(block) if _is_within(path, name)]
-        return bool(paths) or self._is_freed(self._reads_of_masked(block, name), differences)
+        names = {name, _ORIGINALS.get(name)}
+        has_entry = any(path.partition(".")[0] in names for path in self._omitted(block))
+        return has_entry or self._is_freed(self._reads_of_masked(block, name), differences)
 
     def find_causes(self, masked: Iterable[tuple[Node, str]], differences: Differences) -> set[str]:
         """Return the bound inputs that differ, and reach these or any value without a digest."""
@@ -129,15 +136,20 @@ class ReviewInputs:
             read = todo.pop()
             start = self._inputs.name_of(read)
             recorded = {name for name in differences.recorded if _is_within(name, start)}
-            is_data = isinstance(read, Read) and read.node.kind == "data"
-            behind = self._behind(read) if is_data else set()
-            differing = recorded & (differences.bound | differences.free)
-            if not recorded or (differing and self._is_freed(behind, differences)):
+            source = read.node if isinstance(read, Read) and read.node.kind == "data" else None
+            behind = self._behind(read) if source else set()
+            if source and source.type.endswith(COMPOSING) and self._is_freed(behind, differences):
+                recorded = set()
+            causes |= recorded & differences.bound
+            has_other_secret = not all(map(self._is_listed, recorded & differences.free))
+            if has_other_secret or not recorded:
                 todo += behind - seen
                 seen |= behind
-            else:
-                causes |= recorded & differences.bound
         return causes
+
+    def _is_listed(self, name: str) -> bool:
+        """The entry "data" is an argument of a Kubernetes secret."""
+        return any(_is_within(name, entry) for entry in self._unbound if entry != "data")
 
     def _is_freed(self, reads: Reads, differences: Differences) -> bool:
         return not differences.free.isdisjoint(self._collect(reads))
@@ -166,7 +178,7 @@ class ReviewInputs:
 
     def _find_reads(self, block: Node, name: str) -> Reads:
         """Return what one member of a block reads, or all its arguments for ALL."""
-        if not name or block not in self._configuration:
+        if block not in self._configuration:
             return set()
         names = self._flow.arguments(block) if name == ALL else [name]
         return self._flow.reads(block, names, self._omitted(block))
@@ -197,12 +209,6 @@ def _as_strings(value: Json) -> Json:
     if isinstance(value, bool):
         return "true" if value else "false"
     return None if value is None else str(value)
-
-
-def _is_input(entry: str) -> bool:
-    """A Kubernetes secret has an argument `data`, but the name of a data source has three parts."""
-    is_data_source = entry.startswith(("data.", "module.")) and entry.count(".") > 1
-    return is_data_source or entry.startswith(("var.", "file:"))
 
 
 def _is_within(name: str, start: str) -> bool:

@@ -65,8 +65,6 @@ def name_other_values(
     differences = inputs.compare(
         task.options.review_keys.get(task.root, b""), reviewed.inputs or {}
     )
-    if names := shorten(sorted(differences.emptied)):
-        return escaped(f"these secrets were set in the review, but are empty now: {names}")
     if reason := _name_differences(plan, planned, inputs, differences, reviewed):
         return escaped(reason)
     if names := ", ".join(sorted(differences.free)):
@@ -99,7 +97,10 @@ def _name_differences(
     # After a complete apply, a data source may well have newer results.
     causes = inputs.find_causes(masked, differences)
     other = sorted(name for name in causes if plan.has_changes or is_variable(name))
-    if descriptions:
+    if emptied := shorten(sorted(differences.emptied)):
+        reason = f"these secrets were set in the review, but are empty now: {emptied}"
+        entries = differences.emptied
+    elif descriptions:
         reason = f"these values were not reviewed: {shorten(descriptions, _MOST_NAMED)}"
     elif other:
         reason = f"these inputs differ from the reviewed ones: {shorten(other)}"

@@ -79,32 +79,32 @@ class PlanInputs:
         return password_variables(self._configuration.module(""), ())
 
     def _results(self, read: Read) -> dict[str, Input]:
-        """Return attributes of a data source, or outputs of a remote state."""
-        is_upstream = is_remote_state(read.node)
-        start = f"{show(read.node)}.outputs." if is_upstream else f"{show(read.node)}."
-        wanted = _selection(read)[-1:]
-
-        values: dict[str, dict[str, Json]] = {name: {} for name in wanted}
+        """Return a part of a data source. Of the whole, each attribute or output is one input."""
+        selected = _selection(read)
+        is_whole = selected == ("outputs",) if is_remote_state(read.node) else not selected
+        values: defaultdict[tuple[str, ...], dict[str, Json]] = defaultdict(dict)
         marked = set()
         for instance in self._instances[read.node]:
-            fields = decode_values(instance.values) or {}
-            if is_upstream:
-                fields = fields.get("outputs") or {}
-            else:
-                marked |= {path[0] for path in true_paths(instance.sensitive_values) if path}
-            for name in wanted or fields:
-                values.setdefault(name, {})[instance.address] = fields.get(name)
+            marked |= {path[0] for path in true_paths(instance.sensitive_values) if path}
+            value = decode_values(instance.values)
+            for step in selected:
+                value = value.get(step) if isinstance(value, dict) else None
+            for key in value or () if is_whole else ():
+                values[*selected, key][instance.address] = value[key]
+            if not is_whole:
+                values[selected][instance.address] = value
 
         inputs = {}
-        for name, value in values.items():
-            is_secret = name in marked or start + name in self._planned.secret_inputs
-            if start + name not in self._planned.unknown_inputs:
-                inputs[start + name] = Input(value, is_secret or secrecy(name) >= SECRET)
+        for path, value in values.items():
+            name = ".".join([show(read.node), *path])
+            is_marked = path[0] in marked or name in self._planned.secret_inputs
+            if name not in self._planned.unknown_inputs:
+                inputs[name] = Input(value, is_marked or secrecy(path[-1]) >= SECRET)
         return inputs
 
 
 def _selection(read: Read) -> tuple[str, ...]:
-    """Return the steps to the one attribute or upstream output that a read takes, if so."""
-    if not is_remote_state(read.node):
-        return read.path[:1]
-    return read.path[:2] if len(read.path) > 1 and read.path[0] == "outputs" else ()
+    """Return the steps to the attribute that a read takes, or to one key of it."""
+    if is_remote_state(read.node) and read.path[:1] != ("outputs",):
+        return ("outputs",)
+    return read.path[:2]

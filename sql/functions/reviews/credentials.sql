@@ -12,11 +12,12 @@ as $$
         select secret.key, secret.value, false
         from unnest(p_secrets) as given (pair)
         cross join jsonb_each(given.pair) as secret
-        union
+        union all
         select
             coalesce(child.name, field.name), child.value, field.is_field or child.name is not null
         from fields as field
         cross join kl_internal.fields_of_secret(field.value) as child
+        where child.value <> field.value
     )
     select field.name, field.value #>> '{}', field.is_field
     from fields as field
@@ -49,6 +50,7 @@ begin
             select null, to_jsonb(btrim(v_text, E' \r\n')) where octet_length(v_text) <= 16384
             union all
             select 'password', to_jsonb((regexp_matches(v_text, v_in_url, 'g'))[1])
+            where strpos(v_text, '://') > 0
             union all
             select assigned.name, to_jsonb(assigned.value)
             from kl_internal.assignments(v_text) as assigned

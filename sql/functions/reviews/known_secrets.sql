@@ -7,14 +7,16 @@
 --     triggers = sha256(var.login)    (would confirm a guess)
 
 -- The traces for a plan. p_masked is from kl.mask_plans, and p_variables from secret_variables.
--- The weak ones count only in old values, whose configuration may have read any field.
+-- Only the strong ones count everywhere. The others are for old values that may copy any field
+-- of a secret: one that the plan has read, or one that it masks.
 create or replace function kl_internal.traces_of_plan(
     p_state_id  uuid,
     p_plan      jsonb,
     p_masked    jsonb,
     p_variables jsonb,
     out strong  text[],
-    out weak    text[]
+    out read    text[],
+    out masked  text[]
 )
 language sql stable
 set search_path = pg_catalog, pg_temp
@@ -26,19 +28,21 @@ as $$
         union
         select p_variables
     ),
-    own (pair) as (
-        select kl_internal.named_secrets('', side.clear, side.shown)
+    own (pair) as materialized (
+        select distinct kl_internal.named_secrets('', side.clear, side.shown)
         from kl_internal.masked_changes(p_plan, p_masked) as change
         cross join lateral (
             values (change.object -> 'before', change.old), (change.object -> 'after', change.new)
         ) as side (clear, shown)
-        union
-        select kl_internal.stored_secrets(p_state_id, concat(p_plan ->> 'slice'))
     )
     select
-        kl_internal.traces_of(array(table given union table own), p_least => 3)
-            || array(select left(jsonb_array_elements_text(p_plan -> 'checksums'), 8)),
-        kl_internal.traces_of(array(table given), p_least => 1);
+        kl_internal.traces_of(p_least => 3, p_secrets => array(
+            table given
+            union table own
+            union select kl_internal.stored_secrets(p_state_id, concat(p_plan ->> 'slice'))
+        )) || array(select left(jsonb_array_elements_text(p_plan -> 'checksums'), 8)),
+        kl_internal.traces_of(array(table given), p_least => 1),
+        kl_internal.traces_of(array(table own), p_least => 1);
 $$;
 
 -- The root variables that are secrets. The client sends those that are named like one. But a value

@@ -4,7 +4,8 @@ create or replace function kl_internal.mask_changes(
     p_plan   jsonb,
     p_masked jsonb,
     p_strong text[],
-    p_weak   text[]
+    p_read   text[],
+    p_own    text[]
 )
 returns table (object jsonb, old jsonb, new jsonb)
 language sql stable
@@ -20,13 +21,20 @@ as $$
                 change.new, coalesce(nullif(change.object -> 'shown_after', 'null'), 'true')
             ) as new,
             -- Its earlier configuration may have read a secret.
-            change.object @> '{"had_upstream": true}' and p_weak <> '{}' as was_exposed
+            change.object @> '{"had_upstream": true}' and p_read <> '{}' as was_exposed,
+            change.old <> change.object -> 'before' or change.object -> 'shown_before' <> 'null'
+                as has_secret
         from kl_internal.masked_changes(p_plan, p_masked) as change
     ),
     attributes as materialized (
         select
-            row_number() over () as no, change.no as change_no, change.was_exposed, side.is_new,
-            attribute.key as name, attribute.value
+            row_number() over () as no, change.no as change_no, side.is_new, attribute.key as name,
+            attribute.value, change.was_exposed,
+            -- A provider may have computed an old value from a secret of the same object, as a
+            -- checksum or in the response of an API. Such an attribute has no known new value.
+            not side.is_new and change.has_secret
+                and coalesce(change.object -> 'after' ->> attribute.key, '(known after apply)')
+                    = '(known after apply)' as is_computed
         from changes as change
         cross join lateral (values (false, change.old), (true, change.new)) as side (is_new, shown)
         cross join jsonb_each(side.shown) as attribute
@@ -34,28 +42,34 @@ as $$
     ),
     found as materialized (
         select
-            attribute.change_no, attribute.was_exposed, attribute.is_new, attribute.name,
-            hit.trace, hit.trace in (select unnest(p_strong)) as is_strong
+            attribute.change_no, attribute.is_new, attribute.name, hit.trace,
+            hit.trace in (select unnest(p_strong))
+                or (attribute.is_computed and hit.trace in (select unnest(p_own))) as is_certain,
+            attribute.was_exposed and hit.trace in (select unnest(p_read)) as is_read
         from kl_internal.find_traces(
             array(select attribute.value from attributes as attribute order by attribute.no),
-            p_strong || p_weak
+            array(select distinct unnest(p_strong || p_read || p_own))
         ) as hit
         join attributes as attribute on attribute.no = hit.no
     ),
     hidden (change_no, is_new, name) as materialized (
-        select found.change_no, found.is_new, found.name from found where found.is_strong
+        select found.change_no, found.is_new, found.name from found where found.is_certain
         union
-        -- A weak trace that the new value shows, too, is no secret.
+        -- A field that the new value shows, too, is no secret.
         select found.change_no, false, found.name
         from found
-        where found.was_exposed
+        where found.is_read
         group by found.change_no, found.name, found.trace
         having not bool_or(found.is_new)
         union
         select attribute.change_no, false, attribute.name
         from attributes as attribute
-        where attribute.was_exposed and not attribute.is_new
-            and kl_internal.is_unsearchable(attribute.value)
+        where not attribute.is_new and (attribute.was_exposed or attribute.is_computed) and (
+            kl_internal.is_unsearchable(attribute.value) or (
+                attribute.is_computed  -- any checksum
+                and attribute.value #>> '{}' ~ '^("?[0-9a-f]{32,}"?|[A-Za-z0-9+/]{6,}==?)$'
+            )
+        )
     ),
     masks as (
         select
@@ -93,41 +107,6 @@ begin
         from jsonb_array_elements(p_value) with ordinality as element (value, no);
     end if;
     return '"(sensitive value)"';
-end;
-$$;
-
--- Step 4. A provider may have computed an old value from a secret of the same object, as a checksum
--- or in the response of an API. Such a computed attribute has no known new value.
-create or replace function kl_internal.mask_computed(p_before jsonb, p_shown jsonb, p_after jsonb)
-returns jsonb
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
-as $$
-declare
-    v_names  text[];
-    v_values jsonb[];
-    v_own    text[];
-    v_traced bigint[];
-begin
-    select array_agg(attribute.key), array_agg(attribute.value) into v_names, v_values
-    from jsonb_each(p_shown) as attribute
-    where p_shown <> p_before
-        and attribute.value not in ('null', '""', '[]', '{}', '"(sensitive value)"')
-        and coalesce(p_after -> attribute.key, 'null') in ('null', '"(known after apply)"');
-    if v_names is null then
-        return p_shown;
-    end if;
-
-    v_own := kl_internal.traces_of(
-        array(select kl_internal.named_secrets('', p_before, p_shown)), p_least => 1
-    );
-    v_traced := array(select found.no from kl_internal.find_traces(v_values, v_own) as found);
-    return p_shown || coalesce(jsonb_object_agg(attribute.name, '(sensitive value)'::text), '{}')
-    from unnest(v_names, v_values) with ordinality as attribute (name, value, no)
-    where attribute.no = any (v_traced)
-        or attribute.value #>> '{}' ~ '^("?[0-9a-f]{32,}"?|[A-Za-z0-9+/]{6,}==?)$'
-        or (v_own <> '{}' and kl_internal.is_unsearchable(attribute.value));
 end;
 $$;
 

@@ -51,7 +51,9 @@ begin
         select
             change.object ->> 'address', change.object ->> 'deposed_key',
             kl_internal.review_change(change.object, change.old, change.new, v_key)
-        from kl_internal.mask_changes(v_plan, v_masked, v_traces.strong, v_traces.weak) as change
+        from kl_internal.mask_changes(
+            v_plan, v_masked, v_traces.strong, v_traces.read, v_traces.masked
+        ) as change
         union all
         -- A client that sends no review_id expects only objects.
         select null, null, json_build_object('secrets', json_build_object(
@@ -123,7 +125,7 @@ declare
         where attribute.value = v_after -> attribute.key
     );
     v_new        constant jsonb := kl_internal.label_masks(p_new, v_before, v_after) - v_unchanged;
-    v_old        jsonb := kl_internal.mask_computed(v_before, p_old, v_after) - v_unchanged;
+    v_old        jsonb := p_old - v_unchanged;
     v_digests    jsonb := '{}';
     v_unreviewed jsonb := '[]';
 begin

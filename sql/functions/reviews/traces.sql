@@ -53,8 +53,8 @@ as $$
     )
     select array(
         select kl_internal.checksum_traces(array(select secret.text from secrets as secret))
-        union
-        select kl_internal.copy_traces(secret.text)
+        union all
+        select kl_internal.copy_traces(left(secret.text, 1000))  -- that is enough to recognize it
         from secrets as secret
         where (p_least <= 1 and length(secret.text) >= 8)
             or (p_least <= 2 and not secret.is_field)
