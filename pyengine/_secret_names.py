@@ -4,6 +4,8 @@ import re
 from functools import cache
 from typing import Final
 
+from pyengine._sql_directory import SQL_DIRECTORY
+
 # The thresholds of kl_internal.secrecy.
 POSSIBLE: Final = 1
 SECRET: Final = 3
@@ -40,7 +42,5 @@ def _ends_with(name: str, kind: str, *, has_variants: bool = False) -> bool:
 
 @cache
 def _patterns() -> dict[str, str]:
-    from pyengine.install import tree  # its package loads the database driver
-
-    source = (tree.directory() / "functions/masking/secrecy.sql").read_text(encoding="utf-8")
+    source = (SQL_DIRECTORY / "functions/masking/secrecy.sql").read_text(encoding="utf-8")
     return dict(re.findall(r"when '(\w+)' then '([^']+)'", source))

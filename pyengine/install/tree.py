@@ -11,6 +11,7 @@ from typing import Any, Final, Literal
 
 from msgspec import Struct, field
 
+from pyengine._sql_directory import SQL_DIRECTORY
 from pyengine.errors import KilolockError
 
 # Files of functions/ that create no objects: see their first lines.
@@ -48,8 +49,7 @@ def release() -> list[int]:
 
 def directory() -> Path:
     """Return the sql directory of the installed package, or of the checkout."""
-    package = Path(__file__).resolve().parents[1]
-    return next(path for path in (package / "_sql", package.parent / "sql") if path.is_dir())
+    return SQL_DIRECTORY
 
 
 folder = directory  # the name from earlier releases
