@@ -133,10 +133,11 @@ def _texts(configuration: Configuration, node: Node) -> Iterator[str]:
         raise _UnsureError
     for file, item in zip(files, items, strict=True):
         source = directory.sources[file.name]
-        text = source if file.is_json else _without_comments(source)
+        text = source if file.is_json else without_comments(source)
         yield text[item.start : item.end].decode(errors="replace")
 
 
 @lru_cache(maxsize=64)
-def _without_comments(source: bytes) -> bytes:
+def without_comments(source: bytes) -> bytes:
+    """Return native syntax with spaces in place of its comments."""
     return NativeFile(source).text if re.search(rb"#|//|/\*", source) else source

@@ -1,4 +1,4 @@
-"""Find what an argument reads: root variables, attributes of objects, and files.
+"""Find what an argument reads: variables, attributes of objects, and files.
 
 The search follows local values and modules, and stops at resources and data sources. Nothing is
 evaluated. Where an expression only assembles a value, as a literal map or `merge` does, the search
@@ -10,7 +10,7 @@ follows just the wanted `Part`. Any other expression counts with all that it men
 """
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from functools import cache
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -19,13 +19,16 @@ from cli.configuration.addresses import Node, parent
 from cli.configuration.expressions import ANY, DOTTED, file_calls, reference_at
 from cli.configuration.graph import ALL, Configuration
 from cli.configuration.items import Reference
-from cli.configuration.secret_flow import META_ARGUMENTS, native_texts
-from cli.configuration.syntax import NativeFile
+from cli.configuration.remote_states import without_comments
 from pyengine import hcl
 
 if TYPE_CHECKING:
     from tree_sitter import Node as Syntax
 
+# These give no value to an attribute, except for_each through `each`.
+_META_ARGUMENTS: Final = frozenset(
+    {"count", "for_each", "depends_on", "provider", "lifecycle", "provisioner", "connection"}
+)
 # Functions whose result has each field of their arguments in the same place.
 _ASSEMBLING: Final = re.compile(
     rb"merge|concat|flatten|try|coalesce|to(?:map|list|set)|(?:json|yaml)encode|sensitive"
@@ -40,7 +43,7 @@ _STEP: Final = re.compile(
 
 
 class Read(NamedTuple):
-    """A root variable, or a part of a resource or a data source."""
+    """A variable, or a part of a resource, a data source or an opaque module."""
 
     node: Node
     # The attribute, and the fields below it. It is empty for the whole value.
@@ -91,13 +94,17 @@ class ValueFlow:
     def arguments(self, block: Node) -> set[str]:
         """Return the names of a block's arguments and nested blocks. In JSON, that is ALL."""
         members = self._members(block)
-        return {ALL} if members is None else set(map(_name_of, members)) - META_ARGUMENTS
+        return {ALL} if members is None else set(map(_name_of, members)) - _META_ARGUMENTS
 
-    def reads(self, block: Node, names: Iterable[str], omitted: frozenset[str]) -> Reads:
-        """Return what some members of a block read, except through the `omitted` paths."""
+    def is_opaque(self, call: Node) -> bool:
+        """Return whether an item calls a module that is not downloaded."""
+        is_call = call.kind == "module" and call in self._configuration
+        return is_call and not self._configuration.module(call.called_module).files
+
+    def reads(self, block: Node, part: Part) -> Reads:
+        """Return what a part of a block reads. Its path starts with the name of a member."""
         found: Reads = set()
-        parts = {name: Part((), omitted).below(name) for name in names}
-        todo = [(block, Part((name,), part.omitted)) for name, part in parts.items() if part]
+        todo = [(block, part)]
         seen = set(todo)
         while todo:
             for target in self._direct(*todo.pop()):
@@ -133,7 +140,8 @@ class ValueFlow:
             is_whole_text = match.start() == 0 and end == len(text) and ALL not in steps
             inner = part if is_whole_text else _WHOLE
             if steps[0] == "each":
-                path = _extended(steps[2:], inner) if steps[1:2] == ["value"] else _WHOLE
+                # No map has the field "", so `each.key` takes nothing from a map of maps.
+                path = _extended(steps[2:], inner) if steps[1:2] == ["value"] else Part(("",))
                 repeated = node.call if node.kind == "argument" else node
                 yield repeated, Part(("for_each", ALL, *path.path), path.omitted)
             elif reference := reference_at(text, match.start()):
@@ -148,7 +156,7 @@ class ValueFlow:
             steps, part = steps[1:], part if steps else _WHOLE
         wanted = _extended(steps, part)
         for node, attribute in self._configuration.resolve(module, reference):
-            if node.is_object:
+            if node.is_object or self.is_opaque(node):
                 path = _extended(list(wanted.path), _WHOLE).path
                 yield Read(node, path or (() if attribute == ALL else (attribute,)))
             elif node.kind == "module":
@@ -162,23 +170,33 @@ class ValueFlow:
                 yield from self._follow_variable(node, wanted)
 
     def _follow_variable(self, variable: Node, part: Part) -> Iterator[Read | tuple[Node, Part]]:
-        if variable.module:
-            call = parent(variable.module)
-            argument = Node(call.module, f"{call.key}({variable.name})")
-            if argument in self._configuration:
-                yield argument, Part((variable.name, *part.path), part.omitted)
-        elif self._configuration.fact(variable, "ephemeral") != "true":
+        if self._configuration.fact(variable, "ephemeral") != "true":
             yield Read(variable)
+        call = parent(variable.module)
+        argument = Node(call.module, f"{call.key}({variable.name})")
+        if variable.module and argument in self._configuration:
+            yield argument, Part((variable.name, *part.path), part.omitted)
 
     def _parse(self, node: Node) -> "list[Syntax] | None":
         """Return the members of a block, or an assignment itself. None for an item in JSON."""
         texts = native_texts(self._configuration, node)
         members = []
         for text in texts:
-            without_comments = NativeFile(text + b"\n").text
-            (top,) = _members_of(hcl.syntax_tree(without_comments))
+            (top,) = _members_of(hcl.syntax_tree(without_comments(text + b"\n")))
             members += _members_of(top) if top.type == "block" else [top]
         return members if texts else None
+
+
+def native_texts(configuration: Configuration, node: Node) -> list[bytes]:
+    """Return the text of an item and of its overrides, unless one of them is JSON."""
+    directory = configuration.module(node.module)
+    files, items = directory.files_of(node.key), directory.items(node.key)
+    if len(files) != len(items) or any(file.is_json for file in files):
+        return []
+    return [
+        directory.sources[file.name][item.start : item.end]
+        for file, item in zip(files, items, strict=True)
+    ]
 
 
 def _extended(steps: list[str], part: Part) -> Part:

@@ -31,7 +31,7 @@ def test_a_tag_is_bound_beside_a_secret_and_beside_an_unknown_value(repository):
 
     detail = stop(repository, **reviewed | {"TF_VAR_tag": "latest"})
     assert "terraform_data.masked has another masked value in input;" in detail
-    assert 'unbound_attributes = ["var.tag"]' in detail
+    assert '"var.tag"] in .kl.toml' in detail
     assert "latest" not in detail
     assert "differ from the reviewed ones: var.size;" in stop(
         repository, **reviewed | {"TF_VAR_size": "small"}

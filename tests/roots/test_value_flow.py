@@ -6,7 +6,7 @@ import pytest
 
 from cli.configuration.addresses import Node, show
 from cli.configuration.checkout import Checkout
-from cli.configuration.value_flow import FileRead, ValueFlow
+from cli.configuration.value_flow import FileRead, Part, ValueFlow
 
 DECLARATIONS = """
 variable "tag" {}
@@ -48,12 +48,15 @@ def reads(directory, body, omitted=(), file="thing.tf"):
     (directory / "main.tf").write_text(DECLARATIONS)
     text = body if file.endswith("json") else f'resource "thing" "a" {{\n{body}\n}}\n'
     (directory / file).write_text(text)
-    found = ValueFlow(Checkout(directory)).reads(Node("", "thing.a"), ["a"], frozenset(omitted))
+    found = ValueFlow(Checkout(directory)).reads(
+        Node("", "thing.a"), Part(("a",), frozenset(omitted))
+    )
     return {
         read.pattern.rpartition("/")[2]
         if isinstance(read, FileRead)
         else ".".join([show(read.node), *read.path])
         for read in found
+        if isinstance(read, FileRead) or not read.node.module
     }
 
 
@@ -80,6 +83,7 @@ def reads(directory, body, omitted=(), file="thing.tf"):
         ("a = module.each[var.tag].tag", TAG),
         ("a = module.each[local.both.job].tag", BOTH),
         ("for_each = local.services\na = each.value.tag", TAG),
+        ("for_each = local.services\na = each.key", set()),
         ("for_each = toset([var.tag])\na = each.key", TAG),
         ("a = data.image.one.id", {"data.image.one.id"}),
         ("a = data.image.many[0].id", {"data.image.many.id"}),
@@ -117,7 +121,7 @@ def test_what_an_argument_reads(tmp_path, body, expected):
     ],
 )
 def test_an_omitted_part_drops_the_inputs_that_reach_only_it(tmp_path, body, expected):
-    assert reads(tmp_path, body, ["a.job"]) == expected
+    assert reads(tmp_path, body, ["job"]) == expected
 
 
 def test_a_block_in_json_counts_as_a_whole(tmp_path):

@@ -394,3 +394,29 @@ def test_a_secret_that_shifts_in_its_list_stays_masked(repository):
     repository.plan(PLAN)
     assert "(sensitive value)" in summary(repository)
     assert leaked(repository, "qz7x") == []
+
+
+@pytest.mark.slow
+def test_a_secret_in_a_map_of_services_hides_no_image(repository):
+    module = """variable "image" {}
+        variable "env" {}
+        R "a" { input = { image = var.image, env = var.env } }"""
+    app = """variable "db_password" {}
+        locals {
+          services = {
+            api = { image = "api:v2", env = { DB = strrev(var.db_password) } }
+            web = { image = "web:v3", env = {} }
+          }
+        }
+        module "service" {
+          source   = "./service"
+          for_each = local.services
+          image    = "${each.key}/${each.value.image}"
+          env      = each.value.env
+        }"""
+    repository.root("app", app)
+    repository.write("app/service/main.tf", module)
+    repository.plan(PLAN, TF_VAR_db_password="qz7x")
+    assert 'image = "api/api:v2"' in summary(repository)
+    assert 'image = "web/web:v3"' in summary(repository)
+    assert leaked(repository, "qz7x") == []

@@ -96,7 +96,7 @@ class Exposure:
         # The values of the variables that are named like a secret.
         self.variables: dict[str, Json] = {}
         for variable in secret_variables(root.configuration):
-            self._flow.add_variable(variable)
+            self._flow.add_item(variable)
             if not _is_only_login(root, variable):  # the server gets no provider's credentials
                 value = plan_json.variables.get(variable.name, {}).get("value")
                 self.variables[variable.name] = value
@@ -219,7 +219,7 @@ def _closure_of(root: RootModule, block: Node) -> set[Node]:
 def _is_only_login(root: RootModule, variable: Node) -> bool:
     """Return whether a variable reaches a provider or a remote state, but no stored value."""
     flow = SecretFlow(root.dependents, lambda _block, _arguments: set())
-    flow.add_variable(variable)
+    flow.add_item(variable)
     is_stored = any(node.is_object or is_root_output(node) for node in flow.exposed)
     return not is_stored and any(map(is_login, root.dependents.reach([variable])))
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from cli.configuration.addresses import node_of
 from cli.configuration.graph import Configuration
-from cli.configuration.secret_flow import native_texts
+from cli.configuration.value_flow import native_texts
 from cli.planning.values.diff import UNKNOWN, UNKNOWN_BLOCKS, Attributes
 from cli.policies.plan_json import Json, ResourceChange, decode_values
 

@@ -26,7 +26,7 @@ import msgspec
 from cli.configuration.addresses import Node, node_of
 from cli.configuration.graph import ALL, Configuration
 from cli.configuration.secret_flow import is_login
-from cli.configuration.value_flow import FileRead, Read, Reads, ValueFlow
+from cli.configuration.value_flow import FileRead, Part, Read, Reads, ValueFlow
 from cli.planning.summary import ChangeRecord
 from cli.planning.values.diff import ChangeValues
 from cli.planning.values.masking import COMPOSING, PlanValues
@@ -181,7 +181,9 @@ class ReviewInputs:
         if block not in self._configuration:
             return set()
         names = self._flow.arguments(block) if name == ALL else [name]
-        return self._flow.reads(block, names, self._omitted(block))
+        parts = {name: Part((), self._omitted(block)).below(name) for name in names}
+        wanted = [Part((name,), part.omitted) for name, part in parts.items() if part]
+        return set().union(*(self._flow.reads(block, part) for part in wanted))
 
     def _is_argument(self, block: Node, name: str) -> bool:
         return block in self._configuration and bool(self._flow.arguments(block) & {name, ALL})

@@ -108,7 +108,10 @@ def _name_differences(
         return None
     if reviewed.result == Status.INCOMPLETE.value:
         return f"its review was incomplete, and {reason}; review again"
-    listed = json.dumps(sorted(entries | causes)[:_MOST_ENTRIES], ensure_ascii=False)
+    listed = json.dumps(
+        [*(reviewed.unbound_attributes or ()), *sorted(entries | causes)[:_MOST_ENTRIES]],
+        ensure_ascii=False,
+    )
     return (
         f"{reason}; review again; if a value differs in every job, first set"
         f" unbound_attributes = {listed} in .kl.toml"

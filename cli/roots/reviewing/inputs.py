@@ -60,7 +60,7 @@ class PlanInputs:
             path = literal_path(self._configuration, read.module, read.pattern)
             content = hashlib.sha256(path.read_bytes()).hexdigest() if path.is_file() else None
             return {self.name_of(read): Input(content)}
-        if read.node.kind == "var":
+        if read.node.kind == "var" and not read.node.module:
             return {read.node.key: self._variable(read.node)}
         if read.node.kind == "data" and read.node not in self._deferred:
             return self._results(read)

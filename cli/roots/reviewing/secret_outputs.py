@@ -66,7 +66,7 @@ class SecretOutputs:
             else:
                 flow.add_outputs(read.node, None)
         for variable in secret_variables(writer.checkout):
-            flow.add_variable(variable)
+            flow.add_item(variable)
         return {node.name for node in flow.exposed if is_root_output(node)}
 
     def _hidden_reads(self, writer: DiscoveredRoot) -> Iterator[StateRead]:

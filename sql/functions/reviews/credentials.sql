@@ -54,7 +54,7 @@ begin
             union all
             select assigned.name, to_jsonb(assigned.value)
             from kl_internal.assignments(v_text) as assigned
-            where kl_internal.is_credential(assigned.name, assigned.value);
+            where kl_internal.secrecy(assigned.name, assigned.value) >= 1;
     end if;
 end;
 $$;
