@@ -34,7 +34,17 @@ _VERSION_FILES: Final = (
     *(".terraform-version", ".opentofu-version", ".tool-versions", ".tfswitchrc"),
     *("mise.toml", ".mise.toml"),
 )
-_RELEASES: Final[dict[object, str]] = {}
+
+
+@dataclass(frozen=True)
+class _Build:
+    """What `terraform version` prints."""
+
+    release: str
+    platform: str | None
+
+
+_BUILDS: Final[dict[object, _Build]] = {}
 
 
 @dataclass(frozen=True)
@@ -64,18 +74,25 @@ class TerraformBinary:
         """Return the directory `.terraform`."""
         return data_directory(self.directory, self.environment())
 
-    @cached_property
+    @property
     def release(self) -> str:
-        """Return product and version, such as "OpenTofu v1.11.5". The file name may mislead.
+        """Return product and version, such as "OpenTofu v1.11.5". The file name may mislead."""
+        return self._build.release
 
-        The binary runs once for all directories that have the same version manager's files.
-        """
+    @property
+    def platform(self) -> str | None:
+        """Return its platform, such as "linux_amd64", unless a wrapper hides it."""
+        return self._build.platform
+
+    @cached_property
+    def _build(self) -> _Build:
+        """Run the binary once for all directories that have the same version manager's files."""
         key = (self.path, _version_files(self.directory), _version_files(self.started_in))
-        if key not in _RELEASES:
-            _RELEASES[key] = self._read_release()
-        return _RELEASES[key]
+        if key not in _BUILDS:
+            _BUILDS[key] = self._read_build()
+        return _BUILDS[key]
 
-    def _read_release(self) -> str:
+    def _read_build(self) -> _Build:
         printed = self.output(["version"], variables={"TF_CLI_ARGS": None})
         found = re.search(rb"(?m)^(?:Terraform|OpenTofu) v\d+\.\d+\S*", printed)
         if found is None:
@@ -83,7 +100,8 @@ class TerraformBinary:
                 "invalid_configuration",
                 f"{self.name} is neither Terraform nor OpenTofu; check KL_IAC_BIN",
             )
-        return found[0].decode()
+        platform = re.search(rb"(?m)^on (\w+_\w+)", printed)
+        return _Build(found[0].decode(), platform[1].decode() if platform else None)
 
     @property
     def is_tofu(self) -> bool:

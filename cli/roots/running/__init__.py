@@ -17,6 +17,7 @@ In a root's own process:
     opening.py           enters the root's directory and environment
     initialization.py    runs `init` if necessary
     plugin_cache.py      lets those `init` commands share providers
+    provider_links.py    links a verified provider, so that `init` does not hash it again
     plan_root.py         plans or previews the root
     apply_root.py        plans it, checks the plan, and applies it
     unexpected_reads.py  detects that the root has started too early

@@ -14,7 +14,7 @@ import os
 import subprocess
 import sys
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -27,7 +27,7 @@ from cli.migration.store import STATE_FILE
 from cli.output import print_notice, print_output
 from cli.roots.environment import invalidate_shells
 from cli.roots.root import DiscoveredRoot
-from cli.roots.running.plugin_cache import plugin_cache
+from cli.roots.running.provider_links import install_providers
 from cli.roots.skipping import pins
 from cli.terraform import flags as terraform_flags
 from cli.terraform.backend import RECORD
@@ -35,6 +35,14 @@ from cli.terraform.binary import TerraformBinary
 from pyengine.backend_block import initialized_backend
 from pyengine.errors import KilolockError
 from pyengine.provider.lockfile import LOCK_FILE
+
+
+class _InitFailedError(KilolockError):
+    """A failed `init`, with its output. That is printed only if no other attempt follows."""
+
+    def __init__(self, binary: TerraformBinary, output: bytes) -> None:
+        super().__init__("terraform_failed", f"{binary.name} init failed")
+        self.output = output
 
 
 def initialize(
@@ -93,20 +101,21 @@ def _init_among_links(binary: TerraformBinary, flags: Sequence[str]) -> None:
     """Run `init -backend=false`, and keep the resulting lock file in the data directory."""
     print_notice(f"running {binary.name} init -backend=false")
     no_user_flags = {"TF_CLI_ARGS_init": "", "TF_WORKSPACE": "default"}
-    with (
-        tempfile.TemporaryDirectory(prefix="kl-") as temporary,
-        plugin_cache(Checkout(binary.directory, flags), binary) as variables,
-    ):
+    with tempfile.TemporaryDirectory(prefix="kl-") as temporary:
         top = Path(temporary).resolve() / "root"
         links = Mirror(binary.directory, top, [LOCK_FILE, STATE_FILE]).root
         if locked := _read(binary.directory / LOCK_FILE):
             (links / LOCK_FILE).write_bytes(locked)
-        code, output = _run_init(
-            replace(binary, directory=links), ["-backend=false", *flags], variables | no_user_flags
-        )
-        if code:  # standard output may be JSON
-            print(output.decode(errors="replace"), file=sys.stderr, flush=True)
-            raise KilolockError("terraform_failed", f"{binary.name} init failed")
+        among_links = replace(binary, directory=links)
+
+        def init(variables: Mapping[str, str]) -> None:
+            _run_init(among_links, ["-backend=false", *flags], {**variables, **no_user_flags})
+
+        try:
+            install_providers(Checkout(binary.directory, flags), among_links, init, ())
+        except _InitFailedError as exc:  # standard output may be JSON
+            print(exc.output.decode(errors="replace"), file=sys.stderr, flush=True)
+            raise
         (binary.data / LOCK_FILE).write_bytes(_read(links / LOCK_FILE) or b"")
 
 
@@ -170,15 +179,20 @@ def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[s
         invalidate_shells(root)
     _forget_moved_modules(_checkout(root), binary.data)
 
-    with plugin_cache(_checkout(root), binary) as variables:
-        # Without -reconfigure, credentials from an earlier -backend-config stay.
-        first_flags = flags if has_own_backend else [*flags, *reconfigure]
-        code, output = _run_init(binary, first_flags, variables)
-        if code and has_own_backend and b"Backend configuration changed" in output:
-            code, output = _run_init(binary, [*flags, *reconfigure], variables)
-        if code:
-            print_output(output)
-            raise KilolockError("terraform_failed", f"{binary.name} init failed")
+    def init(variables: Mapping[str, str]) -> None:
+        try:
+            # Without -reconfigure, credentials from an earlier -backend-config stay.
+            _run_init(binary, flags if has_own_backend else [*flags, *reconfigure], variables)
+        except _InitFailedError as exc:
+            if not (has_own_backend and b"Backend configuration changed" in exc.output):
+                raise
+            _run_init(binary, [*flags, *reconfigure], variables)
+
+    try:
+        install_providers(_checkout(root), binary, init, terraform_flags.of_init())
+    except _InitFailedError as exc:
+        print_output(exc.output)
+        raise
 
     if root.recorded_backend() is None:
         raise KilolockError(
@@ -221,22 +235,21 @@ def _stamp_file(root: DiscoveredRoot) -> Path:
     return root.directory / root.data / "kl" / f"initialized{suffix}"
 
 
-def _run_init(
-    binary: TerraformBinary, flags: Sequence[str], variables: dict[str, str]
-) -> tuple[int, bytes]:
-    """Return the exit status and the output of `init`, with these environment variables added."""
+def _run_init(binary: TerraformBinary, flags: Sequence[str], variables: Mapping[str, str]) -> None:
+    """Run `init` with these environment variables added. Raises _InitFailedError."""
     log = binary.data / "kl" / f"init-{os.getpid()}.log"
     log.parent.mkdir(parents=True, exist_ok=True)
     with log.open("w+b") as file:
         log.unlink()
         args = ["init", "-input=false", *flags]
         code = binary.run(
-            args, None, {"TF_CLI_ARGS": None} | variables, stdout=file, stderr=subprocess.STDOUT
+            args, None, {"TF_CLI_ARGS": None, **variables}, stdout=file, stderr=subprocess.STDOUT
         )
         if binary.interrupts:  # init handles signals only while it downloads
             raise KeyboardInterrupt
-        file.seek(0)
-        return code, file.read()
+        if code:
+            file.seek(0)
+            raise _InitFailedError(binary, file.read())
 
 
 def _init_digest(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str]) -> bytes:

@@ -14,6 +14,7 @@ import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -24,14 +25,37 @@ from cli.output import print_notice
 from cli.terraform.binary import TerraformBinary
 from pyengine.provider._platforms import choose_platform
 from pyengine.provider.cli_config import find_plugin_cache
+from pyengine.provider.discovery import user_cache
 from pyengine.provider.lockfile import package_hash, package_stamp, read_lock_file, write_cache_file
 
 _MOST_STAMPS: Final = 1000
 
 
+@dataclass(frozen=True)
+class CachedPackage:
+    """A provider in the shared cache."""
+
+    source: str
+    version: str
+    platform: str
+    path: Path
+    # In the lock file's format.
+    hash: str
+
+
+@dataclass(frozen=True)
+class PrivateCache:
+    """The cache of one `init`."""
+
+    # The environment variables that make `init` use it.
+    variables: dict[str, str]
+    # The packages whose version and hash are in the root's lock file.
+    verified: list[CachedPackage]
+
+
 @contextmanager
-def plugin_cache(checkout: Checkout, binary: TerraformBinary) -> Iterator[dict[str, str]]:
-    """Yield the environment variables for an `init` that runs inside the `with` block.
+def plugin_cache(checkout: Checkout, binary: TerraformBinary) -> Iterator[PrivateCache]:
+    """Yield the cache for an `init` that runs inside the `with` block.
 
     Afterwards its downloads are shared. A failed `init` must raise, because they may be incomplete.
     """
@@ -51,7 +75,7 @@ def plugin_cache(checkout: Checkout, binary: TerraformBinary) -> Iterator[dict[s
             lock.callback(os.close, descriptor)
             fcntl.flock(descriptor, fcntl.LOCK_EX)
 
-        linked = set()
+        linked, verified = set(), []
         cached = _packages(shared)
         platform = choose_platform((name.name for name in cached), checkout.directory)
         for name in cached:
@@ -60,7 +84,10 @@ def plugin_cache(checkout: Checkout, binary: TerraformBinary) -> Iterator[dict[s
             source, version = name.parents[1].as_posix(), name.parent.name
             pin = locked.get(source)
             if pin and pin.hashes and pin.version == version:
-                is_intact = package_hash(shared / name, kl_cache) in pin.hashes
+                digest = package_hash(shared / name, user_cache())
+                is_intact = digest in pin.hashes
+                if is_intact:
+                    verified.append(CachedPackage(source, version, platform, shared / name, digest))
             else:
                 is_intact = os.access(kl_cache / "intact" / package_stamp(shared / name), os.F_OK)
             if is_intact:
@@ -75,10 +102,11 @@ def plugin_cache(checkout: Checkout, binary: TerraformBinary) -> Iterator[dict[s
         if has_all_packages and not modules_may_need_more:
             lock.close()
 
-        yield {
+        variables = {
             "TF_PLUGIN_CACHE_DIR": str(private),
             "TF_PLUGIN_CACHE_MAY_BREAK_DEPENDENCY_LOCK_FILE": "1",
         }
+        yield PrivateCache(variables, verified)
         for name in _packages(private) - linked:
             with suppress(OSError):  # the root keeps its own copy
                 _share(private / name, shared / name, kl_cache)
@@ -94,7 +122,7 @@ def _share(installed: Path, cached: Path, kl_cache: Path) -> None:
     """Add a package that `init` has just installed to the shared cache, or check the copy there."""
     cached.parent.mkdir(parents=True, exist_ok=True)
     if cached.exists():
-        if package_hash(cached, kl_cache) != package_hash(installed, kl_cache):
+        if package_hash(cached, user_cache()) != package_hash(installed, user_cache()):
             print_notice(f"{cached} differs from the provider that init installed; remove it")
             return
     elif installed.is_symlink():  # to an unpacked mirror

@@ -92,9 +92,15 @@ def find_plugins(
         is_allowed_package = digest in locked[source].hashes or not locked[source].hashes
         if not is_allowed_package:
             continue
-        if all(satisfies(version, text) for text in _constraints(configuration(), name)):
+        if allows_version(configuration(), source, version):
             found.append(Plugin(source, executable, digest, RELAYED[name]))
     return found
+
+
+def allows_version(configuration: Configuration, source: str, version: str) -> bool:
+    """Return whether a provider's version certainly meets the constraints of all modules."""
+    constraints = _constraints(configuration, without_default_host(source))
+    return all(satisfies(version, text) for text in constraints)
 
 
 def satisfies(version: str, constraints: str) -> bool:
@@ -117,7 +123,7 @@ def satisfies(version: str, constraints: str) -> bool:
 def _constraints(configuration: Configuration, source: str) -> Iterable[str]:
     """Yield a provider's version constraints in all modules, overridden ones included."""
     if configuration.unreadable or configuration.unknown:
-        yield "unknown"  # no version satisfies this, so the provider is not relayed
+        yield "unknown"  # no version satisfies this
     for node in configuration.nodes("required", "provider"):
         if _may_mean(configuration, node, source):
             versions = (item.fact("version") for item in configuration.items(node))
