@@ -19,6 +19,7 @@ from cli.configuration.graph import Configuration
 from cli.configuration.items import OBJECTS, FallbackError
 from cli.configuration.json_syntax import JsonElement, JsonFile
 from cli.configuration.syntax import NativeElement, NativeFile, blank, edited
+from pyengine.provider.lockfile import LOCK_FILE
 
 Json = Any
 
@@ -129,6 +130,8 @@ def _simplify(copy: Configuration) -> None:
     """
     has_resources = bool(copy.nodes(*OBJECTS, "ephemeral"))
     needs_providers = has_resources or _occurs_in_files(copy, rb"provider\s*::")
+    if not needs_providers:  # Terraform hashes every provider in the lock file, even an unused one
+        (copy.directory / LOCK_FILE).unlink(missing_ok=True)
     for module in copy.modules:
         directory = copy.module(module)
         for file in directory.files:

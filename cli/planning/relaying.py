@@ -41,9 +41,10 @@ def run_relayed(
     """
     binary = root.binary
     environ, before = binary.environment(variables), len(binary.interrupts)
+    directory = directory or binary.directory
     is_wanted = is_enabled(environ)
     try:
-        plugins = find_plugins(binary, lambda: root.configuration) if is_wanted else []
+        plugins = find_plugins(binary, directory, lambda: root.configuration) if is_wanted else []
         named = texts() if plugins else None
     except (KilolockError, OSError, ValueError) as exc:  # Terraform reports the problem itself
         plugins = []
@@ -53,7 +54,7 @@ def run_relayed(
         return
     from cli.terraform.relay.session import RelaySession  # gRPC takes time to import
 
-    session = RelaySession(directory or binary.directory, environ)
+    session = RelaySession(directory, environ)
     with session.serving(plugins, named):
         failure = session.failure(attempt(session.variables))
     _LOG.info("served %s", ", ".join(session.attached) or "no provider")

@@ -1,12 +1,10 @@
 """Check installed providers against `.terraform.lock.hcl`."""
 
 import base64
-import fcntl
 import hashlib
 import os
 import re
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +12,7 @@ from msgspec import Struct
 
 from pyengine import hcl
 from pyengine.errors import KilolockError
+from pyengine.provider._turns import taking_turns
 from pyengine.provider.errors import ProviderError
 from pyengine.textfile import read_text
 
@@ -55,25 +54,22 @@ def package_hash(folder: Path, cache: Path) -> str:
     Hashing a large provider takes a second. The result is kept in `cache` until a file changes.
     """
     kept = cache / "hashes" / package_stamp(folder)
-    with _taking_turns(folder):
-        with suppress(OSError):
-            if re.fullmatch(rb"h1:[\w+/]{43}=", cached := kept.read_bytes()):
-                return cached.decode()
+    if cached := _read_hash(kept):
+        return cached
+    with taking_turns(kept.parent):
+        if cached := _read_hash(kept):
+            return cached
         lines = "".join(f"{file_hash(folder / name)}  {name}\n" for name in _file_names(folder))
         found = "h1:" + base64.b64encode(hashlib.sha256(lines.encode()).digest()).decode()
         write_cache_file(kept, found.encode(), _MOST_HASHES)
     return found
 
 
-@contextmanager
-def _taking_turns(folder: Path) -> Iterator[None]:
-    """Wait for any process that hashes the same package, to find its result in the cache."""
-    with ExitStack() as stack:
-        with suppress(OSError):  # the lock only saves time
-            descriptor = os.open(folder, os.O_RDONLY)
-            stack.callback(os.close, descriptor)
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
-        yield
+def _read_hash(path: Path) -> str | None:
+    with suppress(OSError):
+        if re.fullmatch(rb"h1:[\w+/]{43}=", cached := path.read_bytes()):
+            return cached.decode()
+    return None
 
 
 def package_stamp(folder: Path) -> str:

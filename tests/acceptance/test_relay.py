@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 import zipfile
 from pathlib import Path
 
@@ -151,6 +152,18 @@ def test_provider_blocks_are_evaluated_through_the_relay(terraform):
     done = relaying(terraform).attempt("provider", "configure", "-from", ".")
     assert done.err.count("kilolock.relay") == 2, done  # plan and show
     assert was_relayed(done, "random"), done.err
+
+
+def test_a_provider_block_that_reads_no_object_needs_no_plugin(terraform):
+    install_providers(terraform, "random", "restapi")
+    terraform.write('resource "random_pet" "a" {}\nprovider "restapi" { uri = "http://a" }\n')
+    terraform("init")
+    terraform.apply()
+    shutil.rmtree(next(terraform.folder.glob(".terraform/providers/*/hashicorp/random")))
+    done = relaying(terraform).attempt("provider", "configure", "-from", ".")
+    assert done.exit_code == 0, done
+    assert "kilolock.relay" not in done.err
+    assert (terraform.folder / ".terraform.lock.hcl").exists()
 
 
 @pytest.mark.costly

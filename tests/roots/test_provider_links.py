@@ -12,6 +12,7 @@ import pytest
 
 from tests.support.monorepo import Monorepo, git_module
 from tests.support.network_mirror import network_mirror
+from tests.support.relay import relaying
 from tests.support.scoped_plans import install_providers, mirror_of
 from tests.support.switching import block
 from tests.support.terraform import OLD_BINARIES, Terraform
@@ -21,6 +22,16 @@ pytestmark = pytest.mark.slow
 LOCK_FILE = ".terraform.lock.hcl"
 NULL = 'resource "null_resource" "a" {}'
 PET = 'resource "random_pet" "a" {}'
+COUNTING = """
+from cli.terraform.relay import schemas
+from pyengine.provider import lockfile
+def counted(function):
+    def call(*args):
+        print("calling", function.__name__, flush=True)
+        return function(*args)
+    return call
+lockfile.file_hash, schemas._request = counted(lockfile.file_hash), counted(schemas._request)
+"""
 USUAL = [[]]  # one init, which skips no provider
 
 
@@ -123,6 +134,15 @@ def test_roots_wait_for_one_installation_and_get_a_link(repository):
 def test_the_oldest_releases_get_links(program, tmp_path, backend):
     terraform = Terraform(tmp_path.resolve(), program)
     _check_one_download(Monorepo(terraform, backend.server.url, backend.name))
+
+
+def test_a_job_hashes_a_package_and_requests_its_schema_once(job):
+    for name in "abc":
+        job.root(name, NULL)
+    client = relaying(job.repository.terraform, COUNTING)
+    printed = client(f"-chdir={job.top}", "plan", "-recursive", "-jobs=3")
+    assert printed.count("calling file_hash") == 1
+    assert printed.count("calling _request") == 1
 
 
 def test_a_refresh_gets_links(second):

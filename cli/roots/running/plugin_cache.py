@@ -8,7 +8,6 @@ A package is intact if it has a hash from the lock file. Without such a hash, it
 empty file in kl's own cache, which kl writes after it has added or checked that copy.
 """
 
-import fcntl
 import os
 import shutil
 import tempfile
@@ -24,6 +23,7 @@ from cli.configuration.checkout import Checkout
 from cli.output import print_notice
 from cli.terraform.binary import TerraformBinary
 from pyengine.provider._platforms import choose_platform
+from pyengine.provider._turns import taking_turns
 from pyengine.provider.cli_config import find_plugin_cache
 from pyengine.provider.discovery import user_cache
 from pyengine.provider.lockfile import package_hash, package_stamp, read_lock_file, write_cache_file
@@ -69,12 +69,7 @@ def plugin_cache(checkout: Checkout, binary: TerraformBinary) -> Iterator[Privat
     private.mkdir(parents=True)
 
     with ExitStack() as lock:
-        with suppress(OSError):  # the lock only saves downloads
-            shared.mkdir(parents=True, exist_ok=True)
-            descriptor = os.open(shared, os.O_RDONLY)
-            lock.callback(os.close, descriptor)
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
-
+        lock.enter_context(taking_turns(shared, mode=0o777))  # other users may share the cache
         linked, verified = set(), []
         cached = _packages(shared)
         platform = choose_platform((name.name for name in cached), checkout.directory)

@@ -69,13 +69,14 @@ def is_enabled(environ: Mapping[str, str]) -> bool:
 
 
 def find_plugins(
-    binary: TerraformBinary, configuration: Callable[[], Configuration]
+    binary: TerraformBinary, directory: Path, configuration: Callable[[], Configuration]
 ) -> list[Plugin]:
     """Return the plugins to relay. Terraform starts the others, or reports their problems.
 
-    Raises KilolockError and OSError if the directory is not initialized.
+    Terraform runs in `directory`, which may be a copy of the root module. Raises KilolockError and
+    OSError if the root module is not initialized.
     """
-    locked = read_lock_file(binary.directory) or {}
+    locked = read_lock_file(directory) or {}
     sources = [source for source in locked if without_default_host(source) in RELAYED]
     if not sources or binary.has_development_providers:
         return []

@@ -9,11 +9,12 @@ The database also stores provider schemas. Any token could have written those, s
 used here.
 """
 
+import asyncio
 import hashlib
 import re
 import zlib
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -21,6 +22,7 @@ import msgspec
 from msgspec import Struct
 
 from cli.terraform.relay.plugins import Plugin
+from pyengine.provider._turns import taking_turns
 from pyengine.provider.client import Provider
 from pyengine.provider.discovery import user_cache
 from pyengine.provider.lockfile import write_cache_file
@@ -29,6 +31,7 @@ from pyengine.provider.proto import tfplugin_pb2 as tfplugin
 
 _FORMAT: Final = 1  # of the cache
 _MOST_FILES: Final = 24  # of up to 10 MB each
+_POLL_SECONDS: Final = 0.1
 _SWITCH: Final = re.compile(r"(?i)true|false|yes|no|on|off|[01tf]")
 _INVALID_TYPE: Final = re.compile(rb"Invalid (resource|data|ephemeral|action|list)")
 _MAPS: Final = (
@@ -120,7 +123,18 @@ def read_cached(plugin: Plugin, environ: Mapping[str, str]) -> PluginSchemas | N
 
 
 async def fetch(plugin: Plugin, directory: Path, environ: Mapping[str, str]) -> PluginSchemas:
-    """Request the plugin's schemas, and cache them. Raises ProviderError."""
+    """Request the plugin's schemas, unless another process does. Raises ProviderError."""
+    with ExitStack() as lock:
+        while True:
+            try:
+                lock.enter_context(taking_turns(_path(plugin, environ).parent, wait=False))
+                break
+            except BlockingIOError:  # a blocking wait could not be cancelled
+                await asyncio.sleep(_POLL_SECONDS)
+        return read_cached(plugin, environ) or await _request(plugin, directory, environ)
+
+
+async def _request(plugin: Plugin, directory: Path, environ: Mapping[str, str]) -> PluginSchemas:
     process = await ProviderProcess.start(plugin.executable, directory, environ)
     async with Provider(process) as provider:
         schema, identities = await provider.schema_responses()
