@@ -202,6 +202,7 @@ def test_a_package_whose_checksum_the_lock_file_lacks_does_not_run(second):
     assert second.lock_file("b").read_text() == locked
 
 
+@pytest.mark.costly
 def test_a_changed_package_is_neither_linked_nor_applied(repository):
     job = Job(repository)
     with network_mirror(repository.terraform, "null") as (_, downloads):
@@ -270,7 +271,6 @@ def test_a_missing_lock_entry_is_added_as_by_terraform(second, edit, skipped):
     assert second.lock_file("b").read_text() == expected
 
 
-@pytest.mark.quick
 @pytest.mark.opentofu
 def test_an_unused_lock_entry_is_removed_as_by_terraform(second):
     second.root("b", f"{NULL}\n{PET}")
@@ -286,10 +286,25 @@ def test_init_reports_a_version_that_misses_a_constraint(second, place):
     text = requiring("null", "< 3.0")
     is_remote = place == "module"
     second.repository.write("b/more.tf", git_module(second.repository, text) if is_remote else text)
-    done = second.repository.plan("-only b", 1)
+    done = second.repository.plan("-only b -no-color", 1)
     assert done.out.count("Error: Failed to ") == 1
     assert "does not match configured version constraint" in " ".join(done.out.split())
     assert second.skipped("b") == ([["null"], []] if is_remote else USUAL)
+
+
+@pytest.mark.opentofu
+def test_init_checks_the_constraints_of_a_test_module(second):
+    second.repository.write("b/setup/main.tf", requiring("null", "< 3.0"))
+    second.repository.write("b/a.tftest.hcl", 'run "a" {\nmodule { source = "./setup" }\n}')
+    done = second.repository.plan("-only b -no-color", 1)
+    assert "does not match configured version constraint" in " ".join(done.out.split())
+
+
+def test_a_failed_init_is_not_repeated(second):
+    """A cancelled job may have ended it."""
+    second.before_binary('[ "$1" = init ] && kill $$')
+    assert second.repository.plan("-only b", 1).runs == {"b": ["init"]}
+    assert second.skipped("b") == [["null"]]
 
 
 def test_a_downloaded_module_that_allows_the_version_keeps_the_link(second):
@@ -302,7 +317,7 @@ def test_a_downloaded_module_that_allows_the_version_keeps_the_link(second):
 @pytest.mark.parametrize(
     ("flags", "skipped"),
     [
-        pytest.param("-upgrade", USUAL, marks=pytest.mark.quick),
+        ("-upgrade", USUAL),
         ("-plugin-dir=MIRROR", USUAL),
         ("-lockfile=readonly -backend-config retry_max=1", [["null"]]),
     ],

@@ -37,14 +37,6 @@ from pyengine.errors import KilolockError
 from pyengine.provider.lockfile import LOCK_FILE
 
 
-class _InitFailedError(KilolockError):
-    """A failed `init`, with its output. That is printed only if no other attempt follows."""
-
-    def __init__(self, binary: TerraformBinary, output: bytes) -> None:
-        super().__init__("terraform_failed", f"{binary.name} init failed")
-        self.output = output
-
-
 def initialize(
     root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str], *, exists: bool
 ) -> None:
@@ -109,13 +101,14 @@ def _init_among_links(binary: TerraformBinary, flags: Sequence[str]) -> None:
         among_links = replace(binary, directory=links)
 
         def init(variables: Mapping[str, str]) -> None:
-            _run_init(among_links, ["-backend=false", *flags], {**variables, **no_user_flags})
+            code, output = _run_init(
+                among_links, ["-backend=false", *flags], {**variables, **no_user_flags}
+            )
+            if code:  # standard output may be JSON
+                print(output.decode(errors="replace"), file=sys.stderr, flush=True)
+                raise KilolockError("terraform_failed", f"{binary.name} init failed")
 
-        try:
-            install_providers(Checkout(binary.directory, flags), among_links, init, ())
-        except _InitFailedError as exc:  # standard output may be JSON
-            print(exc.output.decode(errors="replace"), file=sys.stderr, flush=True)
-            raise
+        install_providers(Checkout(binary.directory, flags), among_links, init, ())
         (binary.data / LOCK_FILE).write_bytes(_read(links / LOCK_FILE) or b"")
 
 
@@ -180,19 +173,16 @@ def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[s
     _forget_moved_modules(_checkout(root), binary.data)
 
     def init(variables: Mapping[str, str]) -> None:
-        try:
-            # Without -reconfigure, credentials from an earlier -backend-config stay.
-            _run_init(binary, flags if has_own_backend else [*flags, *reconfigure], variables)
-        except _InitFailedError as exc:
-            if not (has_own_backend and b"Backend configuration changed" in exc.output):
-                raise
-            _run_init(binary, [*flags, *reconfigure], variables)
+        # Without -reconfigure, credentials from an earlier -backend-config stay.
+        first_flags = flags if has_own_backend else [*flags, *reconfigure]
+        code, output = _run_init(binary, first_flags, variables)
+        if code and has_own_backend and b"Backend configuration changed" in output:
+            code, output = _run_init(binary, [*flags, *reconfigure], variables)
+        if code:
+            print_output(output)
+            raise KilolockError("terraform_failed", f"{binary.name} init failed")
 
-    try:
-        install_providers(_checkout(root), binary, init, terraform_flags.of_init())
-    except _InitFailedError as exc:
-        print_output(exc.output)
-        raise
+    install_providers(_checkout(root), binary, init, terraform_flags.of_init())
 
     if root.recorded_backend() is None:
         raise KilolockError(
@@ -235,8 +225,10 @@ def _stamp_file(root: DiscoveredRoot) -> Path:
     return root.directory / root.data / "kl" / f"initialized{suffix}"
 
 
-def _run_init(binary: TerraformBinary, flags: Sequence[str], variables: Mapping[str, str]) -> None:
-    """Run `init` with these environment variables added. Raises _InitFailedError."""
+def _run_init(
+    binary: TerraformBinary, flags: Sequence[str], variables: Mapping[str, str]
+) -> tuple[int, bytes]:
+    """Return the exit status and the output of `init`, with these environment variables added."""
     log = binary.data / "kl" / f"init-{os.getpid()}.log"
     log.parent.mkdir(parents=True, exist_ok=True)
     with log.open("w+b") as file:
@@ -247,9 +239,8 @@ def _run_init(binary: TerraformBinary, flags: Sequence[str], variables: Mapping[
         )
         if binary.interrupts:  # init handles signals only while it downloads
             raise KeyboardInterrupt
-        if code:
-            file.seek(0)
-            raise _InitFailedError(binary, file.read())
+        file.seek(0)
+        return code, file.read()
 
 
 def _init_digest(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str]) -> bytes:

@@ -7,7 +7,7 @@ file has, and then creates the link that `init` would have created.
 
 For such a provider, `init` checks nothing, so this file checks the version constraints. It can do
 that only after `init` has downloaded the modules. If they do not certainly allow the version, or if
-`init` has failed or changed the lock file, kl discards that attempt, and runs the usual `init`.
+`init` has changed the lock file, kl discards that attempt, and runs the usual `init`.
 
 Every later command of Terraform still verifies the package, unless the relay serves it.
 """
@@ -118,13 +118,10 @@ def _init_with_links(
 ) -> None:
     """Raise _UncertainError if the usual `init` must run. The lock file is then as before."""
     attached = msgspec.json.encode({package.source: _NOWHERE for package in packages})
+    with _keeping(binary.directory / LOCK_FILE):
+        init({**variables, "TF_REATTACH_PROVIDERS": attached.decode()})
     try:
-        with _keeping(binary.directory / LOCK_FILE):
-            init({**variables, "TF_REATTACH_PROVIDERS": attached.decode()})
-        configuration = Configuration(checkout.directory, binary.data, tofu=binary.is_tofu)
-        for package in packages:
-            if not allows_version(configuration, package.source, package.version):
-                raise _UncertainError(f"a module may not allow {package.source} {package.version}")
+        _check_constraints(packages, checkout.directory, binary)
         for package in packages:
             _link(package, _installed_path(package, binary))
     except (KilolockError, OSError) as exc:
@@ -147,6 +144,19 @@ def _keeping(lock_file: Path) -> Iterator[None]:
             lock_file.write_bytes(before)
     if was_changed:
         raise _UncertainError(f"init changes {LOCK_FILE}")
+
+
+def _check_constraints(
+    packages: Sequence[CachedPackage], directory: Path, binary: TerraformBinary
+) -> None:
+    """Raise _UncertainError unless all modules, also the downloaded ones, allow the packages."""
+    configuration = Configuration(directory, binary.data, tofu=binary.is_tofu)
+    unread = configuration.installed.keys() - configuration.modules
+    if any(key.startswith("test.") for key in unread):
+        raise _UncertainError("kl does not read the modules of test files")
+    for package in packages:
+        if not allows_version(configuration, package.source, package.version):
+            raise _UncertainError(f"a module may not allow {package.source} {package.version}")
 
 
 def _link(package: CachedPackage, installed: Path) -> None:
