@@ -2,18 +2,22 @@
 
 Each job has a fresh clone and an empty home directory, and links its providers from a mirror. The
 plans of a pull request and of its merge are the same read-only command, so it runs once and counts
-twice.
+twice. Jobs with ten root modules show what each further root costs.
 """
 
+import json
 import shlex
 import shutil
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+import boto3
 import pytest
 
 from cli.output import print_table
+from pyengine.provider.lockfile import LOCK_FILE
+from tests.bench.table import Table
 from tests.support.cloud import running_cloud
 from tests.support.clusters import Cluster
 from tests.support.company import PROVIDER, cloud_variables
@@ -26,6 +30,7 @@ from tests.support.monorepo import Monorepo
 from tests.support.rest_cloud import running_rest_cloud
 from tests.support.scoped_plans import install_providers, skip_checksums
 from tests.support.service import running_server
+from tests.support.switching import block
 from tests.support.terraform import Terraform, programs
 
 pytestmark = pytest.mark.bench
@@ -41,6 +46,11 @@ BASELINE = (
     IN_EDITED_ROOTS % 'plan -lock=false -out "$ARTIFACTS/$root.plan"',
     IN_EDITED_ROOTS % 'apply "$ARTIFACTS/$root.plan"',
 )
+WITH_DOWNSTREAM = (
+    BASELINE[0],
+    BASELINE[1] + "terraform -chdir=app init; terraform -chdir=app apply -auto-approve",
+)
+IN_ALL_ROOTS = "for root in */; do terraform -chdir=$root init; terraform -chdir=$root %s; done"
 WORKFLOW = (
     'kl plan -recursive -changed -values -out "$ARTIFACTS/review.json" -summary "$HOME/plan.md"',
     'kl apply -recursive "$ARTIFACTS/review.json"',
@@ -101,6 +111,15 @@ resource "aws_ssm_parameter" "release" {{
   value = {value}
 }}
 """
+TEN_ROOTS = [f"r{number}" for number in range(10)]
+SERVICES_OF_A_ROOT = 9
+S3_BACKEND = {
+    "bucket": "states",
+    "region": "us-east-1",
+    "use_path_style": "true",
+    "skip_credentials_validation": "true",
+    "skip_requesting_account_id": "true",
+}
 
 
 @dataclass(frozen=True)
@@ -143,6 +162,15 @@ class Pipeline:
         plan, apply = self._job(scripts[0], self._reader), self._job(scripts[1], self._writer)
         seconds = (plan.cpu, apply.cpu, 2 * plan.cpu + apply.cpu)
         return [*(f"{each:.1f}" for each in seconds), str(2 * plan.requests + apply.requests)]
+
+    def edit_all(self, roots: list[str], release: str) -> None:
+        for root in roots:
+            self._set_release(root, release)
+        self._commit()
+
+    def run(self, script: str, *, may_write: bool) -> Spent:
+        token = self._writer if may_write else self._reader
+        return self._job(f"export KL_TOKEN={shlex.quote(token)}; {script}", token)
 
     def _set_release(self, root: str, release: str) -> None:
         self.repository.write(f"{root}/release.tf", f'locals {{ release = "{release}" }}')
@@ -225,12 +253,79 @@ def test_merge_with_aws(pipeline: Pipeline, size: int) -> None:
         pipeline.create("network", PROVIDER + AWS_NETWORK + edited + services)
         pipeline.create("app", f"{PROVIDER}READ(network){reader}")
         pipeline.run_nightly_job()
-        for name, scripts in {"kl": WORKFLOW, "Terraform": BASELINE}.items():
+        pipelines = {"kl": WORKFLOW, "both roots": WITH_DOWNSTREAM, "Terraform": BASELINE}
+        for name, scripts in pipelines.items():
             figures = pipeline.merge(scripts, "network", name)
             releases = cloud.objects("releases")
             assert releases["network"] == name
             rows.append((name, *figures, _outcome(scripts, releases["app"], name)))
     print_table((f"merge, {size:,} AWS objects", *COLUMNS), sorted(rows))
+    seconds = {name: float(merge) for name, _, _, merge, _, _ in rows}
+    table = Table()
+    table.ratio("kl / Terraform in both roots, CPU", seconds["kl"] / seconds["both roots"], 0.85)
+    table.note("kl / Terraform in the edited root, CPU", seconds["kl"] / seconds["Terraform"])
+    table.show()
+
+
+def test_plan_of_ten_aws_roots(pipeline: Pipeline) -> None:
+    """The edit changes one object and one output in each root."""
+    with running_cloud() as url:
+        _create_aws_roots(pipeline, url, pipeline.repository.root)
+        pipeline.run("kl apply -recursive -changed -auto-approve", may_write=True)
+        pipeline.edit_all(TEN_ROOTS, "second")
+        ours = pipeline.run(WORKFLOW[0], may_write=False)
+        review = json.loads((pipeline.terraform.folder / "review.json").read_text())
+        assert [len(root["changes"]) for root in review["roots"]] == [2] * len(TEN_ROOTS)
+        loop = pipeline.run(IN_ALL_ROOTS % "plan -lock=false", may_write=False)
+    _show_beside_loop(ours, loop)
+
+
+def test_refresh_of_ten_mirrored_aws_roots(pipeline: Pipeline) -> None:
+    """The states are in S3. The database has no provider schema yet."""
+    repository = pipeline.repository
+
+    def write_root(root: str, text: str) -> None:
+        repository.write(f"{root}/main.tf", text)
+        repository.write(f"{root}/backend.tf", block(key=f"{root}.tfstate", **S3_BACKEND))
+
+    with running_cloud() as url:
+        keys = {"aws_access_key_id": "test", "aws_secret_access_key": "test"}
+        boto3.client("s3", "us-east-1", endpoint_url=url, **keys).create_bucket(Bucket="states")
+        _create_aws_roots(pipeline, url, write_root)
+        pipeline.terraform.variables.update(KL_STATE_URL=repository.url, AWS_REGION="us-east-1")
+        # Without the lock file, which is committed, Terraform hashes the provider less often.
+        pipeline.run(f"rm */{LOCK_FILE}; {IN_ALL_ROOTS % 'apply -auto-approve'}", may_write=True)
+        pipeline.run("kl mirror s3://states", may_write=True)
+        ours = pipeline.run("kl refresh -recursive", may_write=True)
+        loop = pipeline.run(IN_ALL_ROOTS % "plan -refresh-only", may_write=True)
+    assert ours.requests >= len(TEN_ROOTS) * (2 * SERVICES_OF_A_ROOT + 2)
+    _show_beside_loop(ours, loop)
+
+
+def _create_aws_roots(pipeline: Pipeline, url: str, write_root: Callable[[str, str], None]) -> None:
+    """Commit ten roots of 20 objects with their lock files. They are not applied yet."""
+    repository = pipeline.repository
+    install_providers(pipeline.terraform, "aws")
+    pipeline.count_requests = LiveCloud(url).requests
+    pipeline.terraform.variables.update(cloud_variables(url))
+    for number, root in enumerate(TEN_ROOTS):
+        first = number * SERVICES_OF_A_ROOT
+        services = "".join(map(AWS_SERVICE.format, range(first, first + SERVICES_OF_A_ROOT)))
+        edited = AWS_PARAMETER.format(root=root, value="local.release")
+        write_root(root, PROVIDER + AWS_NETWORK + edited + services)
+    repository.plain("r0", "init", "-backend=false")
+    repository.clean()
+    for root in TEN_ROOTS[1:]:
+        shutil.copy(repository.top / "r0" / LOCK_FILE, repository.top / root)
+    pipeline.edit_all(TEN_ROOTS, "first")
+
+
+def _show_beside_loop(ours: Spent, loop: Spent) -> None:
+    table = Table()
+    table.note("loop, CPU s", loop.cpu)
+    table.note("kl, CPU s", ours.cpu)
+    table.ratio("kl / loop, CPU", ours.cpu / loop.cpu, 0.35)
+    table.show()
 
 
 def _small_root(root: str, size: int, url: str) -> str:
@@ -247,7 +342,7 @@ def _small_root(root: str, size: int, url: str) -> str:
 
 
 def _outcome(scripts: tuple[str, str], in_the_cloud: str, merged: str) -> str:
-    """Say whether the downstream root has the merged release. The workflow must apply it."""
-    if scripts == WORKFLOW:
+    """Say whether the downstream root has the merged release. Only the baseline may miss it."""
+    if scripts in (WORKFLOW, WITH_DOWNSTREAM):
         assert in_the_cloud == merged
     return "applied" if in_the_cloud == merged else "missed"
