@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from pyengine import hcl
 from pyengine.errors import KilolockError
+from pyengine.provider._turns import taking_turns
 from pyengine.provider.errors import ProviderError
 from pyengine.textfile import read_text
 
@@ -53,13 +54,22 @@ def package_hash(folder: Path, cache: Path) -> str:
     Hashing a large provider takes a second. The result is kept in `cache` until a file changes.
     """
     kept = cache / "hashes" / package_stamp(folder)
-    with suppress(OSError):
-        if re.fullmatch(rb"h1:[\w+/]{43}=", cached := kept.read_bytes()):
-            return cached.decode()
-    lines = "".join(f"{file_hash(folder / name)}  {name}\n" for name in _file_names(folder))
-    found = "h1:" + base64.b64encode(hashlib.sha256(lines.encode()).digest()).decode()
-    write_cache_file(kept, found.encode(), _MOST_HASHES)
+    if cached := _read_hash(kept):
+        return cached
+    with taking_turns(kept.parent):
+        if cached := _read_hash(kept):
+            return cached
+        lines = "".join(f"{file_hash(folder / name)}  {name}\n" for name in _file_names(folder))
+        found = "h1:" + base64.b64encode(hashlib.sha256(lines.encode()).digest()).decode()
+        write_cache_file(kept, found.encode(), _MOST_HASHES)
     return found
+
+
+def _read_hash(path: Path) -> str | None:
+    with suppress(OSError):
+        if re.fullmatch(rb"h1:[\w+/]{43}=", cached := path.read_bytes()):
+            return cached.decode()
+    return None
 
 
 def package_stamp(folder: Path) -> str:

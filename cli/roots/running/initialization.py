@@ -14,7 +14,7 @@ import os
 import subprocess
 import sys
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -27,7 +27,7 @@ from cli.migration.store import STATE_FILE
 from cli.output import print_notice, print_output
 from cli.roots.environment import invalidate_shells
 from cli.roots.root import DiscoveredRoot
-from cli.roots.running.plugin_cache import plugin_cache
+from cli.roots.running.provider_links import install_providers
 from cli.roots.skipping import pins
 from cli.terraform import flags as terraform_flags
 from cli.terraform.backend import RECORD
@@ -93,20 +93,22 @@ def _init_among_links(binary: TerraformBinary, flags: Sequence[str]) -> None:
     """Run `init -backend=false`, and keep the resulting lock file in the data directory."""
     print_notice(f"running {binary.name} init -backend=false")
     no_user_flags = {"TF_CLI_ARGS_init": "", "TF_WORKSPACE": "default"}
-    with (
-        tempfile.TemporaryDirectory(prefix="kl-") as temporary,
-        plugin_cache(Checkout(binary.directory, flags), binary) as variables,
-    ):
+    with tempfile.TemporaryDirectory(prefix="kl-") as temporary:
         top = Path(temporary).resolve() / "root"
         links = Mirror(binary.directory, top, [LOCK_FILE, STATE_FILE]).root
         if locked := _read(binary.directory / LOCK_FILE):
             (links / LOCK_FILE).write_bytes(locked)
-        code, output = _run_init(
-            replace(binary, directory=links), ["-backend=false", *flags], variables | no_user_flags
-        )
-        if code:  # standard output may be JSON
-            print(output.decode(errors="replace"), file=sys.stderr, flush=True)
-            raise KilolockError("terraform_failed", f"{binary.name} init failed")
+        among_links = replace(binary, directory=links)
+
+        def init(variables: Mapping[str, str]) -> None:
+            code, output = _run_init(
+                among_links, ["-backend=false", *flags], {**variables, **no_user_flags}
+            )
+            if code:  # standard output may be JSON
+                print(output.decode(errors="replace"), file=sys.stderr, flush=True)
+                raise KilolockError("terraform_failed", f"{binary.name} init failed")
+
+        install_providers(Checkout(binary.directory, flags), among_links, init, ())
         (binary.data / LOCK_FILE).write_bytes(_read(links / LOCK_FILE) or b"")
 
 
@@ -170,7 +172,7 @@ def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[s
         invalidate_shells(root)
     _forget_moved_modules(_checkout(root), binary.data)
 
-    with plugin_cache(_checkout(root), binary) as variables:
+    def init(variables: Mapping[str, str]) -> None:
         # Without -reconfigure, credentials from an earlier -backend-config stay.
         first_flags = flags if has_own_backend else [*flags, *reconfigure]
         code, output = _run_init(binary, first_flags, variables)
@@ -179,6 +181,8 @@ def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[s
         if code:
             print_output(output)
             raise KilolockError("terraform_failed", f"{binary.name} init failed")
+
+    install_providers(_checkout(root), binary, init, terraform_flags.of_init())
 
     if root.recorded_backend() is None:
         raise KilolockError(
@@ -222,7 +226,7 @@ def _stamp_file(root: DiscoveredRoot) -> Path:
 
 
 def _run_init(
-    binary: TerraformBinary, flags: Sequence[str], variables: dict[str, str]
+    binary: TerraformBinary, flags: Sequence[str], variables: Mapping[str, str]
 ) -> tuple[int, bytes]:
     """Return the exit status and the output of `init`, with these environment variables added."""
     log = binary.data / "kl" / f"init-{os.getpid()}.log"
@@ -231,7 +235,7 @@ def _run_init(
         log.unlink()
         args = ["init", "-input=false", *flags]
         code = binary.run(
-            args, None, {"TF_CLI_ARGS": None} | variables, stdout=file, stderr=subprocess.STDOUT
+            args, None, {"TF_CLI_ARGS": None, **variables}, stdout=file, stderr=subprocess.STDOUT
         )
         if binary.interrupts:  # init handles signals only while it downloads
             raise KeyboardInterrupt
