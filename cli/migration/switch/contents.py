@@ -87,7 +87,11 @@ def require_no_similar_import(
 
 
 def _resembles(root: OldRoot, origin: str) -> bool:
-    """Return whether an import looks like a state of the same configuration as a root's own."""
+    """Return whether an import looks like a state of the same configuration as a root's own.
+
+    The directory must declare most of its resources. In addition, either its location is similar,
+    or at least half of the smaller side's addresses also occur on the other side.
+    """
     imports = root.backend.imports
     resources = imports.resources.get(origin)
     if resources is None:  # it is encrypted

@@ -6,7 +6,7 @@ of them switched to that state, an apply in one would destroy the other's resour
 
 So `assign_states` removes the candidates that the evidence contradicts. One example is a *foreign*
 state: the directory declares none of its resources. Directories that still share a state all stay
-on their old backends. See "Which directory gets a state" in docs/migration-rules.md.
+on their old backends. `_find_owner` ranks the evidence.
 """
 
 import os
