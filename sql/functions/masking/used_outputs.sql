@@ -1,5 +1,19 @@
 -- Which outputs of its upstreams a state uses. The list only grows, since old versions keep what an
 -- old configuration has read. It applies only to known objects (known_objects.sql).
+--
+-- An unused output masks only its copy in the data source. These count as used, too:
+-- - a secret inside a used sensitive output of any state, also in YAML, a URL or base64;
+-- - every output, after a write by plain Terraform, by kl apply with Terraform's plan file, or by a
+--   full apply without a lock;
+-- - the outputs of a data source that was read during an apply. Its address is unknown, so they
+--   count for every upstream.
+--
+-- The secret of an unused output stays visible if it reaches the reader in one of these ways:
+-- - It is compressed, encrypted or encoded twice in another output.
+-- - It arrived before the output became sensitive, and stays through ignore_changes, or comes from
+--   a colleague's apply between kl's plan and its record.
+-- - The same user's plain Terraform wrote it within two minutes after kl was killed, just before
+--   the apply of an unscoped plan took the lock.
 
 -- Add the outputs that a configuration uses, and record which objects or which run they apply to.
 -- The arguments are those of kl.record_state_reads, with the paths of its slice.
