@@ -49,9 +49,16 @@ def post(webhook: str, text: str, advice: str) -> None:
         else:
             return
     raise KilolockError(
-        "webhook_failed",
-        f"cannot post the summary to the webhook: {type(problem).__name__}. {advice}",
+        "webhook_failed", f"cannot post the summary to the webhook: {_describe(problem)}. {advice}"
     ) from problem
+
+
+def _describe(error: Exception | None) -> str:
+    """Name a failure without its message, which would quote the URL."""
+    if isinstance(error, httpx.HTTPStatusError):
+        status = error.response.status_code
+        return f"HTTP status {status} {httpx.codes.get_reason_phrase(status)}".rstrip()
+    return type(error).__name__
 
 
 def _is_permanent(error: Exception) -> bool:

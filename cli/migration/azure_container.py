@@ -42,6 +42,8 @@ _AZURE_HOST: Final = re.compile(
     r"(\w+)\.(\w+\.)?blob\."
     r"(core\.(windows\.net|usgovcloudapi\.net|chinacloudapi\.cn)|storage\.azure\.net)"
 )
+# The SDK's default is its newest service version, which reaches some accounts only months later.
+_SERVICE_VERSION: Final = "2021-12-02"
 _LOOPBACK: Final = ("127.0.0.1", "localhost", "::1")
 _WORKSPACE: Final = re.compile(r"(.*[^/])env:([^/]+)")
 _UNREADABLE: Final = (
@@ -50,6 +52,8 @@ _UNREADABLE: Final = (
     "BlobBeingRehydrated",
     "BlobUsesCustomerSpecifiedEncryption",
 )
+# How the detail of AuthenticationFailed says that the dates of a SAS token do not include now.
+_OUTSIDE_VALIDITY: Final = re.compile(r"time frame|expiry", re.IGNORECASE)
 # The listings of history. An account with a hierarchical namespace may refuse either kind.
 _HISTORY_KINDS: Final = (["versions", "snapshots", "metadata"], ["snapshots", "metadata"])
 
@@ -61,9 +65,27 @@ def _as_migration_error() -> Iterator[None]:
     except (AzureError, ValueError) as exc:
         # Later lines may quote the signature of a SAS token, and so may the query of a URL.
         message = re.sub(r"\?\S+", "", str(exc).partition("\n")[0])
+        if remedy := _remedy(exc):
+            message = f"{message.rstrip('.')}. {remedy}"
         if getattr(exc, "error_code", None) in _UNREADABLE:
             raise UnusableError(message) from None
         raise KilolockError("migration_failed", f"Azure Storage: {message}") from None
+
+
+def _remedy(error: Exception) -> str | None:
+    """Return the cause of a usual refusal, and what to do about it."""
+    code = getattr(error, "error_code", None)
+    if code in ("AuthorizationPermissionMismatch", "AuthorizationResourceTypeMismatch"):
+        return (
+            "Assign the role Storage Blob Data Reader, which Contributor and Owner do not include,"
+            " or use a SAS token that may read and list the container"
+        )
+    if code == "AuthenticationFailed" and _OUTSIDE_VALIDITY.search(str(error)):
+        return (
+            "The SAS token has expired, or is not valid yet. Replace it in the URL, ARM_SAS_TOKEN,"
+            " AZURE_STORAGE_SAS_TOKEN or AZURE_STORAGE_CONNECTION_STRING"
+        )
+    return None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,7 +120,12 @@ class AzureContainer:
             raise invalid("an emulator needs a SAS token, or its key in AZURE_STORAGE_KEY")
         logging.getLogger("azure").addHandler(logging.NullHandler())  # warnings may quote a URL
         self._client = ContainerClient(
-            service, container, credential or _identity(), initial_backoff=1, increment_base=2
+            service,
+            container,
+            credential or _identity(),
+            api_version=_SERVICE_VERSION,
+            initial_backoff=1,
+            increment_base=2,
         )
         self._root = f"{service}/{container}/"
         self._prefix = f"{prefix}/" if prefix else ""

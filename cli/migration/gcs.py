@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any, Final
 
 import google.auth
-from google.api_core.exceptions import BadRequest, Forbidden, GoogleAPIError
+from google.api_core.exceptions import BadRequest, Forbidden, GoogleAPIError, Unauthorized
 from google.auth.credentials import AnonymousCredentials
-from google.auth.exceptions import GoogleAuthError
+from google.auth.exceptions import GoogleAuthError, RefreshError
 from google.cloud.storage import Client
 from google.cloud.storage.exceptions import DataCorruption
 from google.oauth2.credentials import Credentials
@@ -36,6 +36,7 @@ from cli.migration.store import (
 from pyengine.errors import KilolockError
 
 _DEFAULT_FILE: Final = "default.tfstate"
+_TOKEN_VARIABLE: Final = "GOOGLE_OAUTH_ACCESS_TOKEN"  # noqa: S105 - only its name
 
 
 @contextmanager
@@ -44,8 +45,23 @@ def _as_migration_error() -> Iterator[None]:
         yield
     except (Forbidden, BadRequest) as exc:  # BadRequest: a customer-supplied encryption key
         raise UnusableError(str(exc)) from exc
+    except (RefreshError, Unauthorized) as exc:
+        raise KilolockError("migration_failed", _describe_rejection(exc)) from exc
     except (GoogleAPIError, GoogleAuthError, DataCorruption, OSError, ValueError) as exc:
         raise KilolockError("migration_failed", str(exc)) from exc
+
+
+def _describe_rejection(error: Exception) -> str:
+    """Explain rejected credentials. For an access token, the SDK only says that it cannot renew."""
+    if os.environ.get(_TOKEN_VARIABLE):
+        return (
+            f"Google Cloud Storage: the token in {_TOKEN_VARIABLE} has expired or is invalid."
+            " Get a new one with: gcloud auth print-access-token"
+        )
+    return (
+        f"Google Cloud Storage: the credentials were not accepted: {error}. Replace the key,"
+        " or run: gcloud auth application-default login"
+    )
 
 
 class GcsBucket:
@@ -137,7 +153,7 @@ def _lock_key(key: str) -> str:
 
 def _credentials() -> Any:  # noqa: ANN401 - the SDK has no types
     """Return the credentials in the backend's variables, or None for Google's default ones."""
-    if token := os.environ.get("GOOGLE_OAUTH_ACCESS_TOKEN"):
+    if token := os.environ.get(_TOKEN_VARIABLE):
         return Credentials(token)
     for name in ("GOOGLE_BACKEND_CREDENTIALS", "GOOGLE_CREDENTIALS"):
         if given := os.environ.get(name, "").strip():

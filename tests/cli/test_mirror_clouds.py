@@ -3,6 +3,7 @@
 import json
 import subprocess
 from base64 import b64encode
+from contextlib import contextmanager
 from datetime import datetime
 from hashlib import md5
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -207,6 +208,7 @@ class VersionedBlob(BaseHTTPRequestHandler):
     archived = 1
 
     def do_GET(self):
+        assert self.headers["x-ms-version"] == "2021-12-02"
         query = dict(parse_qsl(urlsplit(self.path).query))
         status, headers = 200, {"Content-Type": "application/xml"}
         if query.get("comp") == "list":
@@ -239,13 +241,56 @@ class VersionedBlob(BaseHTTPRequestHandler):
         )
 
 
-def test_blob_versions(mirror):
-    with HTTPServer(("127.0.0.1", 0), VersionedBlob) as server:
+@contextmanager
+def serving(handler):
+    with HTTPServer(("127.0.0.1", 0), handler) as server:
         Thread(target=server.serve_forever).start()
         try:
-            report = mirror.run(f"http://127.0.0.1:{server.server_port}/acme/states").err
+            yield f"http://127.0.0.1:{server.server_port}"
         finally:
             server.shutdown()
+
+
+class Refusing(BaseHTTPRequestHandler):
+    """Refuse as the real services do, which the emulators do not. The URL chooses the cause."""
+
+    def do_GET(self):
+        status, code, detail = 403, "AuthorizationPermissionMismatch", ""
+        if self.path.startswith("/acme/expired"):
+            code = "AuthenticationFailed"
+            detail = f"Signature not valid in the specified time frame: {SECRET}"
+        elif not self.path.startswith("/acme/"):
+            status = 401
+        body = (
+            f"<Error><Code>{code}</Code><Message>Refused.\nRequestId:1</Message>"
+            f"<AuthenticationErrorDetail>{detail}</AuthenticationErrorDetail></Error>"
+        )
+        self.send_response_only(status)
+        self.send_header("Content-Type", "application/xml")
+        self.send_header("x-ms-error-code", code)
+        self.end_headers()
+        self.wfile.write(body.encode())
+
+
+@pytest.mark.parametrize(
+    ("source", "remedy"),
+    [
+        ("URL/acme/role", "Assign the role Storage Blob Data Reader"),
+        ("URL/acme/expired", "The SAS token has expired"),
+        ("gs://states -endpoint=URL", "the token in GOOGLE_OAUTH_ACCESS_TOKEN has expired"),
+    ],
+)
+def test_a_usual_refusal_names_its_remedy(mirror, monkeypatch, source, remedy):
+    monkeypatch.setenv("GOOGLE_OAUTH_ACCESS_TOKEN", SECRET)
+    with serving(Refusing) as url:
+        report = mirror.run(*source.replace("URL", url).split(), exit_code=1).err
+    assert remedy in report
+    assert SECRET not in report
+
+
+def test_blob_versions(mirror):
+    with serving(VersionedBlob) as url:
+        report = mirror.run(f"{url}/acme/states").err
     assert mirror.stored("app") == HISTORY[1:3]
     assert "1 earlier version of 2024-01-01" in report
 

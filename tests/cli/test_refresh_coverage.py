@@ -125,7 +125,7 @@ def test_a_failure_is_announced_when_it_begins(estate, chat, monkeypatch, mode):
 
     estate.break_app()
     estate.kl("refresh", "app")
-    assert "cannot post" in job().err  # the webhook fails once
+    assert "webhook: HTTP status 503" in job().err  # the webhook fails once
     assert job().exit_code == 1
     (text,) = texts
     assert text.startswith("Could not refresh app;")
