@@ -177,6 +177,12 @@ def test_a_failed_refresh_keeps_findings_but_no_version(team):
     assert server.rows("select * from kl.scrub_state(%(name)s, 'hunter2')", name=name) == []
 
 
+def test_the_tags_of_a_nested_block_count(team):
+    team.apply(thing(disk=[{"tags": {"a": "1"}}]), thing(B))
+    team.refresh(thing(disk=[{"tags": {"a": "2"}}]))
+    assert team.findings() == ['disk[0].tags.a "1" -> "2"']
+
+
 def test_tags_count_by_their_effective_value(team):
     team.apply(thing(tags={}, tags_all={"commit": "a"}), thing(B))
     team.refresh(thing(tags={"commit": "a"}, tags_all={"commit": "a"}))

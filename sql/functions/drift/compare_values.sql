@@ -98,7 +98,7 @@ begin
         ) as plain (value)
         where plain.value is not null and not (p_arguments_only and (
             kl_internal.is_computed(described.schema)
-            or member.key = 'tags' and p_value @? 'strict $.tags_all ? (@.type() == "object")'
+            or member.key = 'tags' and (jsonb_typeof(p_value -> 'tags_all') = 'object') is true
         ))
     );
 end;
