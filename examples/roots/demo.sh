@@ -68,8 +68,8 @@ select mine.state_name, mine.address, 'its range overlaps a VPC in ' || other.st
 from planned_resources as mine
 join planned_resources as other on other.state_name <> mine.state_name
 where case when mine.name = 'vpc' and other.name = 'vpc' then
-    (mine.attributes #>> '{triggers_replace,value}')::cidr
-        && (other.attributes #>> '{triggers_replace,value}')::cidr
+    (mine.properties #>> '{triggers_replace,value}')::cidr
+        && (other.properties #>> '{triggers_replace,value}')::cidr
 end
 END
 cat "$work/ranges.sql"

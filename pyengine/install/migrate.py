@@ -131,10 +131,8 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
     if is_format_1 or has_flagged:  # it first ran without these versions or flags
         repair = "migrations/0010_repair_masks.sql"
         await _run(conn, repair, sql.migrations[repair])
-    if has_states and "0037_inventory" in applied:
-        await conn.execute(
-            "select kl_internal.record_stored_predecessors(), kl_internal.mark_stored_namesakes()"
-        )
+    if has_states:
+        await _upgrade_history(conn, applied)
     if has_states and "0040_findings" in applied and not is_format_1:
         await conn.execute("select kl_internal.split_stored_drift()")
     if applied or deployed.rowcount:  # this release may mask differently, or know other owners
@@ -153,6 +151,16 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
         )
     created = [statement for statement in statements if statement.kind != "comment"]
     return Outcome(applied, len(created), advice, tuple(w for (w,) in await warnings.fetchall()))
+
+
+async def _upgrade_history(conn: db.Connection, applied: tuple[str, ...]) -> None:
+    """Record what happened to the objects of stored versions, or correct that record."""
+    if "0037_inventory" in applied:
+        await conn.execute(
+            "select kl_internal.record_stored_predecessors(), kl_internal.mark_stored_namesakes()"
+        )
+    elif "0042_properties" in applied:
+        await conn.execute("select kl_internal.correct_stored_updates()")
 
 
 async def _apply_migrations(conn: db.Connection, sql: SqlTree) -> tuple[str, ...]:

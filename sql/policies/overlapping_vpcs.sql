@@ -3,9 +3,9 @@
 with ranges as materialized (
     select
         r.state_name, r.address, r.type = 'aws_default_vpc' as is_default,
-        coalesce(r.attributes ->> 'vpc_id', r.resource_id) as vpc_id,
+        coalesce(r.properties ->> 'vpc_id', r.resource_id) as vpc_id,
         -- A masked or unknown range becomes null. A test in WHERE might run after the cast.
-        substring(r.attributes ->> 'cidr_block' from '^[0-9.]+/[0-9]+$')::inet::cidr as block
+        substring(r.properties ->> 'cidr_block' from '^[0-9.]+/[0-9]+$')::inet::cidr as block
     from kl.planned_resources as r
     where r.type in ('aws_vpc', 'aws_default_vpc', 'aws_vpc_ipv4_cidr_block_association')
         and r.deposed_key is null

@@ -11,7 +11,7 @@ with changed as materialized (
 rules as materialized (
     select
         object.state_name, object.address, object.unknown_paths,
-        object.attributes ? 'ingress' as is_in_group, rule.no,
+        object.properties ? 'ingress' as is_in_group, rule.no,
         rule.body = '"(sensitive value)"' as is_masked,
         lower(coalesce(rule.body ->> 'protocol', rule.body ->> 'ip_protocol')) as protocol,
         concat(rule.body ->> 'from_port', '-', rule.body ->> 'to_port') as ports,
@@ -22,7 +22,7 @@ rules as materialized (
     from kl.planned_resources as object
     -- A group has a list of rules; the other types are one rule. Unlike jsonb_array_elements, a
     -- JSON path accepts a masked list, which is a string.
-    cross join jsonb_path_query(coalesce(object.attributes -> 'ingress', object.attributes), '$[*]')
+    cross join jsonb_path_query(coalesce(object.properties -> 'ingress', object.properties), '$[*]')
         with ordinality as rule (body, no)
     where object.type in (
         'aws_security_group', 'aws_default_security_group', 'aws_security_group_rule',
@@ -31,7 +31,7 @@ rules as materialized (
         and rule.body ->> 'type' is distinct from 'egress'
         and (  -- for speed
             object.is_planned
-            or coalesce(object.attributes -> 'ingress', object.attributes)::text like '%/0"%'
+            or coalesce(object.properties -> 'ingress', object.properties)::text like '%/0"%'
         )
 ),
 -- The rules that must not be public. Their description is null if it is masked or unknown.

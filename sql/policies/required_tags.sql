@@ -1,5 +1,6 @@
 -- Every AWS object with the attribute tags_all has the tags owner and environment.
 -- Each missing tag has its own row, so adding one leaves the message of the other unchanged.
+-- A tag may have an empty value, so this reads attributes instead of properties.
 with required (tags) as (
     values (string_to_array('owner environment', ' '))
 ),

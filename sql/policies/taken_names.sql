@@ -4,10 +4,10 @@ with named as materialized (
     select
         r.state_name, r.address, r.type, r.account, r.region,
         case r.type
-            when 'aws_iam_role' then lower(r.attributes ->> 'name')
+            when 'aws_iam_role' then lower(r.properties ->> 'name')
             when 'aws_cloudwatch_event_rule'
-            then (r.attributes ->> 'event_bus_name') || '/' || (r.attributes ->> 'name')
-            else r.attributes ->> 'name'
+            then (r.properties ->> 'event_bus_name') || '/' || (r.properties ->> 'name')
+            else r.properties ->> 'name'
         end as name
     from kl.planned_resources as r
     where r.deposed_key is null and r.type in (

@@ -8,13 +8,17 @@ with rules as (
         i.rule ->> 'protocol' as protocol,
         i.rule ->> 'from_port' as from_port,
         i.rule ->> 'to_port' as to_port,
-        coalesce((i.rule -> 'cidr_blocks') || (i.rule -> 'ipv6_cidr_blocks'), i.rule) as cidrs,
+        case jsonb_typeof(i.rule)
+            when 'object' then coalesce(i.rule -> 'cidr_blocks', '[]')
+                || coalesce(i.rule -> 'ipv6_cidr_blocks', '[]')
+            else i.rule
+        end as cidrs,
         false as may_be_egress
     from kl.inventory as r
     cross join lateral jsonb_array_elements(
-        case jsonb_typeof(r.attributes -> 'ingress')
-            when 'array' then r.attributes -> 'ingress'
-            when 'string' then jsonb_build_array(r.attributes -> 'ingress')  -- masked as a whole
+        case jsonb_typeof(r.properties -> 'ingress')
+            when 'array' then r.properties -> 'ingress'
+            when 'string' then jsonb_build_array(r.properties -> 'ingress')  -- masked as a whole
             else '[]'
         end
     ) as i (rule)
@@ -23,22 +27,23 @@ with rules as (
     select
         r.state_name,
         r.address,
-        r.attributes ->> 'protocol',
-        r.attributes ->> 'from_port',
-        r.attributes ->> 'to_port',
-        (r.attributes -> 'cidr_blocks') || (r.attributes -> 'ipv6_cidr_blocks'),
-        r.attributes ->> 'type' <> 'ingress'
+        r.properties ->> 'protocol',
+        r.properties ->> 'from_port',
+        r.properties ->> 'to_port',
+        coalesce(r.properties -> 'cidr_blocks', '[]')
+            || coalesce(r.properties -> 'ipv6_cidr_blocks', '[]'),
+        r.properties ->> 'type' <> 'ingress'
     from kl.inventory as r
     where r.type = 'aws_security_group_rule'
-        and r.attributes ->> 'type' in ('ingress', '(sensitive value)')
+        and r.properties ->> 'type' in ('ingress', '(sensitive value)')
     union all
     select
         r.state_name,
         r.address,
-        r.attributes ->> 'ip_protocol',
-        r.attributes ->> 'from_port',
-        r.attributes ->> 'to_port',
-        jsonb_build_array(r.attributes -> 'cidr_ipv4', r.attributes -> 'cidr_ipv6'),
+        r.properties ->> 'ip_protocol',
+        r.properties ->> 'from_port',
+        r.properties ->> 'to_port',
+        jsonb_build_array(r.properties -> 'cidr_ipv4', r.properties -> 'cidr_ipv6'),
         false
     from kl.inventory as r
     where r.type = 'aws_vpc_security_group_ingress_rule'

@@ -12,7 +12,8 @@ _DEPOSED = _OLD | {"deposed": "00c0ffee"}
 
 
 def test_one_apply_with_every_action(history):
-    between = history.apply([queue("a", "1"), queue("b", "2"), queue("c", "3"), queue("d", "4")])
+    first = [queue("a", "1"), queue("b", "2"), queue("c", "3", size=1), queue("d", "4")]
+    between = history.apply(first)
     history.apply([queue("z", "1"), queue("b", "5"), queue("c", "3", size=2), queue("e", "6")])
     assert history.actions("action, resource_id, previous_address") == [
         ("added", "6", None),
@@ -96,7 +97,7 @@ _SITUATIONS = {
     "a new format of the ID": (
         _one("aws_db_instance", {"id": "shop"}, schema_version=1),
         _one("aws_db_instance", {"id": "db-ABC"}, schema_version=2),
-        ["updated"],
+        [],
     ),
     "a tainted bucket": (
         _one("aws_s3_bucket", {"id": "logs"}, status="tainted"),

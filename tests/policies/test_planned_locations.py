@@ -70,6 +70,14 @@ def test_a_second_region_ends_the_agreement_of_that_state(server, found):
     ]
 
 
+def test_a_planned_grant_takes_no_project_from_other_objects(found):
+    disk = change("google_compute_disk.a", "create", None, {"project": "shop"})
+    grant = change("google_storage_bucket_iam_member.a", "create", None, {"bucket": "theirs"})
+    file = change("google_storage_bucket_object.a", "create", None, {"bucket": "ours"})
+    rows = found(LOCATION, app=aws_plan(disk, grant, file))
+    assert [location for _, _, location in rows] == ["shop/", "/", "shop/"]
+
+
 def test_an_import_locates_a_new_state(found):
     importing = change("aws_sqs_queue.a", "no-op", QUEUE, QUEUE, importing={"id": "a"})
     rows = found(LOCATION, app=aws_plan(importing, new_topic()))

@@ -35,3 +35,15 @@ def test_a_search_counts_the_values_that_it_may_read(check, condition, paths):
     (result,) = check({"new": plan(new)}, "-json", policy=policy).json["policies"]
     assert result["error"] is None
     assert [value["path"] for value in result["unchecked"]] == paths
+
+
+def test_a_search_of_the_properties_reads_every_attribute(check):
+    new = change("iam_role.a", "create", after={"path": ""}, after_unknown={"policy": True})
+    policy = """
+        select state_name, address, properties::text as message from planned_resources
+        where is_planned
+    """
+    done = check({"new": plan(new)}, "-json", policy=policy)
+    (result,) = done.json["policies"]
+    assert [violation["message"] for violation in result["violations"]] == ["{}"]
+    assert [value["path"] for value in result["unchecked"]] == ["policy"]

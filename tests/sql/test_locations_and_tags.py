@@ -99,6 +99,9 @@ TAGS = [
     ("kubernetes_namespace_v1", {"metadata": [{"labels": OWN}]}, OWN),
     ("kubernetes_manifest", {"manifest": {"value": {"metadata": {"labels": OWN}}}}, OWN),
     ("kubernetes_manifest", {"manifest": {"value": {"metadata": {"name": "a"}}}}, {}),
+    ("oci_core_vcn", {"freeform_tags": OWN, "defined_tags": {"a.b": "c"}}, OWN),
+    ("oci_core_vcn", {"freeform_tags": {}, "defined_tags": {}}, {}),
+    ("terraform_data", {"input": {"value": {"tags": OWN}}}, None),
     ("datadog_monitor", {"tags": ["team:shop"]}, None),
 ]
 
@@ -130,6 +133,37 @@ def test_effective_tags(database):
         blocks.append(block(kind, f"{kind}{no}", attributes))
         expected[f"{kind}{no}"] = (tags, "untaggable" if tags is None else "known")
     assert inventory(database, "tags, tags_status", *blocks) == expected
+
+
+def test_tags_in_a_place_that_is_not_read_are_unknown(database):
+    found = inventory(
+        database,
+        "tags, tags_status",
+        block("databricks_cluster", "set", {"custom_tags": OWN}),
+        block("databricks_cluster", "empty", {"custom_tags": {}}),
+        block("databricks_cluster", "masked", {"custom_tags": OWN}, "custom_tags"),
+        block("argocd_application", "nested", {"metadata": [{"labels": OWN}]}),
+    )
+    assert found == dict.fromkeys(("set", "empty", "masked", "nested"), (None, "unknown"))
+
+
+@pytest.mark.parametrize("relation", ["inventory", "inventory_at(now())", "planned_resources"])
+def test_googles_grants_and_folders_take_no_place_from_other_objects(database, relation):
+    objects = {
+        "google_compute_disk": ({"project": "shop", "zone": ZONE}, "shop", BELGIUM),
+        "google_storage_bucket_object": ({"id": "logs-a"}, "shop", BELGIUM),
+        "google_storage_bucket_iam_member": ({"id": "b/theirs/roles/a"}, None, None),
+        "google_storage_bucket_acl": ({"id": "theirs-acl"}, None, None),
+        "google_pubsub_topic_iam_binding": ({"project": "shop"}, "shop", "global"),
+        "google_folder": ({"id": "folders/1"}, None, "global"),
+        "google_billing_budget": ({}, None, "global"),
+        "google_essential_contacts_contact": ({"id": "organizations/1/contacts/2"}, None, None),
+    }
+    blocks = [block(kind, kind, case[0], alias="one") for kind, case in objects.items()]
+    put(database, "app", state(1, *blocks))
+    with database.connect("kl_query") as conn:
+        found = conn.execute(f"select type, account, region from {relation}").fetchall()
+    assert sorted(found) == sorted((kind, *case[1:]) for kind, case in objects.items())
 
 
 def test_each_provider_configuration_has_its_own_agreement(database):

@@ -3,6 +3,7 @@
 import csv
 import io
 import json
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -119,6 +120,22 @@ def test_each_bar_has_the_count_of_its_date(visitor: Visitor) -> None:
         day, objects, _ = bar.replace(":", "").split()
         query = "select count(*) from inventory_at(%(at)s)"
         assert visitor.server.rows(query, at=f"{day} 00:00Z") == [(int(objects),)]
+
+
+@pytest.mark.slow
+def test_the_chart_shows_where_the_imported_history_begins(newest_cluster: Cluster) -> None:
+    document = state(1, resource("a"))
+    with newest_cluster.clone() as database, running_server(database) as server:
+        import_history(server, "whole", {"2024-01-10": document})
+        import_history(server, "late", {"2024-06-10": document | {"serial": 58}})
+        page = server.client.get("/ui/inventory").text
+    assert "Counts before 2024-06-11 may be too low" in page
+    assert "pruned, encrypted" not in page
+    bars = re.findall(r'<title>([\d-]+): [^<]*</title><rect class="([^"]*)"', page)
+    assert {(day < "2024-06-11", "partial" in classes) for day, classes in bars} == {
+        (True, True),
+        (False, False),
+    }
 
 
 @pytest.mark.slow

@@ -29,6 +29,17 @@ _GAPS: Final = """
     select count(distinct gap.short_name) as states
     from kl.incomplete_states as gap
     where gap.affects_history and not gap.affects_present and gap.objects is null
+        and gap.cause <> 'unknown history'
+"""
+# The states that are older than their history, by the first midnight at which they are known.
+_BEGINNINGS: Final = """
+    select
+        (oldest.created_at at time zone 'UTC' - interval '1 microsecond')::date + 1 as day,
+        count(*) as states
+    from kl.state_versions as oldest
+    where oldest.version_no = 1 and oldest.follows_unknown_history
+    group by 1
+    order by 1
 """
 
 
@@ -37,6 +48,8 @@ class Bar(NamedTuple):
 
     day: date | None
     objects: int
+    # The states that may have existed then, but whose history begins later.
+    unknown_states: int = 0
 
 
 class Growth(NamedTuple):
@@ -44,6 +57,8 @@ class Growth(NamedTuple):
 
     bars: list[Bar]
     partial_states: int
+    # The first day on which no state is older than its history. None if that was always so.
+    known_from: date | None = None
 
 
 async def read_growth(reader: Reader, selection: Selection) -> Growth | None:
@@ -53,6 +68,7 @@ async def read_growth(reader: Reader, selection: Selection) -> Growth | None:
         async with reader.attempt():
             changes = await reader.rows(_CHANGES.format(periods=periods), _TIMEOUT_SHARE)
             (gaps,) = await reader.rows(_GAPS, _TIMEOUT_SHARE)
+            beginnings = await reader.rows(_BEGINNINGS, _TIMEOUT_SHARE)
     except KilolockError as exc:
         if exc.code != "query_busy":
             raise
@@ -60,11 +76,15 @@ async def read_growth(reader: Reader, selection: Selection) -> Growth | None:
     if not changes:
         return Growth([], gaps.states)
     bars = [
-        Bar(day, sum(row.change for row in changes if row.day <= day))
+        Bar(
+            day,
+            objects=sum(row.change for row in changes if row.day <= day),
+            unknown_states=sum(row.states for row in beginnings if row.day > day),
+        )
         for day in _choose_days(changes[0].day, datetime.now(UTC).date())
     ]
     bars.append(Bar(None, sum(row.change for row in changes)))
-    return Growth(bars, gaps.states)
+    return Growth(bars, gaps.states, beginnings[-1].day if beginnings else None)
 
 
 def _choose_days(first: date, last: date) -> list[date]:

@@ -53,7 +53,8 @@ select
     kl_internal.object_account(c.mode, c.type, c.attributes) as account,
     kl_internal.object_region(c.mode, c.type, c.attributes) as region,
     kl_internal.object_tags(c.type, c.attributes) as tags,
-    kl_internal.tags_status(c.type, c.attributes) as tags_status
+    kl_internal.tags_status(c.type, c.attributes) as tags_status,
+    kl_internal.properties_of(c.attributes) as properties
 from kl_internal.contents as c
 where c.closed_no is null and c.mode <> 'output';
 

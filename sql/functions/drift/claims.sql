@@ -2,7 +2,7 @@
 -- object's shared argument (shared_arguments.sql). A claim is made of real values, so masks do not
 -- matter, and only digests are stored.
 --
--- A write does not pay for claims. Instead, whoever needs them first indexes the objects that all
+-- Not every write pays for claims. Instead, whoever needs them first indexes the objects that the
 -- states have gained since the last time. An object never changes, so its rows stay right, and
 -- whether it is current is looked up when they are read. Two transactions may index the same
 -- object. That does no harm, and so neither waits for the other.
@@ -15,9 +15,6 @@ set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- a cached plan may date from when the table was small
 set jit = off
 as $$
-declare
-    v_state record;
-    v_types text[];
 begin
     if not exists (
         select
@@ -28,19 +25,40 @@ begin
     ) then
         return;
     end if;
-    v_types := array(select distinct owner.type from kl_internal.shared_owners as owner);
-    for v_state in
-        select state.id, state.version_no, indexed.version_no as indexed_no
+    perform kl_internal.index_state_claims(array(
+        select state.id
         from kl_internal.states as own
         join kl_internal.states as state on state.environment_id = own.environment_id
+        where own.id = p_state_id and state.deleted_at is null
+    ));
+end;
+$$;
+
+create or replace function kl_internal.index_state_claims(p_state_ids uuid[])
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_hashjoin = on  -- the caller may turn it off
+set jit = off
+as $$
+declare
+    v_state record;
+    v_types text[];
+begin
+    for v_state in
+        select state.id, state.version_no, indexed.version_no as indexed_no
+        from kl_internal.states as state
         cross join lateral (
             select coalesce(max(claimed.version_no), 0)
             from kl_internal.claimed_versions as claimed
             where claimed.state_id = state.id
         ) as indexed (version_no)
-        where own.id = p_state_id and state.deleted_at is null
-            and state.version_no > indexed.version_no
+        where state.id = any (p_state_ids) and state.version_no > indexed.version_no
     loop
+        if v_types is null then
+            v_types := array(select distinct owner.type from kl_internal.shared_owners as owner);
+        end if;
         perform kl_internal.insert_claims(v_state.id, array(
             select object.id
             from kl_internal.objects as object
@@ -167,16 +185,7 @@ declare
 begin
     return query
     select claim.element, least(coalesce(closing.created_at, 'infinity'), state.deleted_at)
-    from (
-        select distinct p_attributes ->> name
-        from unnest(array['id', 'arn', p_shared ->> 'known_as']) as name
-    ) as known (link)
-    cross join lateral (
-        select claim.*
-        from kl_internal.claims as claim
-        where claim.argument = kl_internal.argument_digest(p_shared ->> 'name', known.link)
-        offset 0  -- forces an index lookup, whatever the row estimates
-    ) as claim
+    from kl_internal.claims_naming(p_attributes, p_shared) as claim
     cross join lateral (
         select state.deleted_at
         from kl_internal.states as state
@@ -192,6 +201,24 @@ begin
         else true
     end;
 end;
+$$;
+
+-- The claims of all states that name an object with these attributes. Inlined.
+create or replace function kl_internal.claims_naming(p_attributes jsonb, p_shared jsonb)
+returns setof kl_internal.claims
+language sql stable
+as $$
+    select claim.*
+    from (
+        select distinct p_attributes ->> name
+        from unnest(array['id', 'arn', p_shared ->> 'known_as']) as name
+    ) as known (link)
+    cross join lateral (
+        select claim.*
+        from kl_internal.claims as claim
+        where claim.argument = kl_internal.argument_digest(p_shared ->> 'name', known.link)
+        offset 0  -- forces an index lookup, whatever the row estimates
+    ) as claim;
 $$;
 
 -- The provider configuration of an object.

@@ -1,6 +1,24 @@
 -- An object that names no account gets the one on which the other objects of its state and provider
 -- configuration agree. The same holds for regions, where "global" does not count.
 
+-- Whether an object may get the agreed account and region. A configuration of Google's provider is
+-- tied to no project, so it says nothing about a grant, whose target can be anywhere, or about an
+-- object above the projects. p_id is null in a plan. Inlined.
+create or replace function kl_internal.shares_location(p_type text, p_id text)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select not p_type ^@ 'google_' or not (
+        p_type ~ '_iam_(member|binding|policy|audit_config)|_(access|access_control|acl)$'
+        or p_type ~ '_(folder|org|organization|billing)(_|$)'
+        or p_type ^@ any ('{
+            google_access_context_manager_, google_cloud_identity_, google_compute_firewall_policy,
+            google_iam_workforce_, google_tags_
+        }')
+        or coalesce(p_id ^@ any ('{folders/,organizations/,billingAccounts/}'), false)
+    );
+$$;
+
 -- The present. account and region are null unless exactly one is named.
 create or replace view kl_internal.agreed_locations as
 select

@@ -27,23 +27,9 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_before kl_internal.state_versions%rowtype;
+    v_before constant kl_internal.state_versions := kl_internal.continued_version(p_version);
 begin
-    if p_version.version_no > 1 or not p_version.imported then
-        return;
-    end if;
-    select version.* into v_before
-    from kl_internal.states as again
-    cross join lateral kl_internal.states_of_same_source(again.id, again.origin, 1) as same (id)
-    join kl_internal.states as older
-        on older.id = same.id and older.environment_id = again.environment_id
-        and older.created_at < again.created_at
-    join kl_internal.state_versions as version on version.state_id = older.id
-    where again.id = p_version.state_id and version.imported
-        and version.created_at < p_version.created_at
-    order by version.created_at desc, version.version_no desc
-    limit 1;
-    if v_before.lineage = p_version.lineage then
+    if v_before.id is not null then
         delete from kl_internal.predecessors as link where link.state_id = p_version.state_id;
         perform kl_internal.pair_objects(
             v_before.state_id,
@@ -59,6 +45,46 @@ begin
 end;
 $$;
 
+-- The version of that other state which p_version follows, or null.
+create or replace function kl_internal.continued_version(p_version kl_internal.state_versions)
+returns kl_internal.state_versions
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_before kl_internal.state_versions%rowtype;
+begin
+    if p_version.version_no > 1 or not p_version.imported then
+        return null;
+    end if;
+    select version.* into v_before
+    from kl_internal.states as again
+    cross join lateral kl_internal.states_of_same_source(again.id, again.origin, 1) as same (id)
+    join kl_internal.states as older
+        on older.id = same.id and older.environment_id = again.environment_id
+        and older.created_at < again.created_at
+    join kl_internal.state_versions as version on version.state_id = older.id
+    where again.id = p_version.state_id and version.imported
+        and version.created_at < p_version.created_at
+    order by version.created_at desc, version.version_no desc
+    limit 1;
+    return case when v_before.lineage = p_version.lineage then v_before end;
+end;
+$$;
+
+-- All versions by time, and within a state by number, even if the clock was set back.
+create or replace function kl_internal.versions_in_order()
+returns setof kl_internal.state_versions
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select version.*
+    from kl_internal.state_versions as version
+    order by
+        max(version.created_at) over (partition by version.state_id order by version.version_no),
+        version.version_no;
+$$;
+
 -- Apply the rule to the versions that earlier releases have stored.
 create or replace function kl_internal.record_stored_predecessors()
 returns void
@@ -69,16 +95,7 @@ declare
     v_version kl_internal.state_versions%rowtype;
 begin
     delete from kl_internal.predecessors;
-    for v_version in
-        select version.*
-        from kl_internal.state_versions as version
-        -- By time, and within a state by number, even if the clock was set back.
-        order by
-            max(version.created_at) over (
-                partition by version.state_id order by version.version_no
-            ),
-            version.version_no
-    loop
+    for v_version in select version.* from kl_internal.versions_in_order() as version loop
         perform kl_internal.record_predecessors(v_version);
         perform kl_internal.continue_deleted_import(v_version);
         continue when v_version.source <> 'move'
@@ -97,6 +114,61 @@ begin
             order by version.created_at
             limit 1
         ) as earliest;
+    end loop;
+end;
+$$;
+
+-- Releases 0.8 and 0.9 took every difference for an update. Their links cannot be recorded anew,
+-- because they have the dates of pruned contents. An update stays one if its old content is pruned,
+-- or if a scrub may have removed the difference.
+create or replace function kl_internal.correct_stored_updates()
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- the tables may lack statistics, as after a restore
+set enable_mergejoin = off  -- it would read the whole state for each object
+set enable_hashjoin = off  -- likewise
+set jit = off
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_version kl_internal.state_versions%rowtype;
+    v_before  kl_internal.state_versions%rowtype;
+    v_old_ids bigint[];
+    v_new_ids bigint[];
+begin
+    for v_version in select version.* from kl_internal.versions_in_order() as version loop
+        v_before := kl_internal.continued_version(v_version);
+        with pairs as materialized (
+            select link.id, link.relation, old.id as old_id, old.changed_at, old.document
+            from unnest(kl_internal.opened_ids(v_version)) as opened (id)
+            cross join lateral kl_internal.link_to(v_version.state_id, opened.id) as link
+            cross join lateral kl_internal.object_of(link.state_id, link.id) as new
+            cross join lateral kl_internal.object_identity(
+                coalesce(v_before.state_id, link.state_id), coalesce(link.previous_id, (
+                    select earlier.id
+                    from kl_internal.objects_at(
+                        v_before.state_id, v_before.version_no,
+                        kl_internal.paths(kl_internal.path_range(new.path, new.path || E'\x01'))
+                    ) as earlier
+                ))
+            ) as old
+            where link.relation in ('updated', 'bookkeeping', 'identical')
+        ),
+        inherited as (
+            update kl_internal.predecessors as link
+            set changed_at = pair.changed_at
+            from pairs as pair
+            where link.state_id = v_version.state_id and link.id = pair.id
+                and pair.relation <> 'updated' and link.changed_at <> pair.changed_at
+        )
+        select array_agg(pair.old_id), array_agg(pair.id) into v_old_ids, v_new_ids
+        from pairs as pair
+        where pair.relation = 'updated' and strpos(pair.document::text, '(scrubbed)') = 0;
+        perform kl_internal.record_bookkeeping(
+            coalesce(v_before.state_id, v_version.state_id), v_old_ids, v_version.state_id,
+            v_new_ids
+        );
     end loop;
 end;
 $$;

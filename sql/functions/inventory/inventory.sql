@@ -12,12 +12,14 @@ select
     object.account is null and agreed.account is not null as account_inferred,
     object.region is null and agreed.region is not null as region_inferred,
     coalesce(link.first_seen_at, version.created_at) as first_seen_at,
-    coalesce(link.changed_at, version.created_at) as changed_at
+    coalesce(link.changed_at, version.created_at) as changed_at,
+    object.properties
 from kl_internal.current_resources as object
 -- These joins cost nothing if their columns are not read.
 left join kl_internal.agreed_locations as agreed
     on agreed.state_id = object.state_id and agreed.provider = object.provider
     and agreed.state_name = object.state_name  -- passes a condition on the name on
+    and kl_internal.shares_location(object.type, object.resource_id)
 left join kl_internal.predecessors as link
     on link.state_id = object.state_id and link.id = object.id
 left join kl_internal.state_versions as version
@@ -43,7 +45,10 @@ comment on column kl.inventory.config_address is 'The address without instance k
 comment on column kl.inventory.path is 'Sorts in document order; see kl.address_path.';
 comment on column kl.inventory.resource_id is 'The attribute id, masked. Indexed for equality.';
 comment on column kl.inventory.arn is 'The attribute arn, masked.';
-comment on column kl.inventory.attributes is 'The attributes, with secrets masked.';
+comment on column kl.inventory.attributes is
+'The attributes as Terraform stored them, with secrets masked.';
+comment on column kl.inventory.properties is
+'The attributes without nulls and empty strings, so that an unset argument is null.';
 comment on column kl.inventory.account is
 'The AWS account, Azure subscription or Google project. Null if it is not known.';
 comment on column kl.inventory.region is
@@ -61,4 +66,4 @@ comment on column kl.inventory.first_seen_at is
 'When the object first appeared. An edit, a move and a prune keep this time; a replacement does
 not.';
 comment on column kl.inventory.changed_at is
-'The last change of the object''s attributes, taint or address.';
+'The last edit, move or change of taint. Bookkeeping, such as a provider''s upgrade, keeps it.';

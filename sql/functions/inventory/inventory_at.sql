@@ -8,7 +8,7 @@ as $$
         object.name, object.index_key, object.deposed_key, object.provider, object.config_address,
         object.path, object.resource_id, object.arn, object.attributes, object.account,
         object.region, object.tags, object.tags_status, object.account_inferred,
-        object.region_inferred, object.first_seen_at, object.changed_at
+        object.region_inferred, object.first_seen_at, object.changed_at, object.properties
     from kl.inventory_history as object
     where object.valid_from <= p_at and (object.valid_to is null or object.valid_to > p_at)
         and (select count(*) >= 0 from kl.inventory_gaps(p_at));  -- for its warning
@@ -18,7 +18,7 @@ comment on function kl.inventory_at(timestamptz) is
 'List the managed objects of all states as they were at a moment, with the columns of kl.inventory.
 
 A state that did not exist then has no rows. A warning names the states whose version of that time
-is pruned or encrypted; kl.inventory_gaps lists them.
+is pruned, encrypted, or older than any that was imported; kl.inventory_gaps lists them.
 Raises: KL101, KL102.';
 
 create or replace function kl.inventory_gaps(p_at timestamptz)
@@ -44,7 +44,11 @@ begin
             order by version.state_id, version.version_no desc
         ) as newest
         where newest.pruned or newest.encrypted
-        order by newest.state_name
+        union all
+        select oldest.state_id, oldest.state_name, 'unknown history'
+        from kl.state_versions as oldest
+        where oldest.version_no = 1 and oldest.created_at > p_at and oldest.follows_unknown_history
+        order by 2
     loop
         v_names := v_names || format('%s (%s)', state_name, cause);
         return next;
@@ -66,5 +70,5 @@ $$;
 comment on function kl.inventory_gaps(timestamptz) is
 'List the states that kl.inventory_at cannot show for a moment, and name them in a warning.
 
-cause: pruned or encrypted.
+cause: pruned, encrypted, or unknown history before the oldest imported version.
 Raises: KL101, KL102.';

@@ -22,7 +22,8 @@ select
     object.agreed_region is not null
         and kl_internal.object_region('managed', object.type, shown.attributes) is null
         as region_inferred,
-    object.first_seen_at, object.changed_at, object.valid_from, object.valid_to
+    object.first_seen_at, object.changed_at, object.valid_from, object.valid_to,
+    kl_internal.properties_of(shown.attributes) as properties
 from kl_internal.object_periods as object
 cross join lateral (
     select (
@@ -56,7 +57,10 @@ comment on column kl.inventory_history.path is 'Sorts in document order; see kl.
 comment on column kl.inventory_history.resource_id is
 'The attribute id, masked. Indexed for equality.';
 comment on column kl.inventory_history.arn is 'The attribute arn, masked.';
-comment on column kl.inventory_history.attributes is 'The attributes, with secrets masked.';
+comment on column kl.inventory_history.attributes is
+'The attributes as Terraform stored them, with secrets masked.';
+comment on column kl.inventory_history.properties is
+'The attributes without nulls and empty strings, so that an unset argument is null.';
 comment on column kl.inventory_history.account is
 'The AWS account, Azure subscription or Google project. Null if it is not known.';
 comment on column kl.inventory_history.region is
@@ -74,7 +78,7 @@ comment on column kl.inventory_history.first_seen_at is
 'When the object first appeared. An edit, a move and a prune keep this time; a replacement does
 not.';
 comment on column kl.inventory_history.changed_at is
-'The last change of the object''s attributes, taint or address.';
+'The last edit, move or change of taint. Bookkeeping, such as a provider''s upgrade, keeps it.';
 comment on column kl.inventory_history.valid_from is 'The start of the period, inclusive.';
 comment on column kl.inventory_history.valid_to is
 'The end of the period, exclusive. Null for the present.';
@@ -112,6 +116,7 @@ left join kl_internal.past_agreed_locations as agreed
     on agreed.state_id = written.state_id
     and agreed.provider = coalesce(object.provider, block.provider)
     and agreed.state_name = written.state_name  -- passes a condition on the name on
+    and kl_internal.shares_location(written.type, written.resource_id)
 cross join lateral (
     select
         greatest(written.created_at, known.valid_from, agreed.valid_from) as valid_from,

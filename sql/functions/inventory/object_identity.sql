@@ -2,7 +2,7 @@
 -- mask changes no result. None of the values is stored or shown.
 
 -- How a content relates to the one before it at its address (see predecessors.sql). Null if it is
--- another object. Inlined.
+-- another object. kl_internal.record_bookkeeping then checks each "updated". Inlined.
 create or replace function kl_internal.relation_in_place(
     p_old     kl_internal.identities,
     p_new     kl_internal.identities,
@@ -53,13 +53,19 @@ begin
     return query
     select identity.*
     from unnest(p_ids) as given (id)
-    cross join lateral (
-        select identity.*
-        from kl_internal.identities as identity
-        where identity.state_id = p_state_id and identity.id = given.id
-        offset 0  -- forces an index lookup, whatever the row estimates
-    ) as identity;
+    cross join lateral kl_internal.object_identity(p_state_id, given.id) as identity;
 end;
+$$;
+
+-- Forces an index lookup, whatever the row estimates. Inlined.
+create or replace function kl_internal.object_identity(p_state_id uuid, p_id bigint)
+returns setof kl_internal.identities
+language sql stable rows 1
+as $$
+    select identity.*
+    from kl_internal.identities as identity
+    where identity.state_id = p_state_id and identity.id = p_id
+    offset 0;
 $$;
 
 -- Each content with the values that identify its object.

@@ -40,6 +40,7 @@ declare
     v_result jsonb := case p_type
         when 'kubernetes_manifest' then '{}'::jsonb else '"untaggable"'
     end;
+    v_paths  constant text[] := kl_internal.tag_paths(p_type);
     v_path   text;
     v_step   text;
     v_value  jsonb;
@@ -47,7 +48,7 @@ begin
     if jsonb_typeof(p_attributes) is distinct from 'object' then
         return '"unknown"';
     end if;
-    foreach v_path in array kl_internal.tag_paths(p_type) loop
+    foreach v_path in array v_paths loop
         v_value := p_attributes;
         foreach v_step in array string_to_array(v_path, '.') loop
             v_value := v_value #> array[v_step];
@@ -71,8 +72,29 @@ begin
             return '"unknown"';
         end if;
     end loop;
+    if v_result = '"untaggable"' and v_paths <> '{}'
+        and kl_internal.may_have_tags(p_attributes)
+    then
+        return '"unknown"';
+    end if;
     return v_result;
 end;
+$$;
+
+-- Whether an object, or one of its blocks, has a map with a name such as custom_tags. A mask may
+-- hide such a map. Inlined.
+create or replace function kl_internal.may_have_tags(p_attributes jsonb)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select (
+        jsonb_build_array(p_attributes) || jsonb_path_query_array(
+            p_attributes, 'strict $.* ? (@.type() == "array")[*] ? (@.type() == "object")'
+        )
+    ) @? 'strict $[*].keyvalue() ? (
+        (@.value.type() == "object" || @.value == "(sensitive value)")
+        && @.key like_regex "(^|_)(tags|labels)(_|$)"
+    )';
 $$;
 
 -- Where a type may keep its tags, with the most complete attribute first. Inlined.
@@ -99,7 +121,7 @@ as $$
             then '{effective_labels, terraform_labels, resource_labels, labels}'
         when p_type = 'kubernetes_manifest' then '{manifest.value.metadata.labels}'
         when p_type ^@ 'kubernetes_' then '{metadata.0.labels}'
-        else '{tags_all, tags, labels}'
+        else '{tags_all, tags, freeform_tags, labels}'
     end;
 $$;
 

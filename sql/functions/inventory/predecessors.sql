@@ -1,8 +1,9 @@
 -- A state does not say what happened to an object: a write only closes some contents and opens
 -- others. So each write looks for the predecessor of every content that it opens:
 --
--- 1. The same object at the same address (object_identity.sql). The relation is "updated" if its
---    attributes or its taint differ, "bookkeeping" if only other fields do, or else "identical".
+-- 1. The same object at the same address (object_identity.sql). The relation is "updated" after an
+--    edit (record_bookkeeping.sql) or a change of taint, "bookkeeping" after any other difference,
+--    or else "identical".
 -- 2. The same object at another address: "moved". Becoming deposed is "bookkeeping".
 -- 3. The last object that had the address: "restored" if it is the same object, which was only
 --    forgotten, or else "successor". A successor within the same run is a replacement.
@@ -56,6 +57,8 @@ declare
     v_is_one_state constant boolean := p_old_state_id = p_version.state_id;
     v_pairs        bigint := 0;
     v_moves        bigint := 0;
+    v_old_ids      bigint[];
+    v_new_ids      bigint[];
 begin
     if v_is_one_state or p_version.source <> 'move' then
         with compared as materialized (
@@ -84,9 +87,14 @@ begin
         select
             count(pair.relation),
             array_remove(array_agg(pair.old_id) filter (where pair.relation is null), null),
-            array_remove(array_agg(pair.new_id) filter (where pair.relation is null), null)
-        into v_pairs, p_closed, p_opened
+            array_remove(array_agg(pair.new_id) filter (where pair.relation is null), null),
+            array_agg(pair.old_id) filter (where pair.relation = 'updated'),
+            array_agg(pair.new_id) filter (where pair.relation = 'updated')
+        into v_pairs, p_closed, p_opened, v_old_ids, v_new_ids
         from compared as pair;
+        perform kl_internal.record_bookkeeping(
+            p_old_state_id, v_old_ids, p_version.state_id, v_new_ids
+        );
     end if;
     if p_closed <> '{}' and p_opened <> '{}' then
         insert into kl_internal.predecessors

@@ -19,15 +19,17 @@ select
     -- A plan can establish or end an agreement, also for the objects that it does not touch.
     case
         when u.lacks_account and (select agreed.locations from agreed) ? u.state_name
+            and kl_internal.shares_location(u.type, u.resource_id)
         then (select agreed.locations from agreed) -> u.state_name -> u.provider ->> 'account'
         else u.account
     end as account,
     case
         when u.lacks_region and (select agreed.locations from agreed) ? u.state_name
+            and kl_internal.shares_location(u.type, u.resource_id)
         then (select agreed.locations from agreed) -> u.state_name -> u.provider ->> 'region'
         else u.region
     end as region,
-    u.tags, u.tags_status
+    u.tags, u.tags_status, u.properties
 from (
     select
         r.state_id, r.state_name, r.address, r.module, r.mode, r.type, r.name, r.index_key,
@@ -35,7 +37,7 @@ from (
         false as is_planned, '{}'::text[] as unknown_paths,
         r.account, r.account is null or r.account_inferred as lacks_account,
         r.region, r.region is null or r.region_inferred as lacks_region,
-        r.tags, r.tags_status
+        r.tags, r.tags_status, r.properties
     from kl.inventory as r
     -- "is not null" keeps these conditions out of the row estimate.
     where case
@@ -71,7 +73,8 @@ from (
         case
             when own.has_unknown_tags then 'unknown'
             else kl_internal.tags_status(o.type, a.attributes)
-        end
+        end,
+        kl_internal.properties_of(a.attributes)
     from kl_internal.plan_objects as o
     cross join lateral (
         select case when o.is_planned then o.after else o.before end
@@ -100,6 +103,8 @@ The columns are named and masked as in kl.inventory.';
 comment on column kl.planned_resources.state_id is 'Null if the state does not exist yet.';
 comment on column kl.planned_resources.is_planned is 'Whether kl.planned_changes has the object.';
 comment on column kl.planned_resources.unknown_paths is 'As in kl.planned_changes.';
+comment on column kl.planned_resources.properties is
+'As in kl.inventory. A value that is unknown until the apply is null, too; see unknown_paths.';
 comment on column kl.planned_resources.account is
 'As in kl.inventory. It is inferred from the stored and the planned objects together.';
 comment on column kl.planned_resources.region is 'As in kl.inventory, and inferred like account.';

@@ -23,8 +23,8 @@ declare
     );
     -- A search of the whole object reads attributes without naming them.
     v_reads_all     constant boolean := p_statement ~* (
-        'attributes\s*(::\s*|\sas\s+)(text|varchar)|\$\.\*'
-        || '|\mjsonb_(each|each_text|pretty)\s*\([\s\w.]*attributes\s*\)'
+        '(attributes|properties)\s*(::\s*|\sas\s+)(text|varchar)|\$\.\*'
+        || '|\mjsonb_(each|each_text|pretty)\s*\([\s\w.]*(attributes|properties)\s*\)'
     );
     v_reads_nested  constant boolean := p_statement ~ '\.\*\*|\]\.\*|''\s*\)\s*::\s*text';
     v_is_audit      constant boolean := coalesce(current_setting('kl.replaced', true), '') = '';

@@ -64,6 +64,15 @@ join kl_internal.permitted_states as state on state.id = pruned.state_id
 union all
 
 select
+    state.id, state.name, state.environment_id, 'unknown history', null,
+    'query a later period; the import had no earlier version',
+    'before ' || date_trunc('second', unknown.known_from), false, true
+from kl_internal.unknown_histories as unknown
+join kl_internal.permitted_states as state on state.id = unknown.state_id
+
+union all
+
+select
     state.id, state.name, state.environment_id, masking.cause || ' in history',
     count(distinct object.address), masking.past_remedy,
     string_agg(distinct hidden.type, ', ' order by hidden.type), false, true

@@ -97,7 +97,8 @@ begin
         where (v_environment is null or gap.env_public_id = v_environment) and case p_subject
             when 'present' then gap.affects_present
             when 'history' then gap.affects_history
-            when 'moment' then gap.affects_history and not gap.cause ^@ any ('{encrypted, pruned}')
+            when 'moment' then gap.affects_history
+                and not gap.cause ^@ any ('{encrypted, pruned, unknown history}')
             when 'names' then gap.affects_present and not gap.cause ^@ any (v_masking)
             when 'values' then gap.cause ^@ any (v_masking)
         end

@@ -6,7 +6,10 @@ select
     v.source, v.operation, v.actor, v.principal, v.run_id, v.terraform_version, v.object_count,
     v.output_count, v.encrypted, v.pruned, v.created_at,
     v.version_no = s.version_no and s.deleted_at is null as is_current,
-    v.id, v.encrypted as opaque, s.deleted_at as state_deleted_at
+    v.id, v.encrypted as opaque, s.deleted_at as state_deleted_at,
+    v.version_no = 1 and v.state_id in (
+        select unknown.state_id from kl_internal.unknown_histories as unknown
+    ) as follows_unknown_history
 from kl_internal.permitted_states as s
 join kl_internal.state_versions as v on v.state_id = s.id
 where case
@@ -57,6 +60,8 @@ comment on column kl.state_versions.is_current is
 'Whether this is the latest version of a state that is not deleted.';
 comment on column kl.state_versions.state_deleted_at is
 'When the state was deleted. Null if it exists.';
+comment on column kl.state_versions.follows_unknown_history is
+'Whether this is the oldest imported version of a state that had earlier ones.';
 
 create or replace function kl.raw_state(p_version kl.state_versions)
 returns jsonb

@@ -1,0 +1,18 @@
+-- Providers store an unset string as "", so "is null" would miss it and a cast would fail. These
+-- are the masked attributes without the members that are null or "", at any depth. In a list, ""
+-- becomes null, so the other elements keep their indexes.
+--
+-- Example: {"key": "", "rule": [{"to": null}], "zones": ["", "b"]}
+-- becomes  {"rule": [{}], "zones": [null, "b"]}.
+--
+-- Replacing text is many times faster than a recursion, and exact. jsonb prints a space or a
+-- bracket before each value, and escapes each quote inside a string. An empty key sorts first, so
+-- it follows a brace. Inlined.
+create or replace function kl_internal.properties_of(p_attributes jsonb)
+returns jsonb
+language sql immutable parallel safe
+as $$
+    select pg_catalog.jsonb_strip_nulls(pg_catalog.replace(
+        pg_catalog.replace(p_attributes::text collate "C", ' ""', ' null'), '[""', '[null'
+    )::jsonb);
+$$;

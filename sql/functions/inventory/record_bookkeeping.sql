@@ -1,0 +1,185 @@
+-- The rule: only an edit is an update. Terraform also rewrites objects that nobody has touched, and
+-- these differences are bookkeeping:
+--
+--     what differs                                  example
+--     an attribute that only one content has        a new provider adds region
+--     whatever drift would not call changed         tags: null -> {} (drift/compare_values.sql)
+--     what other objects of the state manage        ingress gains the rule of a rule resource
+--     the ID, with a new version of the schema      "shop" -> "db-ABC"
+--
+-- This compares unmasked values, like object_identity.sql.
+
+-- Correct the relation "updated" of each of p_new_ids that is no edit of its partner in p_old_ids.
+create or replace function kl_internal.record_bookkeeping(
+    p_old_state_id uuid,
+    p_old_ids      bigint[],
+    p_state_id     uuid,
+    p_new_ids      bigint[]
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_mergejoin = off  -- it would read the whole state for each object
+set enable_hashjoin = off  -- likewise
+set jit = off
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_pair   record;
+    v_kind   text;
+    v_schema jsonb;
+    v_shared jsonb;
+begin
+    for v_pair in
+        select old, new, block.type, block.type || ' ' || new.provider as kind
+        from unnest(p_old_ids, p_new_ids) as pair (old_id, new_id)
+        cross join lateral kl_internal.object_identity(p_old_state_id, pair.old_id) as old
+        cross join lateral kl_internal.object_identity(p_state_id, pair.new_id) as new
+        cross join lateral kl_internal.object_of(p_state_id, pair.new_id) as object
+        cross join lateral kl_internal.block_of(p_state_id, object.block) as block
+        where new.mode = 'managed' and old.is_tainted = new.is_tainted
+        order by kind
+    loop
+        if (v_pair.kind = v_kind) is not true then
+            v_kind := v_pair.kind;
+            v_schema := kl_internal.type_block(p_state_id, v_pair.type, (v_pair.new).provider);
+            v_shared := kl_internal.shared_arguments_of(v_pair.type);
+        end if;
+        continue when kl_internal.is_edit(v_pair.old, v_pair.new, v_schema, v_shared);
+        update kl_internal.predecessors as link
+        set relation = 'bookkeeping', changed_at = (v_pair.old).changed_at
+        where link.state_id = p_state_id and link.id = (v_pair.new).id;
+    end loop;
+end;
+$$;
+
+-- p_schema: the type's schema, if a refresh has cached it. p_shared: its shared arguments.
+create or replace function kl_internal.is_edit(
+    p_old    kl_internal.identities,
+    p_new    kl_internal.identities,
+    p_schema jsonb,
+    p_shared jsonb
+)
+returns boolean
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_old      jsonb := p_old.document -> 'attributes';
+    v_new      constant jsonb := p_new.document -> 'attributes';
+    v_argument text;
+    v_before   jsonb;
+    v_after    jsonb;
+begin
+    if (jsonb_typeof(v_old) = 'object' and jsonb_typeof(v_new) = 'object') is not true then
+        -- Only the provider could compare the format of Terraform 0.11 with its upgrade.
+        return not p_old.document ? 'attributes_flat';
+    end if;
+    if p_old.document -> 'schema_version' <> p_new.document -> 'schema_version' then
+        v_old := v_old - 'id';
+    end if;
+    for v_argument, v_before, v_after in
+        select
+            stored.key,
+            kl_internal.common_part(stored.value, v_new -> stored.key),
+            kl_internal.common_part(v_new -> stored.key, stored.value)
+        from jsonb_each(v_old) as stored
+        where stored.value <> v_new -> stored.key
+    loop
+        v_before := jsonb_build_object(v_argument, v_before);
+        v_after := jsonb_build_object(v_argument, v_after);
+        continue when kl_internal.value_change(v_before, v_after, p_schema)
+            is distinct from 'changed';
+        continue when p_shared ? v_argument and kl_internal.is_owners_work(
+            p_old, p_new, v_argument, v_before, v_after, p_shared -> v_argument
+        );
+        return true;
+    end loop;
+    return false;
+end;
+$$;
+
+-- A list of nested blocks without the attributes that the blocks in p_other lack, at any depth.
+-- Any other value stays whole: a new key of a map is an edit.
+create or replace function kl_internal.common_part(p_value jsonb, p_other jsonb)
+returns jsonb
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if (jsonb_typeof(p_value -> 0) = 'object' and jsonb_typeof(p_other -> 0) = 'object') is not true
+        or p_value @? 'strict $[*] ? (@.type() != "object")'
+    then
+        return p_value;
+    end if;
+    return (
+        select jsonb_agg((
+            select coalesce(jsonb_object_agg(field.key, case
+                when jsonb_typeof(field.value -> 0) = 'object' then kl_internal.common_part(
+                    field.value, jsonb_path_query_array(
+                        p_other, format('$[*].%s[*]', to_json(field.key))::jsonpath
+                    )
+                )
+                else field.value
+            end), '{}')
+            from jsonb_each(block.value) as field
+            where p_other -> 0 ? field.key  -- all blocks of a list have the same attributes
+        ) order by block.no)
+        from jsonb_array_elements(p_value) with ordinality as block (value, no)
+    );
+end;
+$$;
+
+-- Whether objects of the same state claim all that differs in a shared argument (drift/claims.sql).
+-- An object reports their work only at its next refresh. So an owner counts if it has existed at
+-- any time since the version before the old content. p_before, p_after: {argument: value}.
+create or replace function kl_internal.is_owners_work(
+    p_old      kl_internal.identities,
+    p_new      kl_internal.identities,
+    p_argument text,
+    p_before   jsonb,
+    p_after    jsonb,
+    p_shared   jsonb
+)
+returns boolean
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_attributes constant jsonb := p_new.document -> 'attributes';
+    -- An exempt element is no drift, but a configuration can edit it.
+    v_shared     constant jsonb := jsonb_build_object(p_argument, p_shared - 'exempt');
+    v_id         constant jsonb := jsonb_build_object('id', v_attributes -> 'id');
+    v_claimed    uuid[];
+begin
+    perform kl_internal.index_state_claims(array[p_new.state_id]);
+    select array_agg(claim.element) into v_claimed
+    from kl_internal.claims_naming(v_attributes, p_shared) as claim
+    cross join lateral kl_internal.object_of(claim.state_id, claim.id) as owner
+    cross join lateral kl_internal.object_of(p_new.state_id, p_new.id) as new
+    left join lateral kl_internal.object_of(p_new.state_id, p_old.id) as old on true
+    where claim.state_id = p_new.state_id and owner.opened_no <= new.opened_no
+        and (owner.closed_no < old.opened_no) is not true;
+    if array_position(v_claimed, null) is not null then
+        return true;  -- an owner has the whole argument
+    elsif not p_shared ? 'key' then
+        return false;
+    end if;
+
+    -- As maps by their keys, the elements also lose their order.
+    p_before := kl_internal.judged_values(p_before || v_id, v_shared) -> p_argument;
+    p_after := kl_internal.judged_values(p_after || v_id, v_shared) -> p_argument;
+    return not exists (
+        select
+        from kl_internal.member_names(p_before, p_after) as element (key)
+        where kl_internal.text_digest(element.key) <> all (coalesce(v_claimed, '{}'))
+            and kl_internal.value_change(p_before -> element.key, p_after -> element.key)
+                = 'changed'
+    );
+end;
+$$;
