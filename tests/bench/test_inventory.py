@@ -3,6 +3,7 @@
 The figures are CPU time of the analyst's session. KL_BENCH_STATES=30,1000 sets other sizes.
 """
 
+import asyncio
 import json
 import subprocess
 from collections import defaultdict
@@ -13,17 +14,19 @@ from itertools import pairwise
 from pathlib import Path
 from statistics import median
 
+import httpx
 import pytest
 
 from cli.output import print_table
-from pyengine import programs
-from tests.bench.table import SizeTable
+from pyengine import install, programs
+from tests.bench.table import SizeTable, Table
+from tests.support import releases
 from tests.support.clusters import VERSIONS, running_cluster
 from tests.support.dated_estate import DatedState, upload
 from tests.support.documents import lock_info
 from tests.support.measuring import IS_LARGE, settle, sizes
 from tests.support.questions import QUESTIONS
-from tests.support.service import running_server
+from tests.support.service import Server, running_server
 from tests.support.writing import put
 
 pytestmark = pytest.mark.bench
@@ -36,6 +39,15 @@ LOOKUPS = {
     "the latest 20 changes": "select * from resource_changes order by created_at desc limit 20",
     "who ever had an ID": QUESTIONS["who ever had an ID"],
 }
+FILTERS = {
+    "all objects": "select address from inventory where {} ->> 'instance_type' = 'm7g.xlarge'",
+    "one type": "select address from inventory where type = 'aws_instance' and {} ? 'iops'",
+    "planned_resources": "select address from planned_resources where {} ? 'iops'",
+    "today's history": "select address from inventory_at(now()) where {} ? 'iops'",
+    "one type's history": """
+        select address from inventory_history where type = 'aws_instance' and {} ? 'iops'
+    """,
+}
 MOST_FILTERS = {
     **dict.fromkeys(QUESTIONS, 30),
     **dict.fromkeys(("count by account", "count by region", "count by tag"), 3),
@@ -43,6 +55,7 @@ MOST_FILTERS = {
 }
 # Linear growth is 1, and quadratic growth is 10. Sorting and the CPU's caches account for the rest.
 MOST_GROWTH = 1.5
+_BEFORE_PROPERTIES = "1139e41"
 _ROUNDS = 5
 _ENOUGH_MILLISECONDS = 1000
 # Diffs are left out. Each costs the same at any size, and all of them together would take minutes.
@@ -101,6 +114,16 @@ def test_every_view(estates):
     with estates[SIZES[0]].connect("kl_query") as conn:
         queries = dict(conn.execute(_SELECT_FROM_EACH_VIEW).fetchall())
     show_growth(estates, measure(estates, queries))
+
+
+@pytest.mark.parametrize("size", SIZES)
+def test_properties(clusters, size, tmp_path):
+    """The same estate in the last release without that column, and after the upgrade."""
+    with clusters[max(VERSIONS)].empty_database() as old:
+        fill_before_properties(old, size, tmp_path)
+        with old.cluster.clone(old) as new:
+            asyncio.run(install.migrate(new.conninfo("postgres")))
+            show_cost_of_properties(old, new)
 
 
 def test_ten_times_the_history(clusters):
@@ -172,6 +195,51 @@ def measure(databases, queries):
             for key, taken in samples.items():
                 times[key][name] = median(taken)
     return times
+
+
+def fill_before_properties(database, size, directory):
+    release = releases.Checkout(_BEFORE_PROPERTIES, directory)
+    release.run("kld migrate", directory, KL_DATABASE_URL=database.conninfo("postgres"))
+    with (
+        release.serving(database) as url,
+        httpx.Client(base_url=url, timeout=600) as client,
+        database.connect("postgres") as root,
+        database.connect() as conn,
+    ):
+        for no in range(size):
+            upload(Server(url, database, client, root, conn), DatedState(no))
+
+
+def show_cost_of_properties(old, new):
+    table = Table()
+    table.ratio("size of the cache", packed_cache_bytes(new) / packed_cache_bytes(old), 2)
+    for name, query in FILTERS.items():
+        queries = [(new, query.format(column)) for column in ("properties", "attributes")]
+        table.ratio(f"properties / attributes: {name}", cpu_ratio(*queries), 2)
+    for name, query in ({"filter": FILTER} | QUESTIONS | LOOKUPS).items():
+        table.ratio(f"new / old: {name}", cpu_ratio((new, query), (old, query)), 1.15)
+    table.show()
+
+
+def packed_cache_bytes(database):
+    """Fill the cache, and remove the free space that earlier rows have left in it."""
+    with database.connect("postgres") as root:
+        settle(root)
+        root.execute("vacuum full")
+        root.execute("vacuum analyze")
+        return root.execute("select pg_table_size('kl_internal.resource_cache')").fetchone()[0]
+
+
+def cpu_ratio(*pairs):
+    """Return the median ratio of two pairs of a database and a query. They take turns."""
+    ratios, spent = [], 0
+    with ExitStack() as stack:
+        runs = [(stack.enter_context(analyst(database)), query) for database, query in pairs]
+        while len(ratios) < _ROUNDS or spent < _ENOUGH_MILLISECONDS:
+            first, second = (cpu_milliseconds(*run) for run in runs)
+            ratios.append(first / second)
+            spent += first + second
+    return median(ratios)
 
 
 @contextmanager

@@ -23,7 +23,12 @@ select
         and kl_internal.object_region('managed', object.type, shown.attributes) is null
         as region_inferred,
     object.first_seen_at, object.changed_at, object.valid_from, object.valid_to,
-    kl_internal.properties_of(shown.attributes) as properties
+    coalesce((
+        select cached.properties
+        from kl_internal.resource_cache as cached
+        where cached.state_id = object.state_id and cached.id = object.id and cached.state_id
+            not in (select backlog.state_id from kl_internal.cache_backlog as backlog)
+    ), kl_internal.properties_of(shown.attributes)) as properties
 from kl_internal.object_periods as object
 cross join lateral (
     select (
