@@ -6,11 +6,11 @@ select
     object.name, object.index_key, object.deposed as deposed_key, object.provider,
     kl_internal.path_address(object.config_path) as config_address, object.path,
     object.resource_id, object.arn, object.attributes,
-    coalesce(object.account, agreed.account) as account,
-    coalesce(object.region, agreed.region) as region,
+    coalesce(object.account, inferred.account) as account,
+    coalesce(object.region, inferred.region) as region,
     object.tags, object.tags_status,
-    object.account is null and agreed.account is not null as account_inferred,
-    object.region is null and agreed.region is not null as region_inferred,
+    object.account is null and inferred.account is not null as account_inferred,
+    object.region is null and inferred.region is not null as region_inferred,
     coalesce(link.first_seen_at, version.created_at) as first_seen_at,
     coalesce(link.changed_at, version.created_at) as changed_at,
     object.properties
@@ -19,11 +19,20 @@ from kl_internal.current_resources as object
 left join kl_internal.agreed_locations as agreed
     on agreed.state_id = object.state_id and agreed.provider = object.provider
     and agreed.state_name = object.state_name  -- passes a condition on the name on
-    and kl_internal.shares_location(object.type, object.resource_id)
 left join kl_internal.predecessors as link
     on link.state_id = object.state_id and link.id = object.id
 left join kl_internal.state_versions as version
     on version.state_id = object.state_id and version.version_no = object.opened_no
+-- Not a condition of the first join, where every query would mask the IDs of uncached objects.
+cross join lateral (
+    select
+        case when kl_internal.shares_location(object.type, object.resource_id)
+            then agreed.account
+        end as account,
+        case when kl_internal.shares_location(object.type, object.resource_id)
+            then agreed.region
+        end as region
+) as inferred
 where object.mode = 'managed';
 
 comment on view kl.inventory is
