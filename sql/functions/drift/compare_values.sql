@@ -107,11 +107,17 @@ $$;
 -- The content of a string that is a JSON document, or null. Equal policies get the same.
 create or replace function kl_internal.document_form(p_value jsonb)
 returns jsonb
-language sql immutable parallel safe
+language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
-    select case when document ? 'Statement' then kl_internal.policy_form(document) else document end
-    from kl_internal.parsed_document(p_value) as document;
+declare
+    v_document constant jsonb := kl_internal.parsed_document(p_value);
+begin
+    if v_document ? 'Statement' then
+        return kl_internal.policy_form(v_document);
+    end if;
+    return v_document;
+end;
 $$;
 
 -- In a policy of AWS, a list has no order, and a list of one means its element.
@@ -227,10 +233,14 @@ $$;
 -- The keys of two values, where they are objects.
 create or replace function kl_internal.member_names(p_one jsonb, p_other jsonb)
 returns setof text
-language sql immutable parallel safe
+language plpgsql immutable parallel safe  -- as SQL, it would be planned for each calling statement
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan
 as $$
+begin
+    return query
     select jsonb_object_keys(case when jsonb_typeof(p_one) = 'object' then p_one end)
     union
     select jsonb_object_keys(case when jsonb_typeof(p_other) = 'object' then p_other end);
+end;
 $$;

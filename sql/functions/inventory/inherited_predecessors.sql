@@ -144,14 +144,12 @@ begin
             from unnest(kl_internal.opened_ids(v_version)) as opened (id)
             cross join lateral kl_internal.link_to(v_version.state_id, opened.id) as link
             cross join lateral kl_internal.object_of(link.state_id, link.id) as new
+            left join lateral kl_internal.objects_at(
+                v_before.state_id, v_before.version_no,
+                kl_internal.paths(kl_internal.path_range(new.path, new.path || E'\x01'))
+            ) as continued on true
             cross join lateral kl_internal.object_identity(
-                coalesce(v_before.state_id, link.state_id), coalesce(link.previous_id, (
-                    select earlier.id
-                    from kl_internal.objects_at(
-                        v_before.state_id, v_before.version_no,
-                        kl_internal.paths(kl_internal.path_range(new.path, new.path || E'\x01'))
-                    ) as earlier
-                ))
+                coalesce(v_before.state_id, link.state_id), coalesce(link.previous_id, continued.id)
             ) as old
             where link.relation in ('updated', 'bookkeeping', 'identical')
         ),

@@ -88,6 +88,10 @@ begin
             kl_internal.common_part(v_new -> stored.key, stored.value)
         from jsonb_each(v_old) as stored
         where stored.value <> v_new -> stored.key
+            -- For speed: after a provider's upgrade, these are most of the differences.
+            and not (
+                kl_internal.is_empty(stored.value) and kl_internal.is_empty(v_new -> stored.key)
+            )
     loop
         v_before := jsonb_build_object(v_argument, v_before);
         v_after := jsonb_build_object(v_argument, v_after);
