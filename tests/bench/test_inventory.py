@@ -231,14 +231,16 @@ def packed_cache_bytes(database):
 
 
 def cpu_ratio(*pairs):
-    """Return the median ratio of two pairs of a database and a query. They take turns."""
-    ratios, spent = [], 0
-    with ExitStack() as stack:
-        runs = [(stack.enter_context(analyst(database)), query) for database, query in pairs]
-        while len(ratios) < _ROUNDS or spent < _ENOUGH_MILLISECONDS:
-            first, second = (cpu_milliseconds(*run) for run in runs)
-            ratios.append(first / second)
-            spent += first + second
+    """Return the median ratio of two pairs of a database and a query. They take turns.
+
+    Some sessions stay slower than others, so each round has new ones.
+    """
+    ratios = []
+    for _ in range(_ROUNDS):
+        with ExitStack() as stack:
+            runs = [(stack.enter_context(analyst(database)), query) for database, query in pairs]
+            _warm_up, *turns = ([cpu_milliseconds(*run) for run in runs] for _ in range(4))
+        ratios += [first / second for first, second in turns]
     return median(ratios)
 
 
