@@ -38,7 +38,7 @@ class SecretFlow:
         self._find_unrelated = find_unrelated
         self._dependents = dependents
         self._configuration = dependents.configuration
-        self._flow = ValueFlow(self._configuration)
+        self._flow = ValueFlow(self._configuration, with_counts=False)
         self._members = cache(self._parse)
         # The exposed blocks, each with its safe arguments. Those can only become fewer.
         self.exposed: dict[Node, frozenset[str]] = {}
@@ -141,9 +141,9 @@ class SecretFlow:
     def _has_secret(self, block: Node, path: tuple[str, ...]) -> bool:
         reads = (read for read in self._flow.reads(block, Part(path)) if isinstance(read, Read))
         # A variable that only logs in, as a token does, gives no secret to the block's results.
+        logs_in = is_login(block) and not path[0].startswith("default")  # such as default_tags
         return any(
-            self._is_secret(read) and not (read.node.kind == "var" and is_login(block))
-            for read in reads
+            self._is_secret(read) for read in reads if not (logs_in and read.node.kind == "var")
         )
 
     def _is_secret(self, read: Read) -> bool:

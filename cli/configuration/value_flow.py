@@ -35,10 +35,13 @@ _ASSEMBLING: Final = re.compile(
 )
 # Syntax whose value is that of its children.
 _CONTAINERS: Final = ("config_file", "body", "collection_value", "object", "tuple")
-_CONSTANT_KEY: Final = re.compile(rb'([\w-]+)|"([^"\\$%]+)"')
+# Terraform converts numbers to keys and to list indexes, so no key that starts with one counts.
+_NAME: Final = rb"([A-Za-z_\x80-\xff][\w\x80-\xff-]*)"
+_QUOTED: Final = rb'"(?!\d)([^"\\$%]+)"'
+_CONSTANT_KEY: Final = re.compile(_NAME + b"|" + _QUOTED)
 # A name, a constant key, or an index that may select any element.
 _STEP: Final = re.compile(
-    rb'\s*\.\s*([A-Za-z_][\w-]*)|\s*\[\s*"([^"\\$%]+)"\s*\]|\s*\[[^]["]*\]|\s*\.\s*(?:\d+|\*)'
+    rb'\s*(?:\.\s*%s|\[\s*%s\s*\]|\[(?:[^]["]*|"\d[^"]*")\]|\.\s*(?:\d+|\*))' % (_NAME, _QUOTED)
 )
 
 
@@ -86,8 +89,9 @@ _Leaf = tuple[bytes, Part]
 class ValueFlow:
     """The reads of one configuration."""
 
-    def __init__(self, configuration: Configuration) -> None:
-        self._configuration = configuration
+    def __init__(self, configuration: Configuration, *, with_counts: bool = True) -> None:
+        """`with_counts`: the outputs of a module also read its `count`."""
+        self._configuration, self._with_counts = configuration, with_counts
         self._members = cache(self._parse)
         self._direct = cache(self._find_direct)
 
@@ -123,7 +127,9 @@ class ValueFlow:
             files = [call for item in self._configuration.items(node) for call in item.files]
             for item in self._configuration.items(node):
                 for reference in item.needs:
-                    found += self._follow(node.module, reference, [], _WHOLE)
+                    steps = [reference.first, reference.second]
+                    steps = [step if step.isidentifier() else ALL for step in steps]
+                    found += self._follow(node.module, reference, steps, _WHOLE)
             if node.kind == "argument":  # it may read `each`
                 found.append((node.call, _WHOLE))
         else:
@@ -159,7 +165,7 @@ class ValueFlow:
             if node.is_object or self.is_opaque(node):
                 path = _extended(list(wanted.path), _WHOLE).path
                 yield Read(node, path or (() if attribute == ALL else (attribute,)))
-            elif node.kind == "module":
+            elif node.kind == "module" and self._with_counts:
                 yield node, Part(("count",))
             elif node.kind == "output":
                 if output := wanted.below(node.name):

@@ -57,6 +57,7 @@ def safe_attributes(directory, text):
         ("", "a = { y = 1 } == {} ? {} : { y = O.pin }", {}),
         ("locals { c = { x = O.pin, y = 1 } }", "a = local.c.x\nb = local.c.y\nc = local.c", "b"),
         (CALL, "a = module.m.a\nb = module.m.b\nc = module.m", "b"),
+        (CALLS.replace("for_each", "count").replace("each.value", "1"), "a = module.m[0].a", None),
         (CALLS, 'a = module.m["k"].a\nb = module.m["k"].b', "b"),
         (CALL.replace("./m", "acme/m/t"), "a = module.m.auth\nb = module.m.role_arn", "b"),
         (CALLS.replace("./m", "acme/m/t"), 'a = module.m.id\nb = module.m["k"].ids', "b"),
@@ -73,3 +74,20 @@ def test_a_block_in_json_is_masked_as_a_whole(tmp_path):
     block = {"resource": {"t": {"r": {"a": f"${{{OUTPUTS}.pin}}", "b": 1}}}}
     (tmp_path / "r.tf.json").write_text(json.dumps(block))
     assert safe_attributes(tmp_path, "") == {}
+
+
+def test_a_block_in_json_may_read_another_output(tmp_path):
+    block = {"resource": {"t": {"r": {"a": f"${{{OUTPUTS}.host}}"}}}}
+    (tmp_path / "r.tf.json").write_text(json.dumps(block))
+    assert safe_attributes(tmp_path, "") is None
+
+
+@pytest.mark.parametrize(("argument", "is_exposed"), [("config", False), ("defaults", True)])
+def test_a_variable_that_only_logs_in_exposes_nothing(tmp_path, argument, is_exposed):
+    (tmp_path / "main.tf").write_text(f"""variable "token" {{}}
+        data "terraform_remote_state" "up" {{ {argument} = {{ pin = var.token }} }}
+        resource "t" "r" {{ a = {OUTPUTS}.pin }}
+        """)
+    flow = SecretFlow(Dependents(Checkout(tmp_path)), lambda *_: set())
+    flow.add_item(node_of("var.token"))
+    assert (node_of("t.r") in flow.exposed) is is_exposed

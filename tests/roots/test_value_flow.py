@@ -15,6 +15,8 @@ variable "session" { ephemeral = true }
 locals {
   both     = { tag = var.tag, job = var.job }
   numbered = { 1 = { tag = var.tag } }
+  listed   = [{ größe = var.tag, job = var.job }]
+  named    = { größe = var.tag, job = var.job }
   services = { web = local.both }
   net      = data.terraform_remote_state.net.outputs
 }
@@ -74,6 +76,8 @@ def reads(directory, body, omitted=(), file="thing.tf"):
         ("a = values(local.both)[0]", BOTH),
         ("a = local.numbered[1].tag", TAG),
         ("a = local.numbered.1.tag", TAG),
+        ('a = local.listed["0"].größe', BOTH),
+        ("a = local.named.größe", TAG),
         ("a = [for each in local.services : each.tag]\nfor_each = local.services", BOTH),
         ("a = { (var.job) = 1, b = var.tag }", BOTH),
         ("a = var.job ? local.both.tag : 1", BOTH),

@@ -62,6 +62,7 @@ def test_each_checksum_is_masked(backend, algorithm):
         (parameter("winter-time", "/db/password"), "u:winter-time@db"),
         (parameter('{"password": "winter & 1ä"}'), "winter+%26+1%C3%A4"),
         (parameter('{"password": "<winter> \\"1"}'), r'["\u003cwinter\u003e \"1"]'),
+        (parameter("Xk9q%4Fz7L!pW", "password"), "Xk9q%254Fz7L%21pW"),
         (parameter("pg://u:winter-time@db"), "winter-time"),
         (parameter(TOKEN, "api-token"), f"Bearer {TOKEN}"),
         (parameter(TOKEN, "token_uri"), TOKEN),

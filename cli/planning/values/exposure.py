@@ -220,7 +220,7 @@ def _is_only_login(root: RootModule, variable: Node) -> bool:
     """Return whether a variable reaches a provider or a remote state, but no stored value."""
     flow = SecretFlow(root.dependents, lambda _block, _arguments: set())
     flow.add_item(variable)
-    is_stored = any(node.is_object or is_root_output(node) for node in flow.exposed)
+    is_stored = flow.exposed.keys() != {variable}
     return not is_stored and any(map(is_login, root.dependents.reach([variable])))
 
 

@@ -77,6 +77,10 @@ declare
     v_length  integer;
 begin
     return next case when length(v_letters) >= 4 then v_letters else to_json(p_secret)::text end;
+    -- Once it is escaped, a secret's own % or backslash no longer looks like an escape.
+    if length(v_letters) >= 4 and p_secret ~ '[%\\]' then
+        return next kl_internal.letters_and_digits(to_json(translate(p_secret, '%\', '  '))::text);
+    end if;
     if length(v_bytes) < 8 then
         return next to_json(encode(v_bytes, 'base64'))::text;
     end if;
