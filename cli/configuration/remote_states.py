@@ -1,6 +1,9 @@
 """Find the `terraform_remote_state` blocks of a configuration, and the outputs that it uses.
 
 The graph says which items refer to a block. Their text says which outputs they take from it.
+
+The recognized forms are `outputs.NAME`, `outputs["NAME"]` and `lookup(x.outputs, "NAME")`, also
+through local values and untyped module variables. Any other use may read every output.
 """
 
 import re

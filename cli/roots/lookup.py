@@ -3,6 +3,12 @@
 A plan of many roots reads a lookup before any root is applied, so it may find something else during
 the apply. The tests here are heuristics on type names and identifiers. reviewing/lookups.py uses
 them to warn that a root may change more than its plan shows.
+
+- A created or replaced object affects every lookup of its type. A new subnet affects `aws_subnet`
+  and `aws_subnets`, but not `aws_ami`.
+- An updated or destroyed object affects only the lookups whose values identify it.
+
+So a change is missed if it makes an existing object match a filter, as a new tag can.
 """
 
 import re

@@ -1,6 +1,9 @@
 -- A review names attributes, but no values. If a colleague changes a reviewed attribute before the
 -- review is applied, undoing that change stays within the review, although no reviewer saw it. So
 -- the review records the version that it saw, and the apply looks for later changes of its objects.
+--
+-- Only kl apply tells the server which blocks its plan changed. In a version from a plain
+-- terraform apply, refreshed values look like changes, so they count as well.
 
 create or replace function kl.changes_since_review(
     p_state      text,
