@@ -11,6 +11,7 @@ from cli.configuration.data_files import literal_path, repository_of, walk
 from cli.configuration.expressions import MODULE
 from cli.configuration.graph import Configuration
 
+# A directory with this many files is not hashed, so a block that names it is always planned.
 _MOST_FILES: Final = 10_000
 
 

@@ -1,4 +1,8 @@
-"""`-verify`: compare a scoped plan with the full plan."""
+"""`-verify`: compare a scoped plan with the full plan.
+
+Some values differ between any two plans: those of `plantimestamp()`, and of a data source that
+returns something else the second time. The blocks that depend on them are compared without values.
+"""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
