@@ -24,11 +24,12 @@ resource "terraform_data" "database" {
   provisioner "local-exec" { command = "touch ~/started; cat ~/finish" }
 }
 """
-# The account, the region and the number of objects of each state in the bucket.
+# The account, the region and the number of topics of each state in the bucket.
 MIRRORED = {
     "shop": ("111122223333", "eu-west-1", 42),
     "search": ("444455556666", "us-east-1", 17),
 }
+GROUP = {"id": "sg-1", "arn": "arn:aws:ec2:eu-west-1:111122223333:security-group/sg-1"}
 
 
 @pytest.fixture
@@ -41,7 +42,6 @@ def server(newest_cluster):
 def reader(tmp_path, server):
     with reading(tmp_path, server.database) as started:
         started.here["http://127.0.0.1:8080"] = server.url
-        started.run("mkdir ~/prod; cd ~/prod")
         yield started
 
 
@@ -54,34 +54,38 @@ def bucket(reader, monkeypatch):
 
 
 def test_readme(reader, server, bucket):
-    def enter_prod():
+    def enter_old_repository():
         _install_provider(reader)
+        reader.run("export KL_DATA_DIR=~/data")  # The mirror needs no server.
+        _fill_bucket(reader, bucket)
+
+    def enter_prod():
+        checked = reader.run("kl query 'select sum(resources_checked) from refresh_runs'")
+        assert checked.split() == ["SUM", "60"]
+        reader.run("unset KL_DATA_DIR; mkdir ~/prod; cd ~/prod")
         sample.add_buckets(server, "prod")
+
+    def meet_colleague():
         reader.write("providers.tf", 'provider "aws" {}')
         reader.write("dns.tf", 'resource "terraform_data" "dns" {}')
         reader.write("database.tf", SLOW_DATABASE)
         reader.run("terraform init", must_succeed=True)
         _start_colleague(reader)
 
-    def enter_old_repository():
+    def enter_new_repository():
         reader.run("echo >~/finish; wait $!", must_succeed=True)
         addresses = reader.run("kl state list")
         assert "terraform_data.dns" in addresses
         assert "terraform_data.database" in addresses
-        reader.run("export KL_DATA_DIR=~/data")  # The mirror needs no server.
-        _fill_bucket(reader, bucket)
-
-    def enter_new_repository():
-        checked = reader.run("kl query 'select sum(resources_checked) from refresh_runs'")
-        assert checked.split() == ["SUM", "59"]
         repository = with_a_replaced_network(reader.home, server.url, "live")
         # The region is an input of a plan, and the repository was applied without it.
-        reader.run("unset KL_DATA_DIR AWS_DEFAULT_REGION")
+        reader.run("unset AWS_DEFAULT_REGION")
         reader.run(f"cd {repository.top}; export KL_STATE_URL={server.url}")
 
     before = {
-        "what-it-does": enter_prod,
         "try-it-on-your-bucket": enter_old_repository,
+        "use-it-as-a-backend": enter_prod,
+        "apply-concurrently": meet_colleague,
         "review-a-whole-repository": enter_new_repository,
     }
     reader.read("README.md", before)
@@ -95,11 +99,17 @@ def test_readme(reader, server, bucket):
 
 
 def _install_provider(reader):
-    """Simulate an account in which only the bucket `logs` was deleted."""
+    """Simulate an account in which somebody has opened a port."""
     cloud = sample.CHANGED_CLOUD
+    fields = {"protocol": "string", "from_port": "number", "to_port": "number"}
+    rules = ["set", ["object", fields | {"cidr_blocks": ["list", "string"]}]]
+    group = sample.schema(id="string", arn="string", ingress=rules)
+    group["block"]["attributes"][-1]["computed"] = True
+    ssh = {"protocol": "tcp", "from_port": 22, "to_port": 22, "cidr_blocks": ["0.0.0.0/0"]}
+    topic = sample.schema(id="string", arn="string")
     scenario = cloud | {
-        "schemas": cloud["schemas"] | {"aws_sns_topic": sample.schema(id="string", arn="string")},
-        "reads_by_id": {"logs": cloud["reads_by_id"]["logs"]},
+        "schemas": cloud["schemas"] | {"aws_sns_topic": topic, "aws_security_group": group},
+        "reads_by_id": {GROUP["id"]: {"new_state_json": GROUP | {"ingress": [ssh]}}},
     }
     source = "registry.terraform.io/hashicorp/aws"
     install_stub(reader.home / "mirror", scenario, source=source, version="5.100.0")
@@ -118,8 +128,13 @@ def _fill_bucket(reader, bucket):
     for name, (account, region, count) in MIRRORED.items():
         arns = [f"arn:aws:sns:{region}:{account}:{name}-{number}" for number in range(count)]
         topics = [instance({"id": arn, "arn": arn}, index_key=key) for key, arn in enumerate(arns)]
-        stored = resource("events", *topics, type="aws_sns_topic", provider=sample.AWS)
-        bucket.put(f"{name}.tfstate", state(1, stored))
+        stored = [resource("events", *topics, type="aws_sns_topic", provider=sample.AWS)]
+        blocks = f'resource "aws_sns_topic" "events" {{ count = {count} }}\n'
+        if name == "shop":
+            group = instance(GROUP | {"ingress": []})
+            stored.append(resource("web", group, type="aws_security_group", provider=sample.AWS))
+            blocks += 'resource "aws_security_group" "web" {}'
+        bucket.put(f"{name}.tfstate", state(1, *stored))
         reader.run(f"mkdir {name}")
         reader.write(f"{name}/backend.tf", bucket.backend_block(f"{name}.tfstate"))
-        reader.write(f"{name}/main.tf", f'resource "aws_sns_topic" "events" {{ count = {count} }}')
+        reader.write(f"{name}/main.tf", blocks)

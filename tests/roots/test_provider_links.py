@@ -298,6 +298,7 @@ def test_init_checks_the_constraints_of_a_test_module(second):
     second.repository.write("b/a.tftest.hcl", 'run "a" {\nmodule { source = "./setup" }\n}')
     done = second.repository.plan("-only b -no-color", 1)
     assert "does not match configured version constraint" in " ".join(done.out.split())
+    assert second.skipped("b") == USUAL
 
 
 def test_a_failed_init_is_not_repeated(second):

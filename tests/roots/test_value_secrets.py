@@ -420,3 +420,14 @@ def test_a_secret_in_a_map_of_services_hides_no_image(repository):
     assert 'image = "api/api:v2"' in summary(repository)
     assert 'image = "web/web:v3"' in summary(repository)
     assert leaked(repository, "qz7x") == []
+
+
+@pytest.mark.slow
+def test_the_password_in_an_unmarked_object_is_masked(repository):
+    app = """variable "db" { default = { user = "shop", password = "winter-time" } }
+        R "a" { input = "run -p ${var.db.password}" }
+        R "b" { input = var.db.user }"""
+    repository.root("app", app)
+    repository.plan(PLAN)
+    assert 'input = "shop"' in summary(repository)
+    assert leaked(repository, "winter-time") == []

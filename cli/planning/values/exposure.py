@@ -21,6 +21,7 @@ from cli.planning.values.identifiers import Identifiers
 from cli.policies.plan_json import Json, PlanJson, ResourceChange
 from cli.policies.plans import marked_parts, true_paths
 from cli.terraform.plan import Plan
+from pyengine._secret_names import SECRET, secrecy
 from pyengine.errors import KilolockError
 from pyengine.state_url import StateUrl
 
@@ -100,6 +101,12 @@ class Exposure:
             if not _is_only_login(root, variable):  # the server gets no provider's credentials
                 value = plan_json.variables.get(variable.name, {}).get("value")
                 self.variables[variable.name] = value
+        # Another variable may have such a field, for which the server can search.
+        for name, given in plan_json.variables.items():
+            if _has_secret_field(given.get("value")) and not _is_only_login(
+                root, Node("", f"var.{name}")
+            ):
+                self.secret_arguments.append(given.get("value"))
 
     @property
     def outputs(self) -> set[str]:
@@ -214,6 +221,12 @@ def read_secret_outputs(
 def _closure_of(root: RootModule, block: Node) -> set[Node]:
     configuration = root.configuration
     return configuration.closure([block], order=True) if block in configuration else set()
+
+
+def _has_secret_field(value: Json) -> bool:
+    if isinstance(value, dict):
+        return any(secrecy(key) >= SECRET or _has_secret_field(value[key]) for key in value)
+    return isinstance(value, list) and any(map(_has_secret_field, value))
 
 
 def _is_only_login(root: RootModule, variable: Node) -> bool:

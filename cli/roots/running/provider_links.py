@@ -38,7 +38,7 @@ Init = Callable[[Mapping[str, str]], None]
 
 _LOG: Final = logging.getLogger("kilolock.init")
 # The minor releases of 1.x whose `init` is known to treat an attached provider as described above.
-_TESTED: Final = {"Terraform": range(5, 16), "OpenTofu": range(9, 12)}
+_TESTED: Final = {"Terraform": (5, 7, 8, 9, 10, 11, 13, 14, 15), "OpenTofu": (9, 11)}
 # These flags have no effect on which package `init` selects, unlike -upgrade and -plugin-dir.
 _HARMLESS_FLAGS: Final = (
     *("-backend-config", "-reconfigure", "-lock", "-lock-timeout", "-lockfile", "-get"),
@@ -89,9 +89,15 @@ def _choose_packages(
     if not checkout.providers.installable <= locked:  # init will change the lock file
         return []
     with suppress(KilolockError, OSError):  # init reports the problem itself
-        if not binary.has_development_providers:
+        if not (binary.has_development_providers or _may_have_test_modules(checkout.directory)):
             return [package for package in verified if _can_link(package, checkout, binary)]
     return []
+
+
+def _may_have_test_modules(directory: Path) -> bool:
+    """An attempt with links would be discarded for these, and download other providers twice."""
+    files = [*directory.glob("*.t*test.*"), *directory.glob("tests/*.t*test.*")]
+    return any(re.search(rb'\bmodule"?\s*[:{]', path.read_bytes()) for path in files)
 
 
 def _is_tested(release: str) -> bool:
