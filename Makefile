@@ -110,6 +110,7 @@ shots: setup ## take the screenshots in docs/pictures; needs chromium
 
 docs: setup ## write the reference pages in docs/, and build the site in site/
 	$(BIN)/python -m docs.generators.sql
+	$(BIN)/python -m docs.generators.tables
 	$(BIN)/python -m docs.generators.commands
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build
 	@echo "To read it: $(BIN)/python -m http.server --bind 127.0.0.1 --directory site 8000"

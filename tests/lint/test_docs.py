@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from docs.generators import commands, sql
+from docs.generators import commands, sql, tables
 from tests.support.clusters import Cluster
 from tests.support.pages import PAGES, ROOT, anchor, blocks
 
@@ -16,6 +16,12 @@ from tests.support.pages import PAGES, ROOT, anchor, blocks
 def test_the_list_of_views_and_functions_is_up_to_date(newest_cluster: Cluster) -> None:
     expected = sql.page_with_objects(newest_cluster.shared_database)
     assert sql.PAGE.read_text(encoding="utf-8") == expected, "run: make docs"
+
+
+def test_the_file_of_tables_is_up_to_date(cluster: Cluster) -> None:
+    """Each PostgreSQL version must give the same file."""
+    expected = tables.contents(cluster.shared_database)
+    assert tables.FILE.read_text(encoding="utf-8") == expected, "run: make docs"
 
 
 def test_the_list_of_commands_is_up_to_date() -> None:
