@@ -4,6 +4,11 @@ A *guard* is one reason to refuse a plan. `RULES` says what each guard does at e
 is, in each way of making, checking or applying a plan. An entrance decides nothing: it hands
 `judge` a *check* for each guard, a function that returns what is wrong, and acts on the verdict.
 
+The guards run beside Terraform, and not in the database, for two reasons. Most need the checkout,
+the plan file or the user's answer, which the server does not have. And a guard must stop an apply
+before it starts: when Terraform saves, the infrastructure has changed, so rejecting that write
+would only lose the record of it. Plain Terraform therefore bypasses all guards.
+
 To add a guard, add a member of `Guard`, its rule, its checks, and its row in docs/plan-rules.md.
 """
 
