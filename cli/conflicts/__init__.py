@@ -7,7 +7,9 @@ Each finding is a *link*.
 - A *user* of an object has that object's identifier in one of its attributes.
 - A *pending move* is an object that `kl state mv -to-state` has moved to another state. Until its
   block follows, the old root module would create the object again, and the new one would destroy
-  it. A move is *settled* once a plan shows that the block has followed.
+  it. A move is *settled* once a plan shows that the block has followed. In the old root module,
+  any new instance of the block counts, because its keys may have changed since the move. An empty
+  plan on an unmerged branch settles nothing, because the default branch could still undo the move.
 
 The files are:
 

@@ -1,4 +1,8 @@
-"""Let the user edit attributes in a private file, and keep an edit that could not be stored."""
+"""Let the user edit attributes in a private file, and keep an edit that could not be stored.
+
+The file has unmasked secrets, so a kept one is reduced to a patch of the changes if possible. That
+is not possible for a list, which a patch would replace as a whole.
+"""
 
 import os
 import shlex

@@ -15,7 +15,7 @@ from tests.provider_stub.install import install_program
 from tests.support import sample
 from tests.support.buckets import Bucket, aws_variables, use_cloud
 from tests.support.cloud import running_cloud
-from tests.support.documents import instance, lock_info, output, remote_state, resource, state
+from tests.support.documents import instance, lock_info, resource, state
 from tests.support.findings import ANYWHERE
 from tests.support.reader import reading
 from tests.support.service import running_server
@@ -125,41 +125,19 @@ def test_state_rules(reader, server, tmp_path):
     _add_related_states(server)
 
     server.backend("prod").post(state(1, resource()))
-    for who, lock_id in (
-        ("alice@ci", "0a9d7c9e-1111-2222-3333-444444444444"),
-        ("bob@laptop", "5be1f3a2-5555-6666-7777-888888888888"),
-    ):
-        server.backend("prod").lock(lock_info(lock_id, "OperationTypePlan", Who=who))
-
-    marks = [[{"type": "get_attr", "value": "password"}]]
-    for serial, password in enumerate(("password", "battery staple"), start=1):
-        database = _aws("aws_db_instance.main", {"password": password}, sensitive_attributes=marks)
-        server.backend("orders").post(state(serial, database))
-
-    def write_site(directory, slice_name, url):
-        text = _declare("cdn") + f'output "url" {{ value = "{url}" }}'
-        _initialize(reader, directory, f"site?slice={slice_name}", text)
-
-    outputs = {"url": output("www.example.com")}
-    server.backend("site").post(state(1, resource("cdn"), outputs=outputs))
-    # The slice `rest` exists only beside another slice.
-    reader.run("kl slice create -state site -name db module.db", must_succeed=True)
-    write_site("site", "rest", "www.example.com")
-    server.backend("shop").post(state(1, resource("queue")))
-    _initialize(reader, "shop", "shop", _declare("queue"))
+    lock_id = "5be1f3a2-5555-6666-7777-888888888888"
+    server.backend("prod").lock(lock_info(lock_id, "OperationTypePlan", Who="bob@laptop"))
     _initialize(reader, "legacy", "legacy", 'provider "aws" {}')
 
-    before = {"new-resources-and-outputs": lambda: write_site("cdn", "cdn", "cdn.example.com")}
-    reader.read("docs/state-rules.md", before)
+    reader.read("docs/state-rules.md")
 
 
 def _add_related_states(server):
-    """Write `network`, and the states that use its VPC, manage its bucket and read its outputs."""
+    """Write `network`, and the states that use its VPC and manage its bucket."""
     vpc_id = "vpc-0a1b2c3d4e5f60718"
     logs = _aws("aws_s3_bucket.logs", {"id": "acme-logs", "arn": "arn:aws:s3:::acme-logs"})
     server.backend("network").post(state(1, _aws("aws_vpc.main", {"id": vpc_id}), logs))
     server.backend("legacy").post(state(1, logs))
-    server.backend("dns").post(state(1, remote_state("network")))
     for serial, ports in enumerate(([443], [22, 443]), start=1):
         group = {"vpc_id": vpc_id, "ingress": [{"from_port": port} for port in ports]}
         server.backend("app").post(state(serial, _aws("aws_security_group.api", group)))

@@ -1,3 +1,6 @@
+-- Only values are replaced, because masking and Terraform rely on the attribute names. So if a
+-- password was "password", the attribute of that name remains, and the result lists it.
+
 create or replace function kl.scrub_state(p_state text, p_text text, p_apply boolean default false)
 returns table (place text, address text, from_no bigint, to_no bigint, deleted_at timestamptz)
 language plpgsql volatile security definer

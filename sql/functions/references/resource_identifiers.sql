@@ -1,3 +1,13 @@
+-- An identifier is a string that is the same in no two accounts, such as an ARN, a generated AWS
+-- ID, an Azure resource ID, a Google path or a UUID. Bare names, email addresses and most ARNs
+-- without an account repeat, so they would link unrelated objects.
+--
+-- A string can also refer to a larger object: the ARN of an S3 object to its bucket, a version to
+-- its secret, key or function, and an Azure ID to the parents with which it begins.
+--
+-- An attachment repeats the identifier of its parent. For example, an aws_sns_topic_policy has its
+-- topic's ARN. It counts as a user of the topic, and not as a duplicate.
+
 create or replace view kl.resource_identifiers
 with (security_barrier)
 as
