@@ -4,6 +4,9 @@
 -- 2. In a session of the query role, it sets kl.plan and calls kl.begin_check.
 -- 3. There, it calls kl.run_policy and kl.unchecked_values for each policy.
 --
+-- Each policy runs without and with the plan, and a row counts if only the second run returns it.
+-- The first run already has the plan's moves and refreshed values, so those add no violation.
+--
 -- kl.run_policy and kl.policy_rows are stable, so both runs of a policy have the snapshot of the
 -- calling statement. They run with the caller's privileges and search path.
 create or replace function kl.run_policy(p_statement text, p_visible text[], p_limit integer)
