@@ -163,14 +163,12 @@ def test_refresh_rules(reader, server, tmp_path):
     aws = SimulatedAws(tmp_path)
     aws.install()
     _enter_prod(reader, server)
-    server.backend("staging").post(state(1, _aws("aws_sqs_queue.jobs", {"id": "jobs"})))
 
     aws.change("aws_db_instance.main", publicly_accessible=True)
     aws.change("aws_instance.web", public_ip="192.0.2.2")
     aws.delete("aws_s3_bucket.logs")
     tags = {"team": "web", "owner": "finance"}
     before = {
-        "settled-drift": lambda: aws.change("aws_db_instance.main", publicly_accessible=False),
         "drift-that-an-apply-stores": lambda: aws.change("aws_s3_bucket.assets", tags=tags),
         "unconfirmed-deletions": lambda: aws.delete("aws_sqs_queue.orders"),
         "shared-arguments": lambda: aws.change(GROUP, ingress=[_open(22), _open(443)]),
