@@ -22,7 +22,8 @@ Work = Callable[[Database, Caller], Awaitable[T]]
 
 # Requests to a database that is down should fail soon.
 _TIMEOUT_SECONDS: Final = 2
-# One writer of a state holds its row lock, while the next one stages its objects.
+# One writer of a state holds its row lock, while the next one stages its objects. The others wait
+# without a time limit, so during an outage they fail two at a time.
 _WRITERS_IN_THE_DATABASE: Final = 2
 
 

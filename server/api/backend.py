@@ -102,7 +102,10 @@ async def write_state(request: Request, name: str) -> HTTPResponse:
 
 
 async def delete_state(request: Request, name: str) -> HTTPResponse:
-    """Delete a state. Its history is kept. With unlock_method = "DELETE", release a lock."""
+    """Delete a state. Its history is kept. With unlock_method = "DELETE", release a lock.
+
+    A missing state gives 404, also in a repeated request, or a typo would look like success.
+    """
     body = await read_body(request, LOCK_INFO_BYTES)
     # `terraform force-unlock` sends an empty body, but with its checksum.
     if (
