@@ -65,7 +65,7 @@ union all
 
 select
     state.id, state.name, state.environment_id, 'unknown history', null,
-    'query a later period; the import had no earlier version',
+    'query only later times; kl.inventory_gaps names the states that a time lacks',
     'before ' || date_trunc('second', unknown.known_from), false, true
 from kl_internal.unknown_histories as unknown
 join kl_internal.permitted_states as state on state.id = unknown.state_id
