@@ -23,7 +23,8 @@ def test_only_a_query_about_an_earlier_time_names_the_state(history):
     assert _gaps(history, day(10)) == []
     (warning,) = _warnings(history, f"select from inventory_at('{day(9)}')")
     assert "leaves out" in warning
-    assert _warnings(history, "select from inventory_history limit 1") != []
+    (warning,) = _warnings(history, "select from inventory_history limit 1")
+    assert "unknown history before 20" in warning
     assert _warnings(history, "select from inventory_at(now())") == []
     assert _warnings(history, "select from inventory") == []
     assert history.select("cause, affects_present", "incomplete_states") == [

@@ -82,10 +82,7 @@ begin
         v_old := v_old - 'id';
     end if;
     for v_argument, v_before, v_after in
-        select
-            stored.key,
-            kl_internal.common_part(stored.value, v_new -> stored.key),
-            kl_internal.common_part(v_new -> stored.key, stored.value)
+        select stored.key, stored.value, v_new -> stored.key
         from jsonb_each(v_old) as stored
         where stored.value <> v_new -> stored.key
             -- For speed: after a provider's upgrade, these are most of the differences.
@@ -93,8 +90,16 @@ begin
                 kl_internal.is_empty(stored.value) and kl_internal.is_empty(v_new -> stored.key)
             )
     loop
-        v_before := jsonb_build_object(v_argument, v_before);
-        v_after := jsonb_build_object(v_argument, v_after);
+        if (p_shared ? v_argument) is not true then  -- an owner is found by whole elements
+            select
+                kl_internal.differing_part(v_before, v_after),
+                kl_internal.differing_part(v_after, v_before)
+            into v_before, v_after;
+        end if;
+        select
+            jsonb_build_object(v_argument, kl_internal.common_part(v_before, v_after)),
+            jsonb_build_object(v_argument, kl_internal.common_part(v_after, v_before))
+        into v_before, v_after;
         continue when kl_internal.value_change(v_before, v_after, p_schema)
             is distinct from 'changed';
         continue when p_shared ? v_argument and kl_internal.is_owners_work(
@@ -103,6 +108,32 @@ begin
         return true;
     end loop;
     return false;
+exception
+    when data_exception or program_limit_exceeded then  -- the state must be stored all the same
+        return true;
+end;
+$$;
+
+-- A value without the fields that p_other has, too. One edit in a large manifest would otherwise
+-- have all of it normalized. The blocks of a longer list have no certain partners, and stay whole.
+create or replace function kl_internal.differing_part(p_value jsonb, p_other jsonb)
+returns jsonb
+language plpgsql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if jsonb_typeof(p_value) = 'object' and jsonb_typeof(p_other) = 'object' then
+        return coalesce(jsonb_object_agg(
+            field.key, kl_internal.differing_part(field.value, p_other -> field.key)
+        ), '{}')
+        from jsonb_each(p_value) as field
+        where field.value is distinct from p_other -> field.key;
+    elsif jsonb_typeof(p_value -> 0) = 'object' and jsonb_typeof(p_other -> 0) = 'object'
+        and p_value -> 1 is null and p_other -> 1 is null
+    then
+        return jsonb_build_array(kl_internal.differing_part(p_value -> 0, p_other -> 0));
+    end if;
+    return p_value;
 end;
 $$;
 
@@ -130,7 +161,9 @@ begin
                 else field.value
             end), '{}')
             from jsonb_each(block.value) as field
-            where p_other -> 0 ? field.key  -- all blocks of a list have the same attributes
+            where p_other -> 0 ? field.key or exists (
+                select from jsonb_array_elements(p_other) as other where other.value ? field.key
+            )
         ) order by block.no)
         from jsonb_array_elements(p_value) with ordinality as block (value, no)
     );

@@ -91,6 +91,8 @@ begin
     with causes as (
         select
             gap.cause, sum(gap.objects) as objects,
+            -- The latest start tells the reader which periods are complete.
+            max(gap.detail) filter (where gap.cause = 'unknown history') as period,
             string_agg(gap.detail, ', ') filter (where gap.cause ^@ any (v_masking)) as types,
             array_agg(gap.short_name order by gap.short_name collate "C") as names
         from kl.incomplete_states as gap
@@ -106,7 +108,8 @@ begin
     )
     select string_agg(
         format(
-            '%s (%s%s%s)', kl_internal.first_names(causes.names), causes.cause,
+            '%s (%s%s%s)', kl_internal.first_names(causes.names),
+            concat_ws(' ', causes.cause, causes.period),
             ', ' || causes.objects || case causes.objects when 1 then ' object' else ' objects' end,
             ' of ' || kl_internal.first_names(array(
                 select distinct string_to_table(causes.types, ', ') collate "C" order by 1
