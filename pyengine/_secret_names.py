@@ -1,7 +1,7 @@
 """Judge a name without a database, by the patterns of sql/functions/masking/secrecy.sql."""
 
 import re
-from functools import cache
+from functools import cache, lru_cache
 from typing import Final
 
 from pyengine._sql_directory import SQL_DIRECTORY
@@ -35,6 +35,7 @@ def is_locator(name: str) -> bool:
     return _ends_with(name, "locator")
 
 
+@lru_cache(maxsize=4096)
 def _ends_with(name: str, kind: str, *, has_variants: bool = False) -> bool:
     variant = f"(?:{_patterns()['variant']})?" if has_variants else ""
     return bool(re.search(f"(?x)(?:{_patterns()[kind]}){variant}$", name.lower()))

@@ -243,7 +243,8 @@ def true_paths(tree: Json, path: Path = ()) -> Iterator[Path]:
     elif isinstance(tree, dict | list):
         children = tree.items() if isinstance(tree, dict) else enumerate(tree)
         for step, child in children:
-            yield from true_paths(child, (*path, step))
+            if child:  # most are false or empty
+                yield from true_paths(child, (*path, step))
 
 
 def marked_parts(value: Raw, marks: Json) -> Iterator[Json]:

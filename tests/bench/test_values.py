@@ -2,6 +2,7 @@
 
 import hashlib
 import resource
+from statistics import median
 
 import pytest
 
@@ -80,10 +81,14 @@ def test_values(server, tmp_path, capsys, workload):
         repository.root("vault", VAULT)
         repository.root("app", app.replace("SIZE", str(size)))
         repository.settle()
-        plan, apply = merge(repository, "", "v1")
-        plan_values, apply_values = merge(repository, "-values -bind-secrets", "v2")
+        plans, applies = [], []
+        for number in range(3):
+            plan, apply = merge(repository, "", f"plain-{number}")
+            plan_values, apply_values = merge(repository, "-values -bind-secrets", f"v{number + 1}")
+            plans.append(plan_values / plan)
+            applies.append(apply_values / apply)
         assert "sensitive value)" in (terraform.folder / "review.json").read_text()
-        table.add(size, {"plan": plan_values / plan, "apply": apply_values / apply})
+        table.add(size, {"plan": median(plans), "apply": median(applies)})
     with capsys.disabled():
         table.show()
 

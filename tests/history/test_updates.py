@@ -17,6 +17,9 @@ _EDITS = {
     "a block": ({"rule": [{"a": 1}]}, {"rule": [{"a": 1}, {"a": 2}]}),
     "a nested value": ({"rule": [{"to": [{"a": 1}]}]}, {"rule": [{"to": [{"a": 2, "b": 3}]}]}),
     "a nested tag": ({"disk": [{"tags": {}}]}, {"disk": [{"tags": {"a": "1"}}]}),
+    "a tag of the second block": tuple(
+        {"disk": [{"size": 1}, {"tags": {"a": value}, "tags_all": {}}]} for value in "12"
+    ),
     "a later map of a list": ({"rule": [{"a": 1}, {"b": 1}]}, {"rule": [{"a": 1}, {"b": 2}]}),
     "a document too deep to compare": tuple(
         {"policy": '{"Statement":' + '{"a":' * 2000 + value + "}" * 2001} for value in "12"

@@ -115,12 +115,16 @@ end;
 $$;
 
 -- A value without the fields that p_other has, too. One edit in a large manifest would otherwise
--- have all of it normalized. The blocks of a longer list have no certain partners, and stay whole.
+-- have all of it normalized. Several differing blocks of a list have no certain partners, and stay
+-- whole.
 create or replace function kl_internal.differing_part(p_value jsonb, p_other jsonb)
 returns jsonb
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
+declare
+    v_blocks jsonb;
+    v_others jsonb;
 begin
     if jsonb_typeof(p_value) = 'object' and jsonb_typeof(p_other) = 'object' then
         return coalesce(jsonb_object_agg(
@@ -128,10 +132,16 @@ begin
         ), '{}')
         from jsonb_each(p_value) as field
         where field.value is distinct from p_other -> field.key;
-    elsif jsonb_typeof(p_value -> 0) = 'object' and jsonb_typeof(p_other -> 0) = 'object'
-        and p_value -> 1 is null and p_other -> 1 is null
-    then
-        return jsonb_build_array(kl_internal.differing_part(p_value -> 0, p_other -> 0));
+    elsif jsonb_typeof(p_value -> 0) = 'object' and jsonb_typeof(p_other -> 0) = 'object' then
+        select jsonb_agg(pair.value order by pair.no), jsonb_agg(pair.other order by pair.no)
+        into v_blocks, v_others
+        from rows from (jsonb_array_elements(p_value), jsonb_array_elements(p_other))
+            with ordinality as pair (value, other, no)
+        where pair.value <> pair.other
+            and jsonb_array_length(p_value) = jsonb_array_length(p_other);
+        if jsonb_array_length(v_blocks) = 1 then
+            return jsonb_build_array(kl_internal.differing_part(v_blocks -> 0, v_others -> 0));
+        end if;
     end if;
     return p_value;
 end;
