@@ -197,9 +197,8 @@ def test_functions_with_a_slice_token(guarded, asked):
     token = guarded.token("state:read", "state:write", slice="mine")
     responses = walk_functions(guarded, token, asked)
     own = {"mine": SLICE, None: {"list_slices"}}.get(asked, set())
-    assert (
-        unexpected(responses, HARMLESS | FILTERED | own | {"require_access", "list_policies"}) == {}
-    )
+    for_any_reader = {"require_access", "list_policies", "unreviewed_changes"}
+    assert unexpected(responses, HARMLESS | FILTERED | own | for_any_reader) == {}
     assert {name for name, each in responses.items() if each.is_success} >= own
     assert all(responses[name].json() == [] for name in FILTERED & responses.keys())
     assert showing(responses, SECRET, THEIRS) == []

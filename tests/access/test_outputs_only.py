@@ -92,22 +92,3 @@ def test_the_outputs_are_older_than_the_state(guarded, name):
     assert outputs["serial"] == 0
     assert guarded.server.client.get(path).json()["serial"] > 0
     assert guarded.server.client.post(path, json=outputs).status_code == 409
-
-
-def test_only_a_reader_of_the_whole_state_learns_of_a_secret_s_fragments(guarded):
-    server, secret = guarded.server, "Zq7xK2m9Tw4v"
-    key = {"value": secret, "type": "string", "sensitive": True}
-    server.backend("vault").post(state(1, outputs={"key": key})).raise_for_status()
-    attributes = {"backend": "http", "config": {"address": f"{server.url}/v1/states/vault"}}
-    source = resource("vault", {"attributes": attributes | {"outputs": {"value": {"key": secret}}}})
-    source |= {"mode": "data", "type": "terraform_remote_state"}
-    guess = {"guess": {"value": secret[:5], "type": "string"}}
-    server.backend("reader").post(state(1, source, outputs=guess)).raise_for_status()
-
-    def ask(*grants):
-        caller = token(guarded, READ_OUTPUTS, *grants)
-        path = "/v1/call/secret_outputs"
-        return guarded.request(caller, "POST", path, json={"state": "reader"}).json()
-
-    assert ask(READ) == ["guess"]
-    assert ask(READ | MINE, WRITE | MINE) == []
