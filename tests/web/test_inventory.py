@@ -117,7 +117,7 @@ def test_each_bar_has_the_count_of_its_date(visitor: Visitor) -> None:
     assert past[-2].endswith(": 132 objects")
     expect(visitor.page.locator(".growth")).to_contain_text("the history of 1 state is")
     for bar in past[:10]:
-        day, objects, _ = bar.replace(":", "").split()
+        day, objects, *_ = bar.replace(":", "").split()
         query = "select count(*) from inventory_at(%(at)s)"
         assert visitor.server.rows(query, at=f"{day} 00:00Z") == [(int(objects),)]
 
