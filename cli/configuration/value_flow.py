@@ -33,7 +33,7 @@ _META_ARGUMENTS: Final = frozenset(
 _ASSEMBLING: Final = re.compile(
     rb"merge|concat|flatten|try|coalesce|to(?:map|list|set)|(?:json|yaml)encode|sensitive"
 )
-# Syntax whose value is that of its children.
+# Syntax that only groups its children.
 _CONTAINERS: Final = ("config_file", "body", "collection_value", "object", "tuple")
 # Terraform converts numbers to keys and to list indexes, so no key that starts with one counts.
 _NAME: Final = rb"([A-Za-z_\x80-\xff][\w\x80-\xff-]*)"

@@ -91,8 +91,8 @@ class Exposure:
             if block in root.configuration:
                 self._flow.add_arguments(block, names)
         self._copying = self._sensitive.keys() & self._flow.exposed.keys()
-        # The values of their sensitive arguments.
-        self.secret_arguments = list(_sensitive_values(plan_json, self._copying))
+        # The values of their sensitive arguments, and of the variables with a secret field.
+        self.own_secrets = list(_sensitive_values(plan_json, self._copying))
 
         # The values of the variables that are named like a secret.
         self.variables: dict[str, Json] = {}
@@ -106,7 +106,7 @@ class Exposure:
             if _has_secret_field(given.get("value")) and not _is_only_login(
                 root, Node("", f"var.{name}")
             ):
-                self.secret_arguments.append(given.get("value"))
+                self.own_secrets.append(given.get("value"))
 
     @property
     def outputs(self) -> set[str]:

@@ -122,7 +122,7 @@ def read_values(
             resource, root.configuration, has_unknown_provider=previewed.has_unknown_provider
         )
         objects.append(_describe(resource, after, exposure, bounds))
-    secrets = exposure.secrets + exposure.secret_arguments
+    secrets = exposure.secrets + exposure.own_secrets
     encoded = replace(
         encode_plan(plan_json, objects, root.state.name, root.state.slice_name, previewed.secrets),
         read_secrets=Raw(encode_json(secrets)),

@@ -156,7 +156,7 @@ def _without_secret(checkout: Checkout, name: str, text: bytes, passwords: set[s
 
 
 def is_switch(value: Value) -> bool:
-    """Return whether a value is no secret, as that of manage_master_user_password."""
+    """Return whether a value is a Boolean, such as manage_master_user_password."""
     return value in (True, False, "true", "false")
 
 

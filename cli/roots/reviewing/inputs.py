@@ -28,7 +28,7 @@ from pyengine._secret_names import SECRET, secrecy
 
 
 class Input(NamedTuple):
-    """The value of an input. That of a data source has each instance, by its address."""
+    """The value of an input. For a data source, it is a map by instance address."""
 
     value: Json
     is_secret: bool = False
