@@ -75,14 +75,14 @@ def test_values(server, tmp_path, capsys, workload):
         return planned - start, used() - planned
 
     table = SizeTable(f"with -values against without, CPU time; {title}", {"plan": 1.5})
-    for size in sizes:
+    for size, rounds in zip(sizes, (3, 1), strict=True):  # a large round takes minutes
         terraform = Terraform(tmp_path.resolve() / str(size), programs()["terraform"])
         repository = Monorepo(terraform, server.url, f"{workload}-{size}")
         repository.root("vault", VAULT)
         repository.root("app", app.replace("SIZE", str(size)))
         repository.settle()
         plans, applies = [], []
-        for number in range(3):
+        for number in range(rounds):
             plan, apply = merge(repository, "", f"plain-{number}")
             plan_values, apply_values = merge(repository, "-values -bind-secrets", f"v{number + 1}")
             plans.append(plan_values / plan)
