@@ -6,6 +6,9 @@ document, for example, or the configuration has a perpetual diff.
 
 A refresh-only plan of the changed objects tells the two apart: if it finds no drift, the stored
 state is right. Without that proof, apply.py reports the apply as failed.
+
+That plan needs the variables of the applied one. It cannot check a value that the provider never
+reads, such as a password, so the loss of such a change goes unnoticed.
 """
 
 from collections.abc import Sequence

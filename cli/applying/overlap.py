@@ -2,6 +2,10 @@
 
 The user could not know that apply's result, so the checkout probably lacks its change. The rule is
 in sql/functions/plans/overlapping_changes.sql.
+
+The rule compares objects, and not attributes or commits. So it also stops a newer checkout that
+changes the same object again. Plain Terraform records no run, so its apply ends with its last
+write.
 """
 
 import time

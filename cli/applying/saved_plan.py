@@ -204,7 +204,8 @@ def _label(root: RootModule) -> bytes:
     """Return the zip comment that ties a saved plan to this state and server.
 
     Terraform saves no backend address that comes from the environment. Without the label, such a
-    plan could be applied to another state.
+    plan could be applied to another state: Terraform compares only the lineage and the serial and,
+    since 1.10, the variables.
     """
     address = StateUrl.read(str(root.settings.state_url))
     return f"{address} on {address.server}".encode()

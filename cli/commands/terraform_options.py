@@ -58,6 +58,8 @@ _FLAGS_KEY: Final = "kilolock.flags"
 _UNKNOWN_KEY: Final = "kilolock.unknown_flags"
 # Other commands of kl take these. Terraform would accept -state, and use its backend all the same.
 _NEVER_PASSED: Final = ("-state", "-state-url", "-database-url", "-data-dir", "-format")
+# An unknown flag that is this similar to one of kl's is refused as a typo. If it is a new flag of
+# Terraform, it must go into TF_CLI_ARGS_plan or TF_CLI_ARGS_apply.
 _TYPO_SIMILARITY: Final = 0.8
 # In `ctx.meta`, the values of those options of -recursive that the user has given.
 RECURSIVE_OPTIONS: Final = "kilolock.recursive"

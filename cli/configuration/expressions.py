@@ -112,7 +112,8 @@ def literal_paths(text: bytes, name: str) -> tuple[str, ...]:
     """Return the patterns of the constant strings in the text of the item called `name`.
 
     Any string may name a file that a provider reads; named_files.py checks which ones do. A pattern
-    that may mean the content of a directory ends with a slash.
+    that may mean the content of a directory ends with a slash. That needs a sign that the string is
+    a path: it starts with ./, ../ or path.module, or its argument's name matches `PATH_NAME`.
     """
     found: dict[str, None] = {}
     # The latest name before each sign. Both count, since a colon may belong to a conditional.

@@ -16,6 +16,7 @@ from cli.migration.transfer import TransferResult
 from cli.output import escaped
 from pyengine.errors import KilolockError
 
+# Each transfer holds its state in memory, so the largest states determine the memory use.
 _CONCURRENT_TRANSFERS: Final = 4
 # These errors end the run, because every other state would fail in the same way.
 _FATAL_CODES: Final = (

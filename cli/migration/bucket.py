@@ -365,7 +365,11 @@ class Bucket:
             yield key, state_name(prefix + path if name_needs_prefix else path, workspace)
 
     def _split(self, key: str, keys: Container[str]) -> tuple[str, str, str] | None:
-        """Return a key's workspace prefix, workspace and path, or None if it is outside."""
+        """Return a key's workspace prefix, workspace and path, or None if it is outside.
+
+        With an empty workspace prefix, prod/KEY looks like any directory. It is the workspace prod
+        only if the bucket also has KEY, or if KEY is below the source while prod/KEY is not.
+        """
         is_inside = key.startswith(self._prefix)
         for prefix in self._workspace_prefixes:
             workspace, _, rest = key.removeprefix(prefix).partition("/")

@@ -3,6 +3,9 @@
 A run records the revision of each source that it has verified. The next run downloads nothing for
 a state whose source is listed with that revision. An interrupted run records nothing, so the next
 one verifies its states again.
+
+A listing does not show the locks in DynamoDB. So with -dynamodb-table, an unchanged state still
+costs a request to each lock table.
 """
 
 from collections import defaultdict

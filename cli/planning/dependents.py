@@ -2,6 +2,8 @@
 
 A scoped plan omits most blocks, so Terraform cannot tell whether they would change too. The
 strategies use these results to widen the scope, or to warn about the blocks outside it.
+
+The search works on blocks, so a change of one instance affects the readers of all instances.
 """
 
 from collections import defaultdict

@@ -8,6 +8,9 @@ output names from the configuration.
 An empty plan records them at once, since no apply may follow. Any other plan leaves that to its
 apply. The inventory (module and provider versions) follows the same rule, so `conclude` handles
 both. Failing to record them never fails a plan or an apply.
+
+A saved plan carries the reads in its manifest. Its apply records none if Terraform has saved the
+plan, or if OpenTofu has encrypted it.
 """
 
 from collections.abc import Iterable, Iterator

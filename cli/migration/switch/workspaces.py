@@ -5,6 +5,8 @@ built from terraform.workspace would change, and Terraform might replace the res
 in a root module becomes a variable with the former name. The `require_` functions refuse the switch
 where that cannot work: in child modules, and in destroy-time provisioners.
 
+The edits change the length of lines, so `terraform fmt` may afterwards realign comments.
+
 `selecting_scripts` finds the scripts that the user must adapt afterwards.
 """
 

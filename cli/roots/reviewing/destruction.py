@@ -67,6 +67,7 @@ def name_lookups(links: Iterable[Link], repository: Repository) -> str | None:
     for link in links:
         if link.relation is Relation.USES and node_of(link.other_address).kind == "data":
             states.add(link.state)
+    # A link names only a state, so a lookup in an unselected slice of a selected state is missed.
     states -= {head.name for head in repository.heads.values()}
     if not states:
         return None

@@ -10,6 +10,8 @@ that only after `init` has downloaded the modules. If they do not certainly allo
 `init` has changed the lock file, kl discards that attempt, and runs the usual `init`.
 
 Every later command of Terraform still verifies the package, unless the relay serves it.
+
+KL_LOG=info shows the linked providers, and why an attempt was discarded.
 """
 
 import logging
