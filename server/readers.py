@@ -1,4 +1,8 @@
-"""Run the web UI, reports and queries in a separate pool, so they never delay Terraform."""
+"""Run the web UI, reports and queries in a separate pool, so they never delay Terraform.
+
+They have their own connections, event loop and thread. They still share CPU time with Terraform's
+requests.
+"""
 
 import asyncio
 from collections.abc import Coroutine, Mapping

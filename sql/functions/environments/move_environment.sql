@@ -1,5 +1,8 @@
 -- Helpers for kld environment place, which copies the rows of an environment between two databases
 -- of the same release.
+--
+-- This works because no row has a foreign key to another state. Only renames, state_reads,
+-- upstreams, pending_moves, sensitive_marks and resource_cache name another state.
 
 -- The tables with rows of states, in an order in which they can be filled.
 create or replace view kl_internal.state_tables as

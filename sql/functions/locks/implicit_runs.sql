@@ -1,5 +1,8 @@
 -- A client may reserve under an apply_id of its own before it begins a run, or without ever
 -- beginning one. The first request with that ID creates an implicit run.
+--
+-- kl.begin_apply_run continues that run only if it gets the ID. Otherwise it creates a second run,
+-- which has no reservations, so the client must keep committing under its own ID.
 
 -- The active run with this ID, and the row lock of its state. Raises: KL001, KL102, KL306.
 create or replace function kl_internal.open_run(p_apply_id uuid, p_state text, p_holder text)

@@ -85,6 +85,8 @@ locked: its first write creates it. Repeating the call with the same ID succeeds
 p_repeatable is false.
 Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
 
+-- A request without an ID cannot be recognized as a retry. If it is sent again, it also releases a
+-- lock that another user has taken in the meantime.
 create or replace function kl.unlock_state(
     p_state   text,
     p_lock_id text default null,

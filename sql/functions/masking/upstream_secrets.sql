@@ -7,7 +7,8 @@
 -- 3. Repeat in the readers of each state that has learned something.
 --
 -- A mark is a path that the views mask; the stored state stays as it is. The rule runs when a state
--- is written, or its recorded reads change.
+-- is written, or its recorded reads change. So it does not matter which state is stored first, and
+-- queries do no extra work.
 --
 -- This ends even if states read each other: each round needs a string that is new or has become a
 -- secret, and the stored outputs have only finitely many.
@@ -186,7 +187,8 @@ as $$
 $$;
 
 -- Where objects have the secrets of upstreams, as marks. A null argument stands for all objects or
--- all secrets. The digest identifies a match in removed_marks. Inlined.
+-- all secrets. The digest identifies a match in removed_marks. It covers the address and the value,
+-- so a moved block or a new value brings a removed mark back. Inlined.
 create or replace function kl_internal.find_secrets(
     p_state_id uuid,
     p_ids      bigint[],

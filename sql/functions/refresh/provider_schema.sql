@@ -46,6 +46,8 @@ p_source: HOST/NAMESPACE/TYPE. p_hash: the hash of the plugin, as in lock files.
 to the schemas cached for this state, if they cover all of p_types. No row: it is not cached.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
+-- Schemas decide what is masked and what is drift, so a limited token must not set them for all
+-- states.
 create or replace function kl.cache_provider_schema(
     p_source    text,
     p_hash      text,

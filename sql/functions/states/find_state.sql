@@ -1,4 +1,5 @@
 -- Find a state by its name, and check the permission. Every function that takes p_state uses this.
+-- A function asks for state:view only if its result has no secret.
 -- p_slice: a slice can also belong to a state that is not written yet. Null means any slice.
 create or replace function kl_internal.find_state(
     p_state      text,

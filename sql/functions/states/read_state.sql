@@ -216,6 +216,7 @@ begin
 end;
 $$;
 
+-- Instances come in the text order of their paths, so [10] precedes [2]. Terraform accepts that.
 create or replace function kl_internal.resources_page(
     p_state_id   uuid,
     p_version_no bigint,
