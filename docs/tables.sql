@@ -429,8 +429,7 @@ create table kl_internal.objects (
     -- abbreviated: kl_internal.projected of a body that is too large to parse for every query, else
     -- null. Not masked. The installer fills it for existing rows (kl_internal.abbreviate_stored).
     abbreviated   jsonb,
-    -- untraced: only Terraform before 0.15 has saved the object. The installer fills the column for
-    -- existing rows (functions/writing/untraced_secrets.sql).
+    -- Only Terraform before 0.15 has saved the object. See functions/masking/untraced_secrets.sql.
     untraced      boolean not null default false,
     constraint objects_pkey primary key (state_id, id)
 );

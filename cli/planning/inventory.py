@@ -3,6 +3,8 @@
 A state has none of these. Users query them in the views kl.module_calls, kl.provider_versions and
 kl.root_modules. The views show what is deployed, so kl records an inventory only after an empty
 plan or a successful apply. Failing to record it never fails the plan or the apply.
+
+A saved plan carries its inventory in the manifest, unless OpenTofu encrypts that plan.
 """
 
 import re

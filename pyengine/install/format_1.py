@@ -2,6 +2,9 @@
 
 Objects are not converted row by row. The old functions render each version as a document, and the
 current write path stores it. The SQL of each step is in sql/format_1.
+
+One document is in memory at a time, and the duration grows with the total size of all versions.
+The upgrade needs no superuser.
 """
 
 import sys

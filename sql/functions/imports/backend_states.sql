@@ -51,7 +51,8 @@ comment on function kl.backend_states(text, jsonb) is
 its Terraform workspace.
 
 p_config: the arguments of the backend, such as {"bucket": "acme", "prefix": "app"}. If none of
-these states came from the bucket itself, an imported file matches if its path ends in BUCKET/KEY.
+these states came from the bucket itself, an imported file matches if its path ends in BUCKET/KEY,
+or in ACCOUNT/CONTAINER/KEY for Azure.
 Raises: KL101, KL102.';
 
 create or replace function kl.imports_at(p_location text)
