@@ -25,6 +25,11 @@ as $$
 declare
     v_tags constant jsonb := kl_internal.tags_or_reason(p_type, p_attributes);
 begin
+    if v_tags = '"untaggable"' and kl_internal.tag_paths(p_type) <> '{}'
+        and kl_internal.may_have_tags(p_attributes)
+    then
+        return 'unknown';
+    end if;
     return case when jsonb_typeof(v_tags) = 'object' then 'known' else v_tags #>> '{}' end;
 end;
 $$;
@@ -40,7 +45,6 @@ declare
     v_result jsonb := case p_type
         when 'kubernetes_manifest' then '{}'::jsonb else '"untaggable"'
     end;
-    v_paths  constant text[] := kl_internal.tag_paths(p_type);
     v_path   text;
     v_step   text;
     v_value  jsonb;
@@ -48,7 +52,7 @@ begin
     if jsonb_typeof(p_attributes) is distinct from 'object' then
         return '"unknown"';
     end if;
-    foreach v_path in array v_paths loop
+    foreach v_path in array kl_internal.tag_paths(p_type) loop
         v_value := p_attributes;
         foreach v_step in array string_to_array(v_path, '.') loop
             v_value := v_value #> array[v_step];
@@ -72,11 +76,6 @@ begin
             return '"unknown"';
         end if;
     end loop;
-    if v_result = '"untaggable"' and v_paths <> '{}'
-        and kl_internal.may_have_tags(p_attributes)
-    then
-        return '"unknown"';
-    end if;
     return v_result;
 end;
 $$;
@@ -88,9 +87,9 @@ returns boolean
 language sql immutable parallel safe
 as $$
     select (
-        jsonb_build_array(p_attributes) || jsonb_path_query_array(
+        jsonb_path_query_array(
             p_attributes, 'strict $.* ? (@.type() == "array")[*] ? (@.type() == "object")'
-        )
+        ) || p_attributes
     ) @? 'strict $[*].keyvalue() ? (
         (@.value.type() == "object" || @.value == "(sensitive value)")
         && @.key like_regex "(^|_)(tags|labels)(_|$)"

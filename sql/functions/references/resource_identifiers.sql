@@ -178,7 +178,7 @@ as $$
     end;
 $$;
 
--- The IDs of the resource group and of the resources that contain an Azure object. Inlined.
+-- The IDs of the resource group and of the resources that contain an Azure object.
 create or replace function kl_internal.azure_parents(p_id text)
 returns setof text
 language sql immutable parallel safe

@@ -1,6 +1,6 @@
 -- Two objects are equal when their digests are equal. pyengine/statefile computes the same.
 
--- The first half of the SHA-256 of a string. Inlined.
+-- The first half of the SHA-256 of a string.
 create or replace function kl_internal.text_digest(p_text text)
 returns uuid
 language sql immutable parallel safe
