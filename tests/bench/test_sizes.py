@@ -72,10 +72,12 @@ def _cost(server: Server, folder: Path, size: int) -> tuple[Numbers, Numbers]:
     """Store and read a document in four ways. Return the seconds, and the ratios with a limit."""
     clock, first, second = Clock(), large_body(size), large_body(size, 2)
     conn, file = server.superuser, folder / "terraform.tfstate"
+    peak = 0  # a later upload reuses the memory of the first
     for number in range(1 if size > 100_000 else 3):
         name = f"s{size}-{number}"
         with _memory(server) as used:
             clock.time("Kilolock: first upload", partial(request, server, "POST", name, first))
+        peak = max(peak, used())
         settle(conn)
         clock.time("Kilolock: one change", partial(request, server, "POST", name, second))
         clock.time("Kilolock: read", partial(request, server, "GET", name))
@@ -93,7 +95,7 @@ def _cost(server: Server, folder: Path, size: int) -> tuple[Numbers, Numbers]:
         / seconds["Kilolock: first upload"],
         "slowest first upload / median": clock.slowest("Kilolock: first upload")
         / seconds["Kilolock: first upload"],
-        "server memory / size": used() / len(first),
+        "server memory / size": peak / len(first),
     }
     if "jsonb column: read" in seconds:
         read = "read / jsonb read" if size > 1000 else "read / jsonb read, up to 1,000"
