@@ -41,7 +41,7 @@ _VERSION: Final = 1
 _STRICTER_VERSION: Final = 2
 # For a file with values. Its digests need keys, which releases before 0.9.4 do not fetch.
 _KEYED_VERSION: Final = 3
-# For a file that also binds masked values and inputs. Releases before 0.10.1 leave those free.
+# For a file that also binds masked values and inputs. Releases before 0.10.2 leave those free.
 _BINDING_VERSION: Final = 4
 
 
