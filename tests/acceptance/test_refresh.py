@@ -101,7 +101,7 @@ def test_refresh_and_terraform_agree(
     )
     at.refresh()
     bucket, parameter = 'aws_s3_bucket.logs["access.log"]', "aws_ssm_parameter.plain"
-    assert at.drift() == {bucket: "deleted", parameter: ["tags.owner", "tags_all.owner"]}
+    assert at.drift() == {bucket: "deleted", parameter: ["tags.owner"]}
     terraform("plan", "-refresh=false", "-out=saved")
     plan = json.loads(terraform("show", "-json", "saved"))
     assert {

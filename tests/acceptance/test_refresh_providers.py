@@ -88,9 +88,8 @@ def test_echoes_are_no_drift_and_hide_no_change(backend, terraform):
         'aws_s3_bucket_versioning.on["suspended"]',
         "aws_route_table.public",
     }
-    assert copy.drift().keys() == expected
-    undone = {'aws_security_group.group["revoked"]', 'aws_s3_bucket.bucket["suspended"]'}
-    assert at.drift().keys() == expected | undone
+    # The revoked rule and the suspended versioning are findings of their owners alone.
+    assert at.drift().keys() == copy.drift().keys() == expected
 
 
 def _change_by_hand(cloud):
