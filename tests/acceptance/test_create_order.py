@@ -17,6 +17,7 @@ def _created_first(backend):
     return {each["name"] for each in resources if each["instances"][0].get("create_before_destroy")}
 
 
+@pytest.mark.slow
 @pytest.mark.opentofu
 @pytest.mark.parametrize("scope", SCOPES)
 def test_the_setting_is_stored_for_a_block_and_its_dependencies(terraform, backend, scope):

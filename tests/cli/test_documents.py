@@ -86,6 +86,7 @@ def test_source_apply_needs_an_administrator(at: Kl, name: str, place: Place, pu
         assert done.code == "forbidden"
 
 
+@pytest.mark.slow
 def test_a_version_has_many_names(at: Kl, name: str, put: Put) -> None:
     put(state(3, resource("a")), state(7, resource("b")))
     version_id = at("status", name, "-json").json["current_version"]["version_id"]

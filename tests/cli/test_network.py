@@ -64,6 +64,7 @@ def _error(code, **details):
     return 503, {"Content-Type": "application/json"}, body
 
 
+@pytest.mark.slow
 def test_retries_honour_retry_after_and_repeat_the_body(kl, gateway, backend, waits):
     front, document = gateway(), state(1, resource("a"))
     Path("s.json").write_bytes(encoded(document))
@@ -359,6 +360,7 @@ with click.Context(click.Command("kl")):
 """
 
 
+@pytest.mark.slow
 def test_a_forked_process_knows_that_the_server_has_responded(service, tmp_path):
     with running_gateway(service.url) as front:
         process = subprocess.Popen(

@@ -15,7 +15,6 @@ from tests.support.waiting import wait_for
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.quick
 def test_calls_before_and_between_roots_leave_the_main_process_untouched(repository, tmp_path):
     repository.root("a", 'output "v" { value = 1 }')
     repository.root("b", 'READ(a)\noutput "v" { value = O.a.v }')

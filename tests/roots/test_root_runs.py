@@ -175,6 +175,7 @@ def test_nothing_is_applied_after_an_interrupt_that_terraform_misses(repository,
     assert (log.read_text().split()[-1], stored(service, repository, "a")) == (command, None)
 
 
+@pytest.mark.slow
 def test_the_summary_fits_into_a_comment():
     changes = [ChangeRecord(f"terraform_data.größe[{n}]", ("create",)) for n in range(500)]
     outcomes = {

@@ -67,7 +67,6 @@ def start(repository, a="", b=""):
     return ids(repository, "a")["db"]
 
 
-@pytest.mark.quick
 def test_a_plan_names_the_users_that_the_run_leaves_behind(repository):
     output = 'output "id" { value = terraform_data.db.id }\n'
     following = "READ(a)\n" + user("O.a.id", "follows") + user("O.a.id", "also", "triggers_replace")

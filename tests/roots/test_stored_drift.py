@@ -46,7 +46,6 @@ def app(repository):
     return App(repository)
 
 
-@pytest.mark.quick
 @pytest.mark.opentofu
 def test_stored_drift_has_the_kinds_and_masks_of_a_refresh(app):
     names = ("open", "secret", "computed", "reverted", "recreated", "ruled", "moved", "dropped")

@@ -39,6 +39,7 @@ def service(newest_cluster):
         yield server
 
 
+@pytest.mark.slow
 def test_every_function_is_described_from_its_comment(service: Server) -> None:
     paths = service.client.get("/v1/openapi.json").json()["paths"]
     functions = [name for (name,) in service.as_kl_server("select f.name from kl.functions as f")]

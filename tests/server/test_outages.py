@@ -87,6 +87,7 @@ def test_defaults_of_the_database_and_of_libpq_do_not_matter(client):
     _exercise(client, "direct")
 
 
+@pytest.mark.slow
 def test_commands_override_the_defaults_too(postgres, monkeypatch):
     async def unchanged():
         async with await db.connect(postgres.conninfo()) as conn:
@@ -98,6 +99,7 @@ def test_commands_override_the_defaults_too(postgres, monkeypatch):
     assert asyncio.run(unchanged()) == []
 
 
+@pytest.mark.slow
 def test_pgbouncer_in_transaction_mode(postgres):
     with postgres.connect() as conn:
         (token,) = conn.execute("select token from kl.create_token('t', '{admin}')").fetchone()
@@ -121,6 +123,7 @@ def test_pgbouncer_in_transaction_mode(postgres):
             assert [conn.execute(query).fetchone() for _ in range(3)] == [("",)] * 3
 
 
+@pytest.mark.slow
 def test_migrate_and_doctor_through_pgbouncer(postgres):
     with pgbouncer(postgres) as pooled:
         asyncio.run(install.migrate(f"{pooled} user=postgres"))
@@ -160,6 +163,7 @@ def test_a_waiting_request_outlasts_failed_reconnections(postgres):
     asyncio.run(run())
 
 
+@pytest.mark.slow
 def test_not_ready_while_the_database_is_down_or_a_standby(postgres, client):
     postgres.stop()
     down = client.get("/readyz")
@@ -204,6 +208,7 @@ def test_a_connection_lost_during_the_commit_is_marked(postgres):
     assert asyncio.run(details("select 1")) == {}
 
 
+@pytest.mark.slow
 def test_sighup_does_not_stop_a_server_without_tls(kld, client):
     kld[0].send_signal(signal.SIGHUP)
     assert client.get("/healthz").status_code == 200

@@ -207,6 +207,7 @@ def test_crash_fails_current_and_later_calls(stub: Stub) -> None:
         assert "goroutine 1 [running]" in error.details["output"]
 
 
+@pytest.mark.slow
 def test_provider_that_never_answers_is_killed(stub: Stub) -> None:
     async def act(provider: Provider) -> float:
         await provider.get_schema()
