@@ -20,7 +20,8 @@ import click
 
 from cli.compatibility import translate
 from cli.options import Group, format_of, with_formats
-from cli.output import cell, print_notice
+from cli.output import print_notice
+from cli.text import cell
 from pyengine.errors import EXIT_FAILED, EXIT_USAGE, KilolockError
 
 # The exit status with which shells report Ctrl-C.

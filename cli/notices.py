@@ -4,9 +4,22 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from cli.text import escaped
+
 WARNING: Final = "warning: "
 # A summary puts the warnings that start with these words before all other findings.
 REVERTS_DRIFT: Final = "this plan reverts drift of "
+
+
+class RoutineNotice(str):
+    """A notice that says how kl worked. Unlike other notices, it needs no attention."""
+
+    __slots__ = ()
+
+
+def as_log_line(notice: str) -> str:
+    """Return a notice as a line that stands out from Terraform's output."""
+    return f"kl: {escaped(notice)}"
 
 
 def as_warning(notice: str) -> str:

@@ -28,9 +28,6 @@ _OPTIONS: Final = (
     ("-data-dir", "DIR", "Use the embedded PostgreSQL in this directory [KL_DATA_DIR]."),
     _ACTOR_OPTION,
 )
-TERRAGRUNT_HINT: Final = (
-    "this is a Terragrunt unit; run: terragrunt exec --in-download-dir -- kl ..."
-)
 # For help texts: the ways to refer to a version of a state.
 VERSIONS: Final = (
     "current, previous (before the last change), @N (N versions ago), a serial, vN, a version ID,"

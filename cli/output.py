@@ -5,56 +5,24 @@ other people can write, so `cell` and `escaped` keep their control characters fr
 terminal, and `print_csv` keeps a spreadsheet from running them as formulas.
 """
 
-import os
-import re
-import shlex
 import sys
 from collections.abc import Callable, Iterable, Sequence
-from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
 
 import click
 import msgspec
 
+from cli.notices import as_log_line
+from cli.text import cell, encode_json, escaped, kl_command_in
 from pyengine import _csv
-from pyengine.wording import listed
 
-_TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 _MOST_LISTED: Final = 25  # under a heading
-_MOST_SHOWN: Final = 10  # in a sentence
-
-
-encode_json: Final = msgspec.json.Encoder(decimal_format="number").encode
-
-
-class RoutineNotice(str):
-    """A notice that says how kl worked. Unlike other notices, it needs no attention."""
-
-    __slots__ = ()
-
-
-def shorten(names: Sequence[str], most: int = _MOST_SHOWN) -> str:
-    """Join the first `most` names for use in a sentence, and say how many more there are."""
-    return listed(names, most)
-
-
-def name_part(addresses: Sequence[str], slice_name: str | None) -> str:
-    """Describe the part of a state that a lock covers."""
-    if addresses == ["*"]:
-        return f"slice {slice_name}" if slice_name else "everything"
-    return listed(addresses, 2) or "the dependencies of a plan"
 
 
 def print_notice(message: str) -> None:
     """Write a line to standard error. Standard output is reserved for Terraform."""
-    print(f"kl: {escaped(message)}", file=sys.stderr, flush=True)
-
-
-def print_output(output: bytes) -> None:
-    """Write Terraform's output to standard output."""
-    sys.stdout.buffer.write(output)
-    sys.stdout.buffer.flush()
+    print(as_log_line(message), file=sys.stderr, flush=True)
 
 
 def print_json(value: object) -> None:
@@ -124,13 +92,6 @@ def kl_command(*args: str) -> str:
     return kl_command_in(Path(), started_in or Path(), *args)
 
 
-def kl_command_in(directory: Path, started_in: Path, *args: str) -> str:
-    """Return a kl command for `directory`, to paste into a shell that is in `started_in`."""
-    path = os.path.relpath(directory, started_in)
-    chdir = [] if path == "." else [f"-chdir={path}"]
-    return escaped(shlex.join(["kl", *chdir, *args]))
-
-
 def print_pairs(pairs: Sequence[tuple[str, object]]) -> None:
     """Print one `label  value` line per pair."""
     click.echo(_list_pairs([label for label, _ in pairs], [cell(value) for _, value in pairs]))
@@ -152,25 +113,6 @@ def title(item: dict[str, Any]) -> str:
     if item["address"] is None:
         return "-"
     return str(item["address"]) if key is None else f"{item['address']} (deposed {key})"
-
-
-def cell(value: object) -> str:
-    """Return a value as one line without control characters. Times are local; None is "-"."""
-    if value is None:
-        return "-"
-    text = str(value)
-    if _TIME.fullmatch(text):
-        return f"{datetime.fromisoformat(text).astimezone():%Y-%m-%d %H:%M:%S}"
-    return escaped(text)
-
-
-def escaped(text: str) -> str:
-    """Escape control characters, which a terminal would interpret."""
-    if text.isprintable():
-        return text
-    return "".join(
-        char if char.isprintable() else char.encode("unicode_escape").decode() for char in text
-    )
 
 
 def operation(name: str | None) -> str:

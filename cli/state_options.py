@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from cli.options import TERRAGRUNT_HINT, F, Text, remember, settings_of
+from cli.options import F, Text, remember, settings_of
+from cli.text import TERRAGRUNT_HINT
 from pyengine.errors import KilolockError
 from pyengine.state_url import StateUrl
 
@@ -34,7 +35,7 @@ class _Completable(Text):
         """Return the values that start with `incomplete`, or none if they cannot be listed."""
         from click.shell_completion import CompletionItem
 
-        from cli.client import call  # kl -help starts faster without asyncio
+        from cli.calls import call
 
         try:
             arguments = {} if self._function == "list_states" else {"state": state_of(ctx)}

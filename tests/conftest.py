@@ -7,6 +7,8 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 
+from cli.invocation import Invocation
+from cli.terminal import Terminal
 from tests.support import forking
 from tests.support.clusters import (
     NEWEST,
@@ -85,6 +87,13 @@ def pytest_unconfigure(config):
     terminal = config.pluginmanager.get_plugin("terminalreporter")
     if terminal and not hasattr(config, "workerinput") and "skipped" in terminal.stats:
         terminal.write_line(summary([report.longrepr[2] for report in terminal.stats["skipped"]]))
+
+
+@pytest.fixture
+def invocation():
+    """What a command gives to a workflow, for a test that calls one directly."""
+    with Invocation(Terminal()) as opened:
+        yield opened
 
 
 @pytest.fixture(scope="session", params=VERSIONS, ids="pg{}".format)

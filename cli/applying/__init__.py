@@ -18,6 +18,6 @@ While it runs, and afterwards:
 - terraform_output.py passes on its output, in which diagnosis.py finds the failed addresses.
 - missing_version.py examines an apply that succeeded without saving a state.
 - withheld_outputs.py computes the outputs that a scoped apply did not write.
-- invocation.py holds the command's ID and failures, which failures.py records and announces.
+- failures.py records why it did not succeed, and announces that.
 - recovery.py implements `kl recover`.
 """

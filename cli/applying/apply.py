@@ -21,12 +21,11 @@ from typing import Any, Final
 
 from cli.applying import apply_run, found_drift
 from cli.applying.diagnosis import Diagnosis
-from cli.applying.invocation import FAILED, STOPPED, Failure
 from cli.applying.missing_version import is_state_current
 from cli.applying.saved_plan import Manifest
 from cli.applying.terraform_output import run_reading
 from cli.applying.withheld_outputs import WithheldOutputs
-from cli.output import print_notice, shorten
+from cli.invocation import FAILED, STOPPED, Failure
 from cli.planning import inventory, state_reads
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import NATIVE, Round
@@ -36,6 +35,7 @@ from cli.planning.unfinished_runs import (
 )
 from cli.terraform import flags as terraform_flags
 from cli.terraform.backend import RETRIES
+from cli.text import shorten
 from pyengine.errors import KilolockError
 
 _NOT_SAVED: Final = "the apply succeeded, but the server received no new version of the state"
@@ -79,7 +79,7 @@ def apply_plan(
     run.apply_id.write_text(apply_id, encoding="ascii")
     state_reads.record(root, manifest.reads, is_applied=False)  # the apply may end halfway
     drift = found_drift.announce(root, apply_id, plan, flags)
-    print_notice(f"applying as run {apply_id}")
+    root.reporter.notice(f"applying as run {apply_id}")
     code, diagnosis = _run_and_diagnose(
         root, run, apply_id, manifest, flags, plan=plan, may_plan_again=may_plan_again
     )
@@ -122,12 +122,12 @@ def _run_and_diagnose(
     apply = partial(_run_terraform, root, plan, manifest, flags)
     with apply_run.watching(root, apply_id) as watch:
         code, printed = run_reading(
-            apply, watch, run, streams, continues_json=is_json and may_plan_again
+            root.reporter, apply, watch, run, streams, continues_json=is_json and may_plan_again
         )
     if code == 0:
         return code, Diagnosis([])
     if advice := name_blocking_lock(root.state, printed[error_stream]):
-        print_notice(advice)
+        root.reporter.notice(advice)
     progress = printed.get("stdout", b"")
     return code, Diagnosis.read(
         printed[error_stream], root.configuration, progress, manifest.blocks
@@ -148,7 +148,7 @@ def _conclude(
     """Check and record the end of an apply whose Terraform has exited with `code`."""
     is_saved_plan = plan != run.plan
     if code < 0:
-        print_notice(
+        root.reporter.notice(
             f"{root.binary.name} was killed; the state may lack resources created in the last 20"
             " seconds"
         )
@@ -157,7 +157,7 @@ def _conclude(
     try:
         if code == 0 and manifest.changes_state and _is_upload_lost(root, apply_id, plan, flags):
             error = _NOT_SAVED
-            print_notice(
+            root.reporter.notice(
                 f"{_NOT_SAVED}; a proxy may have answered the upload itself, or a provider may"
                 " have ignored the change; import any created objects before you apply again"
             )
@@ -202,14 +202,16 @@ def _leave_to_recover(root: RootModule, run: Run, status: str, cause: KilolockEr
     with run.apply_id.open("a", encoding="ascii") as file:
         file.write(f" {status}")
     recover = root.command("recover")
-    print_notice(f"cannot record the end of the run: {cause.message}; later, run: {recover}")
+    root.reporter.notice(
+        f"cannot record the end of the run: {cause.message}; later, run: {recover}"
+    )
 
 
 def _clean_up(root: RootModule, run: Run, *, has_failed: bool, keep_slice: bool) -> None:
     """Delete the files and, unless `keep_slice`, the slice of a run whose row is finished."""
     try:
         if has_failed:
-            root.print_locks()  # another run may have taken the lock first
+            root.report_locks()  # another run may have taken the lock first
         root.runs.end(run, keep_slice=keep_slice)
     except KilolockError as exc:
         if exc.code != "unauthenticated":
@@ -271,7 +273,9 @@ def _abandon_if_unsaved(root: RootModule, run: Run) -> bool:
         return False
     root.runs.abandon(run)
     recover = root.command("recover")
-    print_notice(f"the state could not be saved; when the server is reachable, run: {recover}")
+    root.reporter.notice(
+        f"the state could not be saved; when the server is reachable, run: {recover}"
+    )
     return True
 
 

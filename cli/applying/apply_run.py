@@ -19,9 +19,8 @@ from dataclasses import replace
 from typing import Final
 
 from cli import client, git
-from cli.applying.invocation import current_invocation
 from cli.applying.saved_plan import Manifest
-from cli.output import print_notice
+from cli.client.connections import Connections
 from cli.planning.root_module import RootModule
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings
@@ -32,9 +31,8 @@ _POLL_SECONDS: Final = 1
 def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:
     """Record an apply, and return its ID. `locks` says whether Terraform will lock the state."""
     apply_id = str(uuid.uuid4())
-    invocation = current_invocation()
     branch = git.describe_branch(root.directory, manifest.commit) if manifest.blocks else None
-    info = invocation.describe(root.review) | {
+    info = root.invocation.describe(root.review) | {
         "fallback_reason": manifest.reason or None,
         "git_branch": branch,
         "empty_plan": manifest.is_empty or None,
@@ -61,7 +59,7 @@ def has_saved(root: RootModule, apply_id: str) -> bool:
     except KilolockError as exc:
         if exc.code != "server_too_old":
             raise
-    print_notice("the server is too old to confirm that the state was saved")
+    root.reporter.notice("the server is too old to confirm that the state was saved")
     return True
 
 
@@ -73,7 +71,7 @@ def finish(root: RootModule, apply_id: str, status: str, error: str | None = Non
     # Only the holder's name ties such a lock to the run. It may belong to another Terraform that
     # still runs, so the user must release it.
     if remaining_lock:
-        print_notice(
+        root.reporter.notice(
             f"the state is still locked by {_lock_holder()}; if no other Terraform runs under that"
             f" name, run: {root.command('unlock', remaining_lock)}"
         )
@@ -96,7 +94,7 @@ def watching(
         settings = replace(root.settings, retry_max=0)
         arguments = {"apply_id": apply_id}
         # The command's own connections belong to the main thread.
-        with closing(client.Connections()) as connections:
+        with closing(Connections(root.reporter)) as connections:
             while not done.wait(_POLL_SECONDS):
                 with suppress(KilolockError):  # Terraform outlives an outage, too
                     text = connections.run(
@@ -110,7 +108,9 @@ def watching(
     def interrupt(process: subprocess.Popen[bytes]) -> None:
         if reasons:  # only once: a second interrupt would stop Terraform without saving
             process.send_signal(signal.SIGINT)
-            print_notice(f"the run was aborted ({reasons.pop()}); stopping Terraform gracefully")
+            root.reporter.notice(
+                f"the run was aborted ({reasons.pop()}); stopping Terraform gracefully"
+            )
 
     threading.Thread(target=poll, daemon=True).start()
     try:

@@ -20,16 +20,8 @@ from typing import Final
 from cli import git
 from cli.applying.apply_run import actor_of
 from cli.applying.diagnosis import without_keys
-from cli.applying.invocation import (
-    FAILED,
-    NOT_RUN,
-    STOPPED,
-    Failure,
-    current_invocation,
-    find_job_url,
-)
-from cli.client import call_server, webhook
-from cli.output import print_notice
+from cli.client import webhook
+from cli.invocation import FAILED, NOT_RUN, STOPPED, Failure, Invocation, find_job_url
 from cli.planning.root_module import RootModule
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.settings import Settings
@@ -60,30 +52,34 @@ def conclude(root: RootModule, failure: Failure | None) -> int:
     """Record the failure of an apply without -recursive, if any. Return the exit status."""
     if failure is None:
         return 0
-    current_invocation().to_announce[root.state.name] = failure
+    root.invocation.to_announce[root.state.name] = failure
     record_in(root, failure)
     return EXIT_FAILED
 
 
 def record_in(root: RootModule, failure: Failure) -> None:
-    """Record the failure of an open root module, or print why that is not possible."""
-    info = current_invocation().describe(root.review)
+    """Record the failure of an open root module, or report why that is not possible."""
+    info = root.invocation.describe(root.review)
     try:
-        record(root.settings, failure, info, git.current_commit(root.directory))
+        record(root.invocation, root.settings, failure, info, git.current_commit(root.directory))
     except KilolockError as exc:
         if exc.code not in _TOKEN_ERRORS:
-            print_notice(f"cannot record why the apply ended: {exc.message}")
+            root.reporter.notice(f"cannot record why the apply ended: {exc.message}")
 
 
 def record(
-    settings: Settings, failure: Failure, info: Mapping[str, object], commit: str | None
+    invocation: Invocation,
+    settings: Settings,
+    failure: Failure,
+    info: Mapping[str, object],
+    commit: str | None,
 ) -> str:
     """Record a failure for the state of the settings. Return the stored reason.
 
     The server keeps the more exact reason that a failed run may already have.
     """
     address = StateUrl.read(str(settings.state_url))
-    reason: str = call_server(
+    reason: str = invocation.connections.call_server(
         # An outage may be the cause of the failure, and the apply has already waited for its end.
         replace(settings, retry_max=0),
         "record_apply_result",
@@ -100,9 +96,9 @@ def record(
 
 
 @contextmanager
-def announcing(*, is_unattended: bool) -> Iterator[None]:
+def announcing(invocation: Invocation, *, is_unattended: bool) -> Iterator[None]:
     """Post one message to KL_WEBHOOK if an unattended apply fails or is stopped."""
-    failures = current_invocation().to_announce
+    failures = invocation.to_announce
     has_raised = False
     try:
         yield
@@ -115,7 +111,7 @@ def announcing(*, is_unattended: bool) -> Iterator[None]:
             try:
                 webhook.post(url, message_for(failures), "Nobody was told about this apply")
             except KilolockError as exc:  # the apply's own error matters more
-                print_notice(exc.message)
+                invocation.reporter.notice(exc.message)
 
 
 def message_for(failures: Mapping[str, Failure]) -> str:

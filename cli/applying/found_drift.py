@@ -23,17 +23,16 @@ import msgspec
 from google.protobuf.message import DecodeError
 from msgspec import Raw, Struct
 
-from cli.client import use_server
 from cli.configuration.addresses import node_of, show
 from cli.configuration.block_arguments import find_block_arguments
 from cli.configuration.cut import find_encryption
 from cli.configuration.graph import Configuration
 from cli.configuration.ignore_changes import find_ignore_changes
-from cli.output import print_notice, shorten
 from cli.planning.root_module import RootModule
 from cli.planning.state_client import bookkeeping
 from cli.terraform import tfplan_pb2
 from cli.terraform.shown_plan import shown_json
+from cli.text import shorten
 from pyengine import statefile
 from pyengine.errors import KilolockError
 from pyengine.provider.address import parse_config_address
@@ -96,7 +95,7 @@ def announce(
     root: RootModule, apply_id: str, plan: Path, flags: Sequence[str]
 ) -> list[FoundObject]:
     """Tell the server which objects the plan has found changed, and return them."""
-    with bookkeeping("record the drift that the plan found"):
+    with bookkeeping(root.reporter, "record the drift that the plan found"):
         found = _find_drifted(root, plan, flags)
         if found:
             root.state.call(
@@ -113,16 +112,16 @@ def announce(
 
 def report(root: RootModule, found: Sequence[FoundObject]) -> None:
     """After the apply, name the announced objects that `kl drift` now lists."""
-    with bookkeeping("classify the drift that the apply stored"):
+    with bookkeeping(root.reporter, "classify the drift that the apply stored"):
         listed = _with_open_drift(root, found)
         # Without a provider's schema, the server takes a computed value for an argument.
         if changed := [drifted for drifted in listed if not drifted.is_gone]:
-            with bookkeeping("tell computed values from drift"):
+            with bookkeeping(root.reporter, "tell computed values from drift"):
                 _cache_schemas(root, changed)
             listed = _with_open_drift(root, found)
         if listed:
             names = shorten([drifted.address for drifted in listed])
-            print_notice(
+            root.reporter.notice(
                 f"the apply stored changes made outside Terraform to {names};"
                 f" to see them, run: {root.command('drift')}"
             )
@@ -254,4 +253,4 @@ def _cache_schemas(root: RootModule, changed: Sequence[FoundObject]) -> None:
         for source, names in types.items():
             await providers.cache_for_state(source, sorted(names))
 
-    use_server(root.settings, lambda client: cache(Session(client)))
+    root.invocation.connections.use_server(root.settings, lambda client: cache(Session(client)))

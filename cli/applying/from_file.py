@@ -16,11 +16,10 @@ import msgspec
 
 from cli.applying import guard, saved_plan
 from cli.applying.apply import apply_plan, require_no_errored_state
-from cli.applying.invocation import STOPPED, Failure, current_invocation
 from cli.applying.saved_plan import Manifest
 from cli.configuration.addresses import node_of
 from cli.conflicts.links import Link, Relation, warnings
-from cli.output import print_notice
+from cli.invocation import STOPPED, Failure
 from cli.planning import links, policies
 from cli.planning.planner import Planner
 from cli.planning.root_module import RootModule
@@ -60,10 +59,10 @@ def apply_file(
     plan_links = links.find_links(root, plan, moves)
 
     for warning in policy_report.lines() + warnings(plan_links):
-        print_notice(warning)
+        root.reporter.notice(warning)
     checks = guard.single_root_checks(policy_report, plan_links)
-    if refusal := judge(Entrance.SAVED_PLAN, checks, current_invocation().overrides).refusal:
-        guard.print_refusal(refusal)
+    if refusal := judge(Entrance.SAVED_PLAN, checks, root.invocation.overrides).refusal:
+        guard.report_refusal(root, refusal)
         return Failure(STOPPED, refusal.reason)
 
     manifest = _complete_manifest(root, path, plan, manifest)

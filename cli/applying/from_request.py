@@ -17,11 +17,10 @@ from cli.applying import apply_run, saved_plan
 from cli.applying.apply import StalePlanError, apply_plan, require_no_errored_state
 from cli.applying.diagnosis import Diagnosis, without_keys
 from cli.applying.guard import warn_of_added_violations
-from cli.applying.invocation import FAILED, NOT_RUN, STOPPED, Failure
 from cli.configuration.cut import find_encryption
-from cli.output import print_notice
+from cli.invocation import FAILED, NOT_RUN, STOPPED, Failure
 from cli.planning.changed.strategy import ChangedScope
-from cli.planning.entry import Planned, Prompt, plan_request
+from cli.planning.entry import Planned, plan_request
 from cli.planning.links import settle_moves
 from cli.planning.planner import Planner
 from cli.planning.request import Request
@@ -52,32 +51,25 @@ class Attempt:
 def apply_request(
     root: RootModule,
     request: Request,
-    prompt: Prompt,
     judge_plan: Callable[[Planned], Verdict],
-    confirm: Callable[[], bool] | None,
 ) -> Attempt:
-    """Plan, and apply unless the verdict or the user rejects the plan.
-
-    `confirm` prompts the user. It is None if the apply is unattended.
-    """
+    """Plan, and apply unless the verdict or the user rejects the plan."""
     planner = Planner(root, is_plain=request.is_plain)
-    attempt = partial(_plan_and_apply, planner, request, prompt, judge_plan, confirm)
+    attempt = partial(_plan_and_apply, planner, request, judge_plan)
     # `terraform apply` keeps its lock from the plan to the apply, so it never has a stale plan.
     # kl runs the two separately, and makes up for that by planning again.
-    if request.is_plain and confirm is None:
+    if request.is_plain and request.is_approved:
         for _ in range(_MOST_PLANS - 1):
             with suppress(StalePlanError):
                 return attempt(may_plan_again=True)
-            print_notice("another run wrote the state after the plan; planning again")
+            root.reporter.notice("another run wrote the state after the plan; planning again")
     return attempt(may_plan_again=False)
 
 
 def _plan_and_apply(
     planner: Planner,
     request: Request,
-    prompt: Prompt,
     judge_plan: Callable[[Planned], Verdict],
-    confirm: Callable[[], bool] | None,
     *,
     may_plan_again: bool,
 ) -> Attempt:
@@ -86,7 +78,7 @@ def _plan_and_apply(
     require_no_errored_state(root)
 
     try:
-        planned = plan_request(planner, request, prompt)
+        planned = plan_request(planner, request)
     except PlanFailedError as exc:
         diagnosis = Diagnosis.read(exc.output or exc.printed, root.configuration)
         failure = Failure(FAILED, diagnosis.explain("the plan failed"), diagnosis.addresses)
@@ -108,8 +100,8 @@ def _plan_and_apply(
     verdict = judge_plan(planned)
     if refusal := verdict.refusal:
         return abort(Attempt(planned, Failure(STOPPED, refusal.reason), refusal))
-    if must_apply and confirm and not _is_approved(planned, verdict, confirm):
-        print_notice(NOTHING_APPLIED)
+    if must_apply and not _is_approved(root, request, planned, verdict):
+        root.reporter.notice(NOTHING_APPLIED)
         return abort(Attempt(planned, Failure(NOT_RUN, "the plan was not approved")))
 
     # If the plan does not undo a move by `kl state mv -to-state`, the block has followed.
@@ -124,12 +116,14 @@ def _plan_and_apply(
     return Attempt(planned, apply_failure)
 
 
-def _is_approved(planned: Planned, verdict: Verdict, confirm: Callable[[], bool]) -> bool:
-    """Prompt the user, unless there is nothing to decide."""
+def _is_approved(root: RootModule, request: Request, planned: Planned, verdict: Verdict) -> bool:
+    """Ask the user, unless the apply is unattended or there is nothing to decide."""
+    if request.is_approved:
+        return True
     for question in verdict.questions:
-        print_notice(f"warning: {question.reason}, or answer yes")
+        root.reporter.notice(f"warning: {question.reason}, or answer yes")
     needs_approval = planned.last.has_changes or verdict.questions
-    return confirm() if needs_approval else True
+    return root.reporter.approve(destroys_all=request.is_destroy) if needs_approval else True
 
 
 def _end_unapplied(

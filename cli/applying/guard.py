@@ -2,16 +2,16 @@
 
 from collections.abc import Sequence
 
-from cli.applying.invocation import FAILED, Failure
 from cli.applying.overlap import name_overlap
 from cli.conflicts.links import OVERRIDE, Link
-from cli.output import print_notice, shorten
+from cli.invocation import FAILED, Failure
 from cli.planning.entry import Planned
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.verdict import Check, Finding, Guard, link_checks
 from cli.policies.after_apply import name_added_violations
 from cli.policies.report import Report
+from cli.text import shorten
 
 
 def scope_checks(root: RootModule, request: Request, planned: Planned) -> dict[Guard, Check]:
@@ -28,12 +28,12 @@ def single_root_checks(policies: Report, links: Sequence[Link]) -> dict[Guard, C
     return {Guard.POLICY: lambda: policies.refusal, **link_checks(lambda: links, _name_conflicts)}
 
 
-def print_refusal(refusal: Finding) -> None:
+def report_refusal(root: RootModule, refusal: Finding) -> None:
     """Say why an apply without -recursive stops. The plan's warnings have named its conflicts."""
     if refusal.guard in (Guard.CONFLICT, Guard.MOVED_HERE):
-        print_notice(f"an apply without a prompt stops here; to continue, add {OVERRIDE}")
+        root.reporter.notice(f"an apply without a prompt stops here; to continue, add {OVERRIDE}")
     else:
-        print_notice(refusal.reason)
+        root.reporter.notice(refusal.reason)
 
 
 def _name_conflicts(links: Sequence[Link]) -> str:
@@ -44,14 +44,14 @@ def _name_conflicts(links: Sequence[Link]) -> str:
 def warn_of_added_violations(
     root: RootModule, report: Report, failure: Failure | None
 ) -> list[str]:
-    """Print and return the violations that an apply has added, and that `report` could not see.
+    """Report and return the violations that an apply has added, and that `report` could not see.
 
     A failed apply may have added some, too. After an interrupt, kl must exit without delay.
     """
     has_run = failure is None or failure.result == FAILED
     if not has_run or root.binary.interrupts:
         return []
-    notices = name_added_violations(root.settings, report)
+    notices = name_added_violations(root.invocation, root.settings, report)
     for notice in notices:
-        print_notice(notice)
+        root.reporter.notice(notice)
     return notices

@@ -14,13 +14,13 @@ reads, such as a password, so the loss of such a change goes unnoticed.
 from collections.abc import Sequence
 from pathlib import Path
 
-from cli.output import print_notice, shorten
 from cli.planning.accounts import is_cloud
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, plan_directory
 from cli.terraform.plan import Plan, PlannedChange
 from cli.terraform.plan_file import read_plan
 from cli.terraform.state_changes import changes_more_than_values, find_state_changes
+from cli.text import shorten
 from pyengine.errors import KilolockError
 
 
@@ -44,7 +44,7 @@ def is_state_current(root: RootModule, plan_file: Path, flags: Sequence[str]) ->
     for change in changes:
         if not refreshed.has_instance(change.address) or refreshed.drifted(change.node):
             return False
-    print_notice(
+    root.reporter.notice(
         f"after the apply, {shorten(addresses)} had the stored values instead of the planned ones;"
         " the next plan may show the same change"
     )

@@ -13,11 +13,10 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import Any, Final
 
-from cli.applying.invocation import current_invocation
 from cli.configuration.addresses import is_root_output
-from cli.output import cell, print_notice, shorten
 from cli.planning.root_module import RootModule
 from cli.terraform.plan import Plan
+from cli.text import cell, shorten
 from pyengine.errors import KilolockError
 
 _LONGEST_DELAY: Final = 2  # seconds
@@ -36,7 +35,9 @@ def name_overlap(root: RootModule, plan: Plan) -> str | None:
             rows = _read_overlap(root, objects)
     except KilolockError as exc:
         if exc.code == "server_too_old":
-            print_notice("the server is too old to check whether this apply undoes another one")
+            root.reporter.notice(
+                "the server is too old to check whether this apply undoes another one"
+            )
         elif exc.code != "state_not_found":
             raise
         return None
@@ -65,7 +66,7 @@ def name_changes(rows: Iterable[dict[str, Any]]) -> str:
 
 
 def _read_overlap(root: RootModule, objects: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    invocation = current_invocation()
+    invocation = root.invocation
     rows = root.state.call(
         "overlapping_changes",
         elapsed=f"{time.monotonic() - invocation.began_at:.3f} seconds",

@@ -20,7 +20,6 @@ import msgspec
 
 from cli.applying import apply_run
 from cli.applying.withheld_outputs import WithheldOutputs
-from cli.output import print_notice
 from cli.planning.root_module import RootModule
 from cli.planning.runs import ERRORED, Run
 from pyengine.errors import KilolockError
@@ -37,9 +36,9 @@ def recover(root: RootModule) -> None:
     if errored.exists():
         _save(root, errored.read_bytes(), set(statuses))
         errored.unlink()
-        print_notice(f"saved {ERRORED} to the state")
+        root.reporter.notice(f"saved {ERRORED} to the state")
     elif not unfinished:
-        print_notice("nothing to recover")
+        root.reporter.notice("nothing to recover")
 
     for apply_id, status in statuses.items():
         error = None if status == "committed" else "the apply was cut off; ended by kl recover"
@@ -49,7 +48,7 @@ def recover(root: RootModule) -> None:
             _report_outputs(root, run.name)
         root.runs.end(run)
     if unfinished:
-        print_notice(f"ended {count(len(unfinished), 'unfinished run')}")
+        root.reporter.notice(f"ended {count(len(unfinished), 'unfinished run')}")
 
 
 def _read_statuses(runs: Iterable[Run]) -> dict[str, str]:
@@ -133,7 +132,7 @@ def _save_with_new_lock(root: RootModule, document: bytes, apply_id: str) -> Non
 
     # The call returns the conflicting lock, if there is one.
     if state.call("lock_state", lock_info=info, slice=state.slice_name):
-        state.print_locks()
+        state.report_locks()
         raise KilolockError(
             "terraform_locked", f"{ERRORED} was not saved, because of a lock; try again"
         )

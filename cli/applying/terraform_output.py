@@ -9,12 +9,12 @@ of another run from one of an apply that failed halfway, and such an apply must 
 
 import re
 import subprocess
-import sys
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
-from typing import BinaryIO, Final, TextIO
+from typing import BinaryIO, Final
 
 from cli.planning.runs import Run
+from cli.reporter import Reporter
 from cli.terraform.errors import STALE_PLAN_EVENT
 
 # With -json, the plans and the apply are one stream. It must have only one "version" event, and
@@ -23,6 +23,7 @@ _REDUNDANT: Final = re.compile(rb'(?m)^\{(?:.*"type":"version"|%s).*\n' % STALE_
 
 
 def run_reading(
+    reporter: Reporter,
     apply: Callable[..., int],
     watch: Callable[[subprocess.Popen[bytes]], None],
     run: Run,
@@ -39,20 +40,21 @@ def run_reading(
     """
     # Not pipes: if kl is killed, Terraform must still be able to save the state.
     paths = {name: run.output.with_suffix(f".{name}") for name in names}
+    destinations = {"stdout": reporter.output, "stderr": reporter.error_output}
     with ExitStack() as stack:
         redirections = {}
         streams = []
         for name, path in paths.items():
             redirections[name] = stack.enter_context(path.open("wb"))
             unread = stack.enter_context(path.open("rb"))
-            streams.append(_Stream(unread, getattr(sys, name), continues_json=continues_json))
+            streams.append(_Stream(unread, destinations[name], continues_json=continues_json))
 
-        def watch_and_print(process: subprocess.Popen[bytes]) -> None:
+        def watch_and_pass_on(process: subprocess.Popen[bytes]) -> None:
             watch(process)
             for stream in streams:
                 stream.pass_on()
 
-        code = apply(watch=watch_and_print, **redirections)
+        code = apply(watch=watch_and_pass_on, **redirections)
         printed = {}
         for name, stream in zip(names, streams, strict=True):
             stream.pass_on(is_last=True)
@@ -65,14 +67,14 @@ class _Stream:
     """Passes on what Terraform writes to a file."""
 
     def __init__(
-        self, unread: BinaryIO, destination: TextIO | None, *, continues_json: bool
+        self, unread: BinaryIO, destination: Callable[[bytes], None], *, continues_json: bool
     ) -> None:
         self._unread = unread
         self._destination = destination
         self._continues_json = continues_json
 
     def pass_on(self, *, is_last: bool = False) -> None:
-        """Print the new text. Until the last call, a line of JSON is held until it is complete."""
+        """Report the new text. Until the last call, a line of JSON is held until it is complete."""
         start = self._unread.tell()
         text = self._unread.read()
         if self._continues_json:
@@ -80,10 +82,8 @@ class _Stream:
                 text = text[: text.rfind(b"\n") + 1]
                 self._unread.seek(start + len(text))
             text = _REDUNDANT.sub(b"", text)
-        if self._destination:
-            with suppress(OSError):  # the apply outlives its terminal
-                self._destination.buffer.write(text)
-                self._destination.flush()
+        with suppress(OSError):  # the apply outlives its terminal
+            self._destination(text)
 
     def read_all(self) -> bytes:
         """Return the text from its beginning."""

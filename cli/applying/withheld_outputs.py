@@ -17,7 +17,6 @@ from typing import Final
 from cli.applying.saved_plan import Manifest, inputs_of_outputs
 from cli.configuration.addresses import Node, is_root_output, node_of
 from cli.configuration.cut import Scope
-from cli.output import print_notice
 from cli.planning.hints import names
 from cli.planning.named.strategy import NamedScope
 from cli.planning.orphans import Orphans
@@ -97,15 +96,17 @@ class WithheldOutputs:
                 if last.has_changes and not apply(last):
                     return
                 self.read(last.run.name)  # only the outputs that were withheld again stay pending
-                self._print_written(last)
+                self._report_written(last)
 
     def report(self) -> None:
         """Report each output that was not written, with the reason."""
         self._give_up(set(self._pending), "the apply failed or was overtaken")
         for reason, outputs in self._given_up.items():
-            print_notice(f"possibly not up to date: {names(outputs)} ({reason})")
+            self._root.reporter.notice(f"possibly not up to date: {names(outputs)} ({reason})")
         if self._given_up:
-            print_notice("to update an output, update the checkout and apply the output's file")
+            self._root.reporter.notice(
+                "to update an output, update the checkout and apply the output's file"
+            )
 
     def _plan(self, flags: Sequence[str]) -> Round | None:
         """Return a plan of all pending outputs, or else give up at least one and return None."""
@@ -168,14 +169,16 @@ class WithheldOutputs:
             self._given_up.setdefault(reason, set()).update(outputs)
             self._pending -= outputs
 
-    def _print_written(self, last: Round) -> None:
+    def _report_written(self, last: Round) -> None:
         """Show Terraform's diff, since the plan that the user saw did not have these values."""
         changed = {change.node for change in last.plan.changes if is_root_output(change.node)}
         if written := changed.difference(self._pending, *self._given_up.values()):
-            print_notice(f"updated from this checkout after the apply: {names(written)}")
+            self._root.reporter.notice(
+                f"updated from this checkout after the apply: {names(written)}"
+            )
             for diff in _DIFF.findall(last.output.decode(errors="replace")):
                 for line in diff.rstrip().splitlines():
-                    print_notice(line)
+                    self._root.reporter.notice(line)
 
 
 def _nodes(outputs: Iterable[str]) -> set[Node]:

@@ -1,4 +1,4 @@
-"""The HTTP client for a server. The client for a database is in __init__.py.
+"""The HTTP client for a server. The client for a database is in sql_client.py.
 
 A request passes three layers. A public method of `HttpClient` chooses the route and the body.
 `_request` retries while the server is unavailable, by the rules in retries.py. `_follow` makes
@@ -25,7 +25,7 @@ import msgspec
 from cli.client import retries
 from cli.client.http_transport import Transport
 from cli.client.token_advice import advice_for
-from cli.output import print_notice
+from cli.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, split_state_url
 from pyengine.state_url import server_of, state_path
@@ -50,9 +50,11 @@ class HttpClient:
         self,
         settings: Settings,
         reached: set[str],
+        reporter: Reporter,
         transport: httpx.AsyncBaseTransport | None = None,
     ) -> None:
         self._settings = settings
+        self._reporter = reporter
         # The servers that have responded to this command. All its clients share and extend the set.
         self._reached = reached
         # The server's size limit for a request, once a response has named one.
@@ -171,7 +173,7 @@ class HttpClient:
                     response.status_code, error, seconds, repeatable=repeatable
                 ):
                     raise error
-            print_notice(f"the server is unavailable; retrying in {seconds} s")
+            self._reporter.notice(f"the server is unavailable; retrying in {seconds} s")
             await sleep(seconds)
         return response
 

@@ -18,7 +18,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import httpx
 
 from cli.client.http_transport import proxy_for, system_trust
-from cli.output import print_notice
+from cli.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.pkce import challenge_of
 from pyengine.settings.values import invalid, parse_token
@@ -62,7 +62,7 @@ def find_id_token(audience: str, file: Path | None, env: Mapping[str, str]) -> s
     )
 
 
-def authorize(server: str, rule: str) -> dict[str, str]:
+def authorize(reporter: Reporter, server: str, rule: str) -> dict[str, str]:
     """Let the user sign in with a browser. Return `code` and `code_verifier` for /v1/token.
 
     This is OAuth's authorization code flow. The browser starts at the server, signs in at the
@@ -92,7 +92,7 @@ def authorize(server: str, rule: str) -> dict[str, str]:
     with ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as listener:
         query = {"rule": rule, "port": listener.server_port, "state": state}
         url = f"{server}/ui/sign-in/start?{urlencode(query)}&challenge={challenge_of(verifier)}"
-        print_notice(f"sign in with a browser on this machine: {url}")
+        reporter.notice(f"sign in with a browser on this machine: {url}")
         threading.Thread(target=listener.serve_forever, daemon=True).start()
         threading.Thread(target=webbrowser.open, args=(url,), daemon=True).start()
         try:

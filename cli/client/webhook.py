@@ -12,7 +12,7 @@ from typing import Final
 import httpx
 
 from cli.client.http_transport import system_trust
-from cli.output import escaped
+from cli.text import escaped
 from pyengine.errors import KilolockError
 
 PAUSES: Final = (0, 0.1, 1, 10, 60)  # seconds before each attempt to reach the webhook

@@ -11,7 +11,7 @@ request or a saved plan without a scope is called plain. A plain apply in a dire
 Kilolock backend is passed on to Terraform. The work itself is in cli/applying.
 """
 
-from functools import partial
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 from uuid import UUID
@@ -21,13 +21,11 @@ import click
 from cli.applying import failures, guard, recovery, saved_plan
 from cli.applying.from_file import apply_file
 from cli.applying.from_request import NOTHING_APPLIED, apply_request
-from cli.applying.invocation import current_invocation
-from cli.client import call
+from cli.calls import call, invocation_of
 from cli.commands.env import root_option
 from cli.commands.plan import (
     ignore_policy_option,
     pass_through,
-    prompt_variable,
     request_of,
     scope_options,
     summary_option,
@@ -124,16 +122,17 @@ def apply(
     has_plan_file = plan_spec is not None or bool(names and not scope["files"])
     given = [*flags.from_environment("apply"), *flags_of(ctx)]
     is_approved = auto_approve or flags.is_on(given, "-auto-approve")
-    current_invocation().overrides = _given_overrides(ctx)
-    ctx.with_resource(failures.announcing(is_unattended=is_approved or has_plan_file))
+    invocation = invocation_of(ctx)
+    invocation.overrides = _given_overrides(ctx)
+    is_unattended = is_approved or has_plan_file
+    invocation.resources.enter_context(failures.announcing(invocation, is_unattended=is_unattended))
 
     if is_recursive(ctx):
         refuse_unknown_flags(ctx)
         if len(names) > 1 or "" in names or plan_spec is not None:
             raise click.UsageError("-recursive takes at most one review file", ctx)
-        approve = None if auto_approve else _prompt_for_approval
         review_file = names[0] if names else None
-        return run_recursive(ctx, scope, summary, approve=approve, review_file=review_file)
+        return run_recursive(ctx, scope, summary, review_file=review_file)
     if summary:
         raise click.UsageError("-summary needs -recursive", ctx)
 
@@ -182,38 +181,24 @@ def _given_overrides(ctx: click.Context) -> list[str]:
 def _apply_if_approved(root: RootModule, request: Request, *, auto_approve: bool) -> int:
     """Plan, and apply unless a guard or the user rejects the plan. Return the exit status."""
     entrance = Entrance.UNATTENDED if auto_approve else Entrance.PROMPT
-    confirm = partial(_prompt_for_approval, destroys_all=request.is_destroy)
+    request = replace(request, is_approved=auto_approve)
 
     def judge_plan(planned: Planned) -> Verdict:
         checks = guard.scope_checks(root, request, planned)
         checks |= guard.single_root_checks(planned.policies, planned.links)
-        return judge(entrance, checks, current_invocation().overrides)
+        return judge(entrance, checks, root.invocation.overrides)
 
     with failures.recording(root):
-        attempt = apply_request(
-            root, request, prompt_variable, judge_plan, None if auto_approve else confirm
-        )
+        attempt = apply_request(root, request, judge_plan)
     status = failures.conclude(root, attempt.failure)
     if attempt.error:
         raise attempt.error
     if attempt.planned and (refusal := attempt.refusal):
         if refusal == attempt.planned.finding:  # the same error as from `kl plan -out`
             raise KilolockError("invalid_request", refusal.reason)
-        guard.print_refusal(refusal)
+        guard.report_refusal(root, refusal)
         print_notice(NOTHING_APPLIED)
     return status
-
-
-def _prompt_for_approval(*, destroys_all: bool = False) -> bool:
-    """Prompt for confirmation as Terraform does."""
-    question = "Do you want to perform these actions?"
-    if destroys_all:
-        question = "Do you really want to destroy all resources? This cannot be undone."
-    click.echo(f"\n{question}\n  Only 'yes' will be accepted to approve.\n")
-    try:
-        return bool(click.prompt("  Enter a value", default="", show_default=False) == "yes")
-    except click.Abort:  # there is no input
-        return False
 
 
 def _apply_saved(ctx: click.Context, name: str, ignored_policies: tuple[str, ...]) -> int:

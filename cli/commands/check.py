@@ -8,25 +8,30 @@ The command also looks for links, which tie an object of a plan to another state
 state uses or manages an object that the plan destroys.
 """
 
+import os
+import sys
 from collections.abc import Sequence
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import BinaryIO, Final
 
 import click
 
-from cli.client import call
+from cli.calls import call, invocation_of
+from cli.checking.given_plans import GivenPlan, compare_with_state, find_state
+from cli.checking.other_states import find_users
 from cli.conflicts import links
 from cli.options import TEXT, Command, format_of, settings_of, shared_options
-from cli.output import escaped, print_json
+from cli.output import print_json
 from cli.planning.summary import as_markdown
 from cli.planning.verdict import Entrance, Guard, judge, link_checks
 from cli.policies.checking import by_environment, require_known, run_check
-from cli.policies.given_plans import GivenPlan, read_given_plans
-from cli.policies.other_states import find_users
+from cli.policies.plan_json import parse_plan
 from cli.policies.plans import reduce_plan
 from cli.policies.report import Report
-from cli.state_options import state_option
+from cli.state_options import slice_of, state_option
+from cli.text import escaped
 from pyengine import textfile
 from pyengine._policies.messages import Policy
 from pyengine.errors import EXIT_FAILED
@@ -102,10 +107,10 @@ def check(
         summary.write_text("", encoding="utf-8")
 
     policies = [_read_policy(file) for file in files]
-    plans = read_given_plans(ctx, arguments)
+    plans = _read_given_plans(ctx, arguments)
     report = _run_policies(ctx, plans, policies, environment).ignoring(ignored)
     require_known(ignored, (result.name for result in report.policies))
-    users = [(given.state, find_users(ctx, given, plans)) for given in plans]
+    users = [(given.state, find_users(partial(call, ctx), given, plans)) for given in plans]
     status = _exit_status(report, users)
 
     notices = list(filter(None, map(GivenPlan.describe_mismatch, plans)))
@@ -134,6 +139,43 @@ def _read_policy(file: BinaryIO) -> Policy:
     return Policy(escaped(name), textfile.read_stream(file, code="query_refused"))
 
 
+def _read_given_plans(ctx: click.Context, arguments: Sequence[str]) -> list[GivenPlan]:
+    """Read arguments of the form [STATE=]FILE."""
+    pairs = [_split_argument(argument) for argument in arguments]
+    unnamed = [file for name, file in pairs if not name]
+    if len(unnamed) > 1:
+        raise click.UsageError("name the state of each plan, as in prod/network=plan.json", ctx)
+    if "state" in ctx.ensure_object(dict) and not unnamed:
+        raise click.UsageError("-state names the state of a plan that has no STATE=", ctx)
+    return [_read_given_plan(ctx, name, file) for name, file in pairs]
+
+
+def _read_given_plan(ctx: click.Context, name: str, file: str) -> GivenPlan:
+    """Parse one plan, find its state, and compare the two."""
+    if file == "-":
+        plan = parse_plan(sys.stdin.buffer.read(), "standard input")
+    else:
+        plan = parse_plan(Path(file).expanduser().read_bytes(), file)
+
+    name = name or ctx.ensure_object(dict).get("state", "")
+    state, slice_name = find_state(partial(call, ctx), name, plan) if name else slice_of(ctx)
+    return compare_with_state(partial(call, ctx), plan, file, state, slice_name)
+
+
+def _split_argument(argument: str) -> tuple[str, str]:
+    """Return the state, or "", and the file. Both may contain "=", so an existing file decides."""
+    parts = argument.split("=")
+    for number in range(len(parts)):
+        state, file = "=".join(parts[:number]), "=".join(parts[number:])
+        # Unlike Path.exists, this is false for "", and for a name that is too long.
+        if file == "-" or os.path.exists(os.path.expanduser(file)):  # noqa: PTH110, PTH111
+            return state, file
+    url, _, query = argument.partition("?")
+    if "://" in url and query:  # any part of it may be a SAS token
+        raise click.UsageError(f"no existing file follows {url}; write URL=plan.json")
+    return state, file
+
+
 def _run_policies(
     ctx: click.Context,
     plans: Sequence[GivenPlan],
@@ -154,7 +196,7 @@ def _run_policies(
         groups = {policy["environment"]: [] for policy in stored}
     report = Report()
     for name, group in groups.items():
-        report += run_check(settings_of(ctx), name, group, policies)
+        report += run_check(invocation_of(ctx), settings_of(ctx), name, group, policies)
     return report
 
 

@@ -9,10 +9,11 @@ from uuid import UUID
 
 import click
 
-from cli.client import call
+from cli.calls import call
 from cli.options import TEXT, Command, format_of, shared_options
-from cli.output import cell, kl_command, print_json, print_notice
+from cli.output import kl_command, print_json, print_notice
 from cli.state_options import explicit_state, explicit_state_argument
+from cli.text import cell
 from pyengine.errors import KilolockError
 
 

@@ -14,10 +14,11 @@ from typing import Any, Final
 import click
 import msgspec
 
-from cli.client import call
+from cli.calls import call
 from cli.options import format_of
-from cli.output import kl_command, shorten
+from cli.output import kl_command
 from cli.refreshing.coverage import LastRefresh, count_covered, group_uncovered
+from cli.text import shorten
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.wording import ago, count
 

@@ -6,13 +6,15 @@ from typing import Any, BinaryIO
 import click
 from msgspec import Raw
 
-from cli.client import call, use
+from cli.calls import call, invocation_of, use
+from cli.commands import editor
 from cli.commands.history import change_cells
-from cli.editing import editor, json_text, protocol
+from cli.editing import json_text, protocol
 from cli.editing.protocol import Reading
 from cli.options import Command, format_of, shared_options
-from cli.output import cell, print_json, print_list, print_notice, print_table
+from cli.output import print_json, print_list, print_notice, print_table
 from cli.state_options import ADDRESS, state_of, state_option
+from cli.text import cell
 from pyengine import textfile
 from pyengine.errors import KilolockError
 
@@ -93,7 +95,10 @@ def _store(
             resources=Raw(resources.encode()),
         )
         if attributes != stored and not dry_run:
-            committed = use(ctx, lambda client: protocol.commit(client, reading, resources))
+            reporter = invocation_of(ctx).reporter
+            committed = use(
+                ctx, lambda client: protocol.commit(reporter, client, reading, resources)
+            )
     except KilolockError as exc:
         if exc.code == "state_serial_conflict":
             message = f"{reading.address} has changed since it was read; nothing was written"

@@ -18,12 +18,14 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 
+from cli.calls import invocation_of
 from cli.commands.recursive import is_recursive
 from cli.commands.terraform_options import SELECTED, backend_options, flags_of, started_in
 from cli.options import Command, F
-from cli.output import print_notice, print_output, shorten
+from cli.output import print_notice
 from cli.roots import environment
 from cli.terraform.flags import ADDED
+from cli.text import shorten
 from pyengine.errors import KilolockError
 
 if TYPE_CHECKING:
@@ -108,9 +110,9 @@ def env(ctx: click.Context, name: str | None) -> None:
     finally:  # after a failure, the shell must not keep the earlier root
         for variable, value in changes.items():
             line = f"export {variable}={shlex.quote(value)}" if value else f"unset {variable}"
-            print_output(os.fsencode(f"{line};\n"))
+            click.echo(os.fsencode(f"{line};"))
         if sys.exception():
-            print_output(b"false\n")  # the exit status of eval
+            click.echo("false")  # the exit status of eval
 
 
 def _open(ctx: click.Context, flags: list[str], *, for_shell: bool = False) -> environment.Changes:
@@ -125,7 +127,7 @@ def _open(ctx: click.Context, flags: list[str], *, for_shell: bool = False) -> e
         known = f"; the names are {shorten(choices, 20)}" if choices else ""
         raise click.UsageError(f".kl.toml has no root module {name} in {Path.cwd()}{known}", ctx)
 
-    servers = Servers(backend_options(ctx), runs_terraform=True)
+    servers = Servers(invocation_of(ctx), backend_options(ctx), runs_terraform=True)
     # The shell evaluates the standard output of `kl env`, so nothing else may be printed there.
     with tempfile.TemporaryDirectory(prefix="kl-") as scratch, redirect_stdout(sys.stderr):
         only = ["." if name == "." else f".:{name}"]
@@ -143,7 +145,7 @@ def _open(ctx: click.Context, flags: list[str], *, for_shell: bool = False) -> e
         prepare_environment(started_in(ctx))
         os.environ.pop("TF_WORKSPACE", None)
         module = ctx.meta[SELECTED] = open_root(root, repository)
-        ctx.call_on_close(module.runs.close)
+        module.invocation.resources.callback(module.runs.close)
         return environment.entering(root, Path(scratch))
 
 

@@ -9,10 +9,11 @@ from typing import Any, Final
 
 import click
 
-from cli.client import call
+from cli.calls import call
 from cli.configuration.addresses import node_of
 from cli.options import TEXT, Command, format_of, shared_options
-from cli.output import escaped, print_json, print_notice, print_table
+from cli.output import print_json, print_notice, print_table
+from cli.text import escaped
 from pyengine.errors import KilolockError
 
 

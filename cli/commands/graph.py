@@ -9,10 +9,11 @@ from typing import Any, Final
 
 import click
 
-from cli.client import call
+from cli.calls import call
 from cli.options import Command, format_of, with_formats
-from cli.output import escaped, print_json
+from cli.output import print_json
 from cli.state_options import ADDRESS, state_of, state_option
+from cli.text import escaped
 
 _MERMAID_ESCAPES: Final = str.maketrans({'"': "#quot;", "<": "#lt;", ">": "#gt;", "#": "#35;"})
 

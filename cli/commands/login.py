@@ -13,9 +13,11 @@ from typing import Any, Final
 import click
 
 from cli import client
+from cli.calls import invocation_of
 from cli.client import identity
 from cli.options import TEXT, Command
-from cli.output import cell, print_notice
+from cli.output import print_notice
+from cli.text import cell
 from pyengine.settings import Settings, load, trust
 from pyengine.settings.values import parse_server_url
 
@@ -28,7 +30,8 @@ from pyengine.settings.values import parse_server_url
     type=TEXT,
     help="Sign in with a browser, using this OpenID Connect rule of the server.",
 )
-def login(url: str, rule: str | None) -> None:
+@click.pass_context
+def login(ctx: click.Context, url: str, rule: str | None) -> None:
     """Trust the server at URL with your token, or sign in to it.
 
     kl takes the token from KL_TOKEN, from TF_HTTP_PASSWORD, or from your last sign-in. A cloned
@@ -41,9 +44,9 @@ def login(url: str, rule: str | None) -> None:
     """
     server = parse_server_url(url)
     if rule is not None:
-        issued = _exchange(
-            _settings_without_token(server), rule=rule, **identity.authorize(server, rule)
-        )
+        settings = _settings_without_token(server)
+        proof = identity.authorize(invocation_of(ctx).reporter, server, rule)
+        issued = _exchange(ctx, settings, rule=rule, **proof)
         trust.save_token(server, issued["token"])
         click.echo(f"signed in until {cell(issued['expires_at'])}")
     trust.approve(server)
@@ -58,7 +61,8 @@ def login(url: str, rule: str | None) -> None:
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     help="A file with the job's identity token [KL_ID_TOKEN, or the GitHub Actions token].",
 )
-def token(url: str, rule: str | None, id_token_file: Path | None) -> None:
+@click.pass_context
+def token(ctx: click.Context, url: str, rule: str | None, id_token_file: Path | None) -> None:
     """Print a token for the server at URL, to put into TF_HTTP_PASSWORD.
 
     With RULE, an OpenID Connect rule of the server, kl exchanges the identity token of this CI job,
@@ -76,7 +80,7 @@ def token(url: str, rule: str | None, id_token_file: Path | None) -> None:
         click.echo(saved)
         return
     id_token = identity.find_id_token(server, id_token_file, os.environ)
-    issued = _exchange(_settings_without_token(server), rule=rule, id_token=id_token)
+    issued = _exchange(ctx, _settings_without_token(server), rule=rule, id_token=id_token)
     try:
         trust.approve(server)
     except OSError as exc:  # many containers have a read-only home directory
@@ -88,8 +92,9 @@ def _settings_without_token(server: str) -> Settings:
     return replace(load({"state_url": f"{server}/"}), token=None)
 
 
-def _exchange(settings: Settings, **proof: str) -> Any:  # noqa: ANN401 - any JSON
-    return client.decode(client.use_server(settings, lambda server: server.exchange(proof)))
+def _exchange(ctx: click.Context, settings: Settings, **proof: str) -> Any:  # noqa: ANN401 - any JSON
+    connections = invocation_of(ctx).connections
+    return client.decode(connections.use_server(settings, lambda server: server.exchange(proof)))
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (login, token)

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import click
 
-from cli.client import call, use
+from cli.calls import call, invocation_of, use
 from cli.commands.migrate_options import (
     batch_of,
     import_options,
@@ -21,7 +21,6 @@ from cli.migration.exporting import export_states
 from cli.migration.importing import Importer
 from cli.migration.opening import open_source, open_store
 from cli.options import TEXT, Group, shared_options
-from cli.output import print_notice
 
 
 @click.group(cls=Group)
@@ -66,7 +65,8 @@ def migrate_from(
       kl migrate from gs://acme-states
       kl migrate from . -prefix team    # local state files below this directory
     """
-    batch = batch_of(open_source(source, options, print_notice), options)
+    reporter = invocation_of(ctx).reporter
+    batch = batch_of(reporter, open_source(source, options, reporter), options)
     importer = Importer(batch, history=not no_history, delete_missing=delete_missing)
     results = use(ctx, importer.run, create=not batch.dry_run, pool=True)
     reads = call(ctx, "external_state_reads")
@@ -93,8 +93,9 @@ def migrate_to(ctx: click.Context, /, destination: str, *, force: bool, **option
       kl migrate to ./exported
       kl migrate to s3://acme-states/live -only 'network*' -dry-run
     """
-    store = open_store(destination, options, print_notice)
-    batch = batch_of(store, options)
+    reporter = invocation_of(ctx).reporter
+    store = open_store(destination, options, reporter)
+    batch = batch_of(reporter, store, options)
     results = use(ctx, lambda client: export_states(batch, store, client, force=force), pool=True)
     return print_totals(ctx, batch, results)
 

@@ -10,7 +10,8 @@ from cli.migration.batch import Batch
 from cli.migration.store import Source
 from cli.migration.transfer import TransferResult
 from cli.options import TEXT, F, settings_of
-from cli.output import escaped
+from cli.reporter import Reporter
+from cli.text import escaped
 from pyengine.state_url import shown_server
 from pyengine.wording import count
 
@@ -80,12 +81,13 @@ def import_options(function: F) -> F:
     return no_history(delete_missing(store_options(function)))
 
 
-def batch_of(store: Source, options: dict[str, Any]) -> Batch:
+def batch_of(reporter: Reporter, store: Source, options: dict[str, Any]) -> Batch:
     """Combine the store and the options of a run, which prints a line for each finished state."""
     dry_run = options["dry_run"]
     progress = partial(_print_progress, dry_run=dry_run)
     prefixes = name_prefixes(options["prefix"])
     return Batch(
+        reporter,
         store,
         prefixes,
         options["only"],

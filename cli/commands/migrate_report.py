@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import click
 
-from cli.client import call
+from cli.calls import call
 from cli.commands.migrate_options import server_url
 from cli.migration.batch import Batch
 from cli.migration.copies import Copy, probably_abandoned
@@ -19,7 +19,8 @@ from cli.migration.importing import Importer
 from cli.migration.store import split_name, state_url
 from cli.migration.transfer import TransferResult
 from cli.options import format_of
-from cli.output import escaped, print_json, print_notice, print_table, shorten
+from cli.output import print_json, print_notice, print_table
+from cli.text import escaped, shorten
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.state_url import environment_prefix
 from pyengine.wording import count

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cli.client import use
+from cli.calls import use
 from cli.commands.migrate_options import name_prefixes, server_url
 from cli.commands.migrate_switch_report import print_switch, report_of
 from cli.migration.mirror import read_backend_states, record_switches

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from cli.migration.switch.unswitched import NEXT_STEPS, UnswitchedBlock
-from cli.output import escaped
+from cli.text import escaped
 from pyengine.wording import count, listed
 
 if TYPE_CHECKING:

@@ -7,7 +7,8 @@ from typing import Any, Final
 
 import click
 
-from cli.client import ServerClient, call, decode, use
+from cli.calls import call, invocation_of, use
+from cli.client import ServerClient, decode
 from cli.commands.migrate_options import batch_of, import_options, server_url
 from cli.commands.migrate_report import print_totals, read_incomplete_notice
 from cli.migration.batch import Batch
@@ -17,13 +18,25 @@ from cli.migration.importing import Importer
 from cli.migration.opening import open_source
 from cli.migration.transfer import TransferResult
 from cli.options import TEXT, Command, format_of, settings_of, shared_options
-from cli.output import escaped, print_notice
+from cli.output import print_notice
+from cli.reporter import Reporter
+from cli.text import escaped
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.wording import count
 
 _QUERY: Final = "select account, type, count(*) from inventory group by 1, 2 order by 3 desc"
 # These findings are about files that have no state.
 _OF_FILES: Final = (Cause.NOT_IMPORTED, Cause.NOT_LISTED, Cause.NOT_RECOGNIZED, Cause.BACKUP)
+
+
+class _Hints(Reporter):
+    """Keeps the notices about the source, which only the first run of a mirror prints."""
+
+    def __init__(self) -> None:
+        self.notices: list[str] = []
+
+    def notice(self, message: str) -> None:
+        self.notices.append(message)
 
 
 @click.command(cls=Command)
@@ -59,23 +72,23 @@ def mirror(
       kl mirror gs://acme-states -delete-missing
       kl mirror https://acme.blob.core.windows.net/states -prefix azure
     """
-    hints: list[str] = []
+    reporter, hints = invocation_of(ctx).reporter, _Hints()
     importer = None
     try:
-        batch = batch_of(open_source(location, options, hints.append, is_mirror=True), options)
+        batch = batch_of(reporter, open_source(location, options, hints, is_mirror=True), options)
         importer = _create_importer(batch, history=not no_history, delete_missing=delete_missing)
         results = use(ctx, partial(_run, ctx, importer), create=True, pool=True)
     except (KilolockError, OSError):
         if webhook:
-            announce_failure(partial(call, ctx), webhook, importer)
+            announce_failure(reporter, partial(call, ctx), webhook, importer)
         raise
     if importer.is_first:
-        for hint in dict.fromkeys(hints):
+        for hint in dict.fromkeys(hints.notices):
             print_notice(hint)
     status = _print_report(ctx, importer, results)
     if status and webhook:
         failed = [result.state for result in results if result.problems]
-        announce_failure(partial(call, ctx), webhook, importer, failed)
+        announce_failure(reporter, partial(call, ctx), webhook, importer, failed)
     return status
 
 

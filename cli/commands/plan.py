@@ -8,7 +8,6 @@ request without a scope is called plain, and behaves like `terraform plan`.
 backend to Terraform. `kl apply` plans first, too, so it shares the options and helpers here.
 """
 
-import sys
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -41,7 +40,7 @@ from cli.commands.terraform_options import (
 from cli.configuration.addresses import parse_target
 from cli.notices import as_warning
 from cli.options import F
-from cli.output import escaped, print_notice, print_output
+from cli.output import print_notice
 from cli.planning.entry import Planned, plan_request
 from cli.planning.foreground import run_command
 from cli.planning.planner import Planner
@@ -160,19 +159,6 @@ ignore_policy_option = click.option(
 )
 
 
-def prompt_variable(name: str, description: str, is_secret: bool) -> str | None:
-    """Prompt for the value of a variable as Terraform does. Return None if there is no input."""
-    click.echo(f"var.{name}" + (f"\n  {escaped(description)}\n" if description else ""))
-    is_terminal = sys.stdin.isatty()
-    try:
-        hidden = is_secret and is_terminal
-        return str(click.prompt("  Enter a value", "", hide_input=hidden, show_default=False))
-    except click.Abort:
-        if is_terminal:
-            raise
-        return None  # Terraform reports the missing variable
-
-
 @click.command(cls=PlanningCommand)
 @click.argument("more_files", metavar="", nargs=-1)
 @scope_options
@@ -281,7 +267,7 @@ def _plan_and_save(
     planner = Planner(root, is_plain=request.is_plain)
     planned = None
     try:
-        planned = plan_request(planner, request, prompt_variable)
+        planned = plan_request(planner, request)
         if summary:
             Path(summary).write_text(_summary_of(root, request, planned), encoding="utf-8")
         if verify and not planned.strategy.verify(planned.last):
@@ -289,7 +275,7 @@ def _plan_and_save(
             return EXIT_FAILED
     except PlanFailedError as exc:
         # `plan_request` prints its own errors, so only those of -verify remain.
-        print_output(exc.output if planned else b"")
+        root.reporter.output(exc.output if planned else b"")
         _remove_earlier_plan(out)
         return EXIT_FAILED
 

@@ -16,7 +16,8 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from cli.client import ServerClient, call, use
+from cli.calls import call, use
+from cli.client import ServerClient
 from cli.commands.refresh import concurrency_option, search_path_option
 from cli.commands.terraform_options import (
     TerraformCommand,
@@ -25,8 +26,9 @@ from cli.commands.terraform_options import (
     variable_flags,
 )
 from cli.options import TEXT, Group, format_of, shared_options
-from cli.output import cell, kl_command, print_json, print_notice, print_table
+from cli.output import kl_command, print_json, print_notice, print_table
 from cli.state_options import state_argument, state_of, state_option
+from cli.text import cell
 from pyengine import textfile
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.provider.address import config_address

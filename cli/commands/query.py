@@ -11,9 +11,13 @@ from typing import BinaryIO, Final
 import click
 import msgspec
 
-from cli.client import embedded_conninfo, run, use_server
+from cli.calls import invocation_of
+from cli.client.connections import run
+from cli.client.sql_client import embedded_conninfo
 from cli.options import TEXT, Command, exact_option, format_of, settings_of, with_formats
-from cli.output import escaped, print_csv, print_json, print_notice, print_table
+from cli.output import print_csv, print_json, print_notice, print_table
+from cli.reporter import Reporter
+from cli.text import escaped
 from pyengine import textfile
 from pyengine.settings import Settings
 from pyengine.wording import count
@@ -70,10 +74,11 @@ def query(
         ctx.ensure_object(dict)["query_url"] = query_url
     settings = settings_of(ctx)
     text = textfile.read_stream(file, code="query_refused") if file else sql or ""
+    invocation = invocation_of(ctx)
     if settings.query_transport == "http":
-        encoded = use_server(settings, lambda server: server.query(text))
+        encoded = invocation.connections.use_server(settings, lambda server: server.query(text))
     else:
-        encoded = run(lambda: _execute(settings, text))
+        encoded = run(lambda: _execute(invocation.reporter, settings, text))
     _print_result(ctx, encoded, exact=exact)
 
 
@@ -99,14 +104,14 @@ def _print_result(ctx: click.Context, encoded: bytes, *, exact: bool) -> None:
         print_notice(f"showing only the first {count(len(rows), 'row')}; narrow the query")
 
 
-async def _execute(settings: Settings, sql: str) -> bytes:
+async def _execute(reporter: Reporter, settings: Settings, sql: str) -> bytes:
     """Return the result as JSON. A direct connection uses a read-only role."""
     from pyengine.query import Limits, QueryDoor
 
     async with AsyncExitStack() as stack:
         url = settings.query_conninfo
         if url is None and settings.embedded:
-            url = await embedded_conninfo(settings, stack, "kl_query")
+            url = await embedded_conninfo(reporter, settings, stack, "kl_query")
         runner = QueryDoor(url, Limits(seconds=settings.query_seconds))
         return msgspec.json.encode(await runner.ask(sql))
 

@@ -15,17 +15,19 @@ import os
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cli.client import delegating
+from cli.calls import invocation_of
 from cli.commands.terraform_options import RECURSIVE_OPTIONS, backend_options, flags_of, started_in
 from cli.options import F, format_of
-from cli.output import kl_command, print_json, print_notice, shorten
+from cli.output import kl_command, print_json, print_notice
 from cli.terraform import flags as terraform_flags
+from cli.text import shorten
 from pyengine import textfile
 from pyengine.errors import EXIT_FAILED, KilolockError
 
@@ -96,7 +98,7 @@ def is_review(path: Path) -> bool:
 
 def show_review(path: Path, *, as_json: bool) -> None:
     """Print a review file."""
-    from cli.roots.reviewing.report import print_review
+    from cli.commands.recursive_report import print_review
     from cli.roots.reviewing.review_file import read_review
 
     review = read_review(path)
@@ -117,10 +119,14 @@ def opened_repository(
 
     given = ctx.meta[RECURSIVE_OPTIONS]
     shell_directory = started_in(ctx)
+    invocation = invocation_of(ctx)
     try:
-        servers = Servers(backend_options(ctx), runs_terraform="list" not in given)
+        servers = Servers(invocation, backend_options(ctx), runs_terraform="list" not in given)
         only, exclude = given.get("only", ()), given.get("exclude", ())
-        with delegating(), tempfile.TemporaryDirectory(prefix="kl-") as scratch:
+        with (
+            invocation.connections.delegating(),
+            tempfile.TemporaryDirectory(prefix="kl-") as scratch,
+        ):
             repository = Repository(
                 Path.cwd(),
                 shell_directory,
@@ -143,15 +149,13 @@ def run_recursive(
     scope: Mapping[str, Any],
     summary: str | None,
     *,
-    approve: Callable[[], bool] | None = None,
     verify: bool = False,
     detailed_exitcode: bool = False,
     review_file: str | None = None,
 ) -> int:
     """Plan or apply the selected root modules, and return the exit status.
 
-    `scope` has the values of the options that choose a scope, such as -changed. `approve` prompts
-    the user, and is None for a plan and for -auto-approve.
+    `scope` has the values of the options that choose a scope, such as -changed.
     """
     from cli.planning.rounds import CHANGES
     from cli.roots.run import run_repository
@@ -170,10 +174,10 @@ def run_recursive(
         flags = _with_flags_of_plan(flags, review)
 
     request = _build_request(ctx, scope, flags, has_review_file=bool(review or out))
-    is_approved = bool(review) or terraform_flags.is_on(flags, "-auto-approve")
+    is_approved = ctx.params.get("auto_approve") or terraform_flags.is_on(flags, "-auto-approve")
+    request = replace(request, is_approved=bool(review) or is_approved)
     options = RunOptions(
         verify=verify,
-        confirm=None if is_approved else approve,
         ignore_other_states=bool(ctx.params.get("ignore_other_states")),
         review=review,
         out=Path(out) if out else None,
@@ -263,6 +267,7 @@ def _print_list(
     ctx: click.Context, repository: "Repository", flags: Sequence[str], request: "Request"
 ) -> int:
     """Print the roots in their order for -list, and whether each would be planned or skipped."""
+    from cli.commands.recursive_report import print_roots
     from cli.roots.finding.order import Order
     from cli.roots.reviewing import report
     from cli.roots.skipping.survey import ReceiptComparison
@@ -275,7 +280,7 @@ def _print_list(
     if terraform_flags.is_on(flags, "-json") or format_of(ctx) == "json":
         print_json(rows)
     else:
-        report.print_list(rows)
+        print_roots(rows)
 
     cycles = {tuple(sorted([row["name"], *row["cycle"]])) for row in rows if row["cycle"]}
     for names in sorted(cycles):

@@ -18,7 +18,8 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 import msgspec
 
-from cli.client import ServerClient, use, use_delegated
+from cli.calls import invocation_of, use, use_delegated
+from cli.client import ServerClient, Work
 from cli.commands.env import UNSWITCHED, root_option
 from cli.commands.recursive import is_recursive, opened_repository, selection_options
 from cli.commands.terraform_options import (
@@ -182,7 +183,8 @@ def refresh(
     # outside its root module, in a job's checkout, and in Terragrunt's copy of a module.
     is_elsewhere = every or is_recursive(ctx) or ".terragrunt-cache" in Path.cwd().parts
     chosen = Options(**options, skip_relative_paths=is_elsewhere)
-    with Job(webhook, chosen.dry_run, partial(settings_of, ctx)) as job:
+    reporter = invocation_of(ctx).reporter
+    with Job(reporter, webhook, chosen.dry_run, partial(settings_of, ctx)) as job:
         if is_recursive(ctx):
             return _report(ctx, job, _refresh_roots(ctx, search_path, chosen, jobs))
         if every:
@@ -216,7 +218,12 @@ def _refresh_all(
 
     search = SearchPath.from_environment(search_path)
     return refresh_every_state(
-        partial(use, ctx, pool=True), options, search, older_than=older_than, jobs=jobs
+        invocation_of(ctx).reporter,
+        partial(use, ctx, pool=True),
+        options,
+        search,
+        older_than=older_than,
+        jobs=jobs,
     )
 
 
@@ -242,11 +249,11 @@ def _refresh_one(
     from cli.migration.source_check import check_source
     from cli.refreshing.mirrored import find_old_backend, find_own_state
     from cli.refreshing.summary import Target
-    from cli.roots.module_refresh import Work, refresh_mirrored_module, refresh_root_module
+    from cli.roots.module_refresh import refresh_mirrored_module, refresh_root_module
     from pyengine.refresh.providers import Session
     from pyengine.refresh.run import refresh as run_refresh
 
-    def connect(work: Work) -> Any:  # noqa: ANN401 - the result of `work`
+    def connect(work: Work[Any]) -> Any:  # noqa: ANN401 - the result of `work`
         async def reporting_cancellation(client: ServerClient) -> Any:  # noqa: ANN401
             try:
                 return await work(client)
@@ -262,12 +269,13 @@ def _refresh_one(
     mirrored = None
     if checkout is not None:
         named, workspace = (None, root.workspace) if root else (state_or_all(ctx, name), None)
-        mirrored = find_own_state(partial(use, ctx), checkout, named, workspace)
+        mirrored = find_own_state(job.reporter, partial(use, ctx), checkout, named, workspace)
     state, slice_name = (mirrored.name, "") if mirrored else slice_of(ctx, name)
     job.target = Target(partial(use, ctx), state, slice_name)
     with progress_bar() as progress:
         if mirrored:
             result = refresh_mirrored_module(
+                job.reporter,
                 Path.cwd(),
                 mirrored,
                 flags,
@@ -280,6 +288,7 @@ def _refresh_one(
             )
         elif _is_root_module_of(ctx, state, slice_name):
             result = refresh_root_module(
+                invocation_of(ctx),
                 Path.cwd(),
                 flags_of(ctx),
                 options,

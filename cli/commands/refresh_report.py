@@ -16,8 +16,9 @@ import click
 import msgspec
 
 from cli.options import format_of
-from cli.output import cell, print_json, print_list, print_notice, print_pairs, print_table
+from cli.output import print_json, print_list, print_notice, print_pairs, print_table
 from cli.refreshing.summary import RefreshSummary, describe_superseded, merged, one_line
+from cli.text import cell
 from pyengine.refresh.result import Progress, Result
 from pyengine.wording import count, listed
 

@@ -10,21 +10,13 @@ from typing import Any, Final
 import click
 import msgspec
 
-from cli.client import call
+from cli.calls import call
 from cli.commands.documents import pull, push
 from cli.commands.edit import edit
 from cli.options import VERSION, VERSIONS, Command, Group, format_of, shared_options
-from cli.output import (
-    cell,
-    escaped,
-    print_json,
-    print_list,
-    print_notice,
-    print_pairs,
-    print_table,
-    title,
-)
+from cli.output import print_json, print_list, print_notice, print_pairs, print_table, title
 from cli.state_options import ADDRESS, STATE, slice_of, state_of, state_option
+from cli.text import cell, escaped
 from pyengine.wording import count
 
 _PAST_TENSE: Final = {"remove": "removed", "move": "moved", "rollback": "rolled back"}

@@ -9,11 +9,12 @@ from typing import Any, Final
 
 import click
 
-from cli.client import call
+from cli.calls import call
 from cli.configuration.addresses import node_of
 from cli.options import Command, Time, format_of, shared_options
-from cli.output import cell, print_json, print_table
+from cli.output import print_json, print_table
 from cli.state_options import explicit_state, explicit_state_argument
+from cli.text import cell
 from pyengine import textfile
 from pyengine.errors import EXIT_FAILED
 from pyengine.wording import count

@@ -10,19 +10,11 @@ from typing import Any, Final
 
 import click
 
-from cli.client import call
+from cli.calls import call
 from cli.options import TEXT, Command, format_of, shared_options
-from cli.output import (
-    cell,
-    name_part,
-    operation,
-    print_json,
-    print_list,
-    print_notice,
-    print_pairs,
-    print_table,
-)
+from cli.output import operation, print_json, print_list, print_notice, print_pairs, print_table
 from cli.state_options import state_argument, state_or_all
+from cli.text import cell, name_part
 from pyengine.wording import age, ago, count
 
 

@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 
 import click
 
+from cli.calls import invocation_of
 from cli.commands.option_groups import write_options
 from cli.options import Command, F, actor_option, settings_of
 from cli.terraform.binary import TerraformBinary, find_binary
@@ -224,9 +225,7 @@ def root_module_of(ctx: click.Context) -> "RootModule":
 
     if SELECTED in ctx.meta:
         return cast("RootModule", ctx.meta[SELECTED])
-    root = RootModule.open(Path.cwd(), started_in(ctx), backend_options(ctx))
-    ctx.call_on_close(root.runs.close)
-    return root
+    return RootModule.open(invocation_of(ctx), Path.cwd(), started_in(ctx), backend_options(ctx))
 
 
 def find_root_module(ctx: click.Context) -> "RootModule | None":

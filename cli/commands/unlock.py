@@ -9,10 +9,11 @@ from uuid import UUID
 
 import click
 
-from cli.client import call
+from cli.calls import call
 from cli.options import Command, format_of, shared_options
-from cli.output import cell, print_json
+from cli.output import print_json
 from cli.state_options import STATE, slice_of, state_option
+from cli.text import cell
 
 
 @click.command(cls=Command)

@@ -11,7 +11,7 @@ from enum import Enum
 from typing import Final
 
 from cli.notices import as_warning
-from cli.output import shorten
+from cli.text import shorten
 
 OVERRIDE: Final = "-ignore-other-states"
 _MOST_WARNINGS: Final = 20

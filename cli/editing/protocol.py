@@ -16,7 +16,8 @@ from msgspec import Raw
 
 from cli.client import ServerClient, decode
 from cli.editing import json_text
-from cli.output import print_notice, shorten
+from cli.reporter import Reporter
+from cli.text import shorten
 from pyengine.errors import KilolockError
 
 # How long the instance stays reserved if kl is killed. A longer run would renew its lease.
@@ -59,7 +60,9 @@ async def read(client: ServerClient, state: str, address: str) -> Reading:
     return Reading(state, address, scope["version_id"], reservations, resources)
 
 
-async def commit(client: ServerClient, reading: Reading, resources: str) -> dict[str, Any]:
+async def commit(
+    reporter: Reporter, client: ServerClient, reading: Reading, resources: str
+) -> dict[str, Any]:
     """Store the edited `resources`. Raises `reservation_conflict` or `state_serial_conflict`."""
     apply_id = str(uuid4())
     run = {"state": reading.state, "apply_id": apply_id}
@@ -85,7 +88,9 @@ async def commit(client: ServerClient, reading: Reading, resources: str) -> dict
     try:
         await _post(client, "apply-runs/{apply_id}/finish", apply_id=apply_id, status="committed")
     except KilolockError as exc:
-        print_notice(f"the edit is stored, but its lock may last {_LEASE_SECONDS} s: {exc.message}")
+        reporter.notice(
+            f"the edit is stored, but its lock may last {_LEASE_SECONDS} s: {exc.message}"
+        )
     return committed
 
 

@@ -13,7 +13,8 @@ from typing import Final
 
 from cli.migration.store import Entry, Source, UnusableError, has_state_content
 from cli.migration.transfer import TransferResult
-from cli.output import escaped
+from cli.reporter import Reporter
+from cli.text import escaped
 from pyengine.errors import KilolockError
 
 # Each transfer holds its state in memory, so the largest states determine the memory use.
@@ -34,6 +35,7 @@ Files = dict[str, list[Entry]]
 class Batch:
     """The store and the options of one import or export."""
 
+    reporter: Reporter
     store: Source
     # The -prefix options. Each is empty or ends with a slash. An import uses the last one.
     prefixes: Sequence[str]

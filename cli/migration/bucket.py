@@ -12,7 +12,7 @@
 import posixpath
 from base64 import b64encode
 from collections import defaultdict
-from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import datetime
@@ -39,6 +39,7 @@ from cli.migration.store import (
     state_name,
     workspace_key,
 )
+from cli.reporter import Reporter
 from pyengine.errors import KilolockError
 
 _DENIED: Final = "AccessDenied"
@@ -80,7 +81,7 @@ class Bucket:
         endpoint: str | None,
         workspace_prefixes: Sequence[str],
         tables: Sequence[str],
-        notify: Callable[[str], None],
+        reporter: Reporter,
         *,
         is_mirror: bool = False,
     ) -> None:
@@ -108,7 +109,7 @@ class Bucket:
         )
         options = {"endpoint_url": endpoint, "config": config}
         self._s3 = session.client("s3", **options)
-        self._listing = Listing(self._s3, self._bucket, notify)
+        self._listing = Listing(self._s3, self._bucket, reporter)
         self._dynamodb: Any = None
         if tables:
             # The backend has one region for the bucket and the table. S3 redirects a request from

@@ -1,9 +1,10 @@
 """List the objects or the object versions of an S3 bucket. Methods raise botocore's errors."""
 
-from collections.abc import Callable
 from typing import Any, Final
 
 from botocore.exceptions import ClientError
+
+from cli.reporter import Reporter
 
 PAGE_SIZE: Final = 1000
 # The many versions of KEY.tflock follow those of KEY, so the listing of one key starts small.
@@ -17,8 +18,8 @@ Item = dict[str, Any]
 class Listing:
     """The listings of one bucket. Each maps a key to its versions, newest first."""
 
-    def __init__(self, client: Any, bucket: str, notify: Callable[[str], None]) -> None:  # noqa: ANN401
-        self._client, self._bucket, self._notify = client, bucket, notify
+    def __init__(self, client: Any, bucket: str, reporter: Reporter) -> None:  # noqa: ANN401
+        self._client, self._bucket, self._reporter = client, bucket, reporter
         # False once the server has shown that it lacks ListObjectVersions.
         self.has_versions = True
 
@@ -43,7 +44,9 @@ class Listing:
                 if status not in _UNSUPPORTED and exc.response["Error"]["Code"] != "NotImplemented":
                     raise
             self.has_versions = False
-            self._notify("the S3 server does not list object versions, so states have no history")
+            self._reporter.notice(
+                "the S3 server does not list object versions, so states have no history"
+            )
         return self.objects(prefix)
 
     def _read_versions(self, prefix: str, *, only_key: bool) -> dict[str, list[Item]]:

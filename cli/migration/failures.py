@@ -4,23 +4,24 @@ The message has no error, because one may quote a state or a credential. The ser
 announcement until a run succeeds. If it cannot, every failure is announced.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any
 
+from cli.client import Call
 from cli.client.webhook import literal, post
 from cli.migration.findings import Cause
 from cli.migration.importing import Importer
-from cli.output import print_notice
+from cli.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.wording import listed
 
-# Calls a function of `kl` with named arguments.
-Call = Callable[..., Any]
-
 
 def announce_failure(
-    call: Call, webhook: str, importer: Importer | None, failed: Sequence[str] = ()
+    reporter: Reporter,
+    call: Call,
+    webhook: str,
+    importer: Importer | None,
+    failed: Sequence[str] = (),
 ) -> None:
     """Post a failure unless it is known. `importer` is None if the source could not be opened."""
     if importer and _is_known(call, importer):
@@ -31,7 +32,7 @@ def announce_failure(
     try:
         post(webhook, f"{text}; the log of this job says why", "Nobody was told about this failure")
     except KilolockError as exc:  # the mirror's own error matters more
-        print_notice(exc.message)
+        reporter.notice(exc.message)
         return
     if importer and not importer.batch.dry_run:
         with suppress(KilolockError):

@@ -24,7 +24,7 @@ from cli.migration.mirror import Import, read_imports, record_comparisons
 from cli.migration.state_import import StateImport
 from cli.migration.store import Entry, Presence, UnusableError, has_backup_suffix
 from cli.migration.transfer import TransferResult
-from cli.output import escaped, shorten
+from cli.text import escaped, shorten
 from pyengine.errors import KilolockError
 from pyengine.state_url import environment_prefix
 

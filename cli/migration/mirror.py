@@ -16,7 +16,6 @@ import msgspec
 from cli.client import ServerClient, decode
 from cli.migration.batch import Batch
 from cli.migration.transfer import TransferResult, read_statuses
-from cli.output import print_notice
 from pyengine.errors import KilolockError
 from pyengine.state_url import environment_prefix
 
@@ -102,7 +101,7 @@ async def record_comparisons(
         except KilolockError as exc:
             if mirror or exc.code not in ("server_too_old", "forbidden"):
                 raise
-            print_notice(f"the comparison with the source was not recorded: {exc.message}")
+            batch.reporter.notice(f"the comparison with the source was not recorded: {exc.message}")
 
 
 async def _record_with_options(

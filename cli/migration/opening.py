@@ -4,13 +4,14 @@
 optional and slow to load, so it is imported only for a location that needs it.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
 from cli.migration.directory import Directory
 from cli.migration.store import Source, Store
+from cli.reporter import Reporter
 from pyengine._extras import install_command
 from pyengine.errors import KilolockError
 from pyengine.settings.values import invalid
@@ -26,13 +27,13 @@ _EXTRAS: Final = {
 def open_source(
     location: str,
     options: dict[str, Any],
-    notify: Callable[[str], None],
+    reporter: Reporter,
     *,
     is_mirror: bool = False,
 ) -> Source:
     """Return the bucket, the container or the directory to import from."""
     if not location.startswith(("gs://", "https://", "http://")):
-        return open_store(location, options, notify, is_mirror=is_mirror)
+        return open_store(location, options, reporter, is_mirror=is_mirror)
     if options["dynamodb_table"] or list(options["workspace_key_prefix"]) != ["env:"]:
         raise invalid("-dynamodb-table and -workspace-key-prefix apply only to S3")
     if location.startswith("gs://"):
@@ -51,7 +52,7 @@ def open_source(
 def open_store(
     location: str,
     options: dict[str, Any],
-    notify: Callable[[str], None],
+    reporter: Reporter,
     *,
     is_mirror: bool = False,
 ) -> Store:
@@ -73,11 +74,15 @@ def open_store(
 
     tables, prefixes = options["dynamodb_table"], options["workspace_key_prefix"]
     if not tables:
-        notify("checking only lock files; for a lock table, add -dynamodb-table")
+        reporter.notice("checking only lock files; for a lock table, add -dynamodb-table")
     if is_mirror and list(prefixes) == ["env:"]:
-        notify("looking for workspaces only in env:/; for others, add -workspace-key-prefix")
+        reporter.notice(
+            "looking for workspaces only in env:/; for others, add -workspace-key-prefix"
+        )
     try:
-        return Bucket(location, options["endpoint"], prefixes, tables, notify, is_mirror=is_mirror)
+        return Bucket(
+            location, options["endpoint"], prefixes, tables, reporter, is_mirror=is_mirror
+        )
     except KilolockError as exc:
         if isinstance(exc.__cause__, MissingDependencyException):  # as after `aws login`
             raise _missing_extra("s3") from exc

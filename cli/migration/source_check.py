@@ -16,6 +16,7 @@ from msgspec import Struct
 from cli.migration.directory import Directory
 from cli.migration.opening import open_source
 from cli.migration.store import Source
+from cli.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.provider.errors import Diagnostic
 from pyengine.refresh.providers import Session
@@ -97,5 +98,5 @@ def _open(imported: _Imported) -> tuple[Source, str]:
         "dynamodb_table": imported.lock_tables,
         "workspace_key_prefix": ["env:"],
     }
-    source = open_source(location, options, lambda _hint: None, is_mirror=True)
+    source = open_source(location, options, Reporter(), is_mirror=True)
     return source, origin.removeprefix(source.location(""))

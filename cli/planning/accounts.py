@@ -16,12 +16,12 @@ from cli.configuration.addresses import Node, node_of, show
 from cli.configuration.cut import Scope, cut
 from cli.configuration.items import FallbackError
 from cli.configuration.provider_graph import ProviderAddress
-from cli.output import print_output, shorten
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import PlanFailedError, Round, plan_cut, plan_directory
 from cli.terraform import flags as terraform_flags
 from cli.terraform.plan import Plan
+from cli.text import shorten
 
 # These providers say nothing about an account. Their objects exist only in the state, disappear
 # from a fresh checkout, or expire.
@@ -45,7 +45,7 @@ def find_wrong_account(root: RootModule, last: Round, request: Request) -> str |
         try:
             state = _refresh(root, sample, last.plan, request.flags).state
         except PlanFailedError as exc:
-            print_output(exc.output)
+            root.reporter.output(exc.output)
             return (
                 f"kl could not read {shorten(sample)} to check the account of the credentials. To"
                 " go on without that check, add -accept-deletions"

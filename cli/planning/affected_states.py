@@ -5,9 +5,9 @@ from typing import Final
 
 from cli.configuration.addresses import is_root_output
 from cli.notices import as_warning
-from cli.output import shorten
 from cli.planning.root_module import RootModule
 from cli.terraform.plan import Plan
+from cli.text import shorten
 from pyengine.errors import KilolockError
 from pyengine.state_url import name_with_slice
 

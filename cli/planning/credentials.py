@@ -19,10 +19,11 @@ from cli.configuration.graph import Configuration
 from cli.configuration.remote_states import remote_states
 from cli.configuration.syntax import NativeFile
 from cli.configuration.variables import Variables
-from cli.output import print_notice, shorten
+from cli.invocation import Invocation
 from cli.planning.state_client import StateClient
 from cli.terraform import flags
 from cli.terraform.binary import TerraformBinary
+from cli.text import shorten
 from pyengine.backend_block import backend_settings, initialized_backend
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings
@@ -34,6 +35,7 @@ _ARGUMENTS: Final = ("backend", "config")
 class CheckedRoot(Protocol):
     """The parts of a `RootModule` that the checks read. Importing it would be circular."""
 
+    invocation: Invocation
     binary: TerraformBinary
     settings: Settings
     directory: Path
@@ -60,7 +62,7 @@ def _require_resources(root: CheckedRoot) -> None:
         return
     state = root.state
     if backend.get("token") != settings.token:
-        state = StateClient(replace(settings, token=backend.get("token")))
+        state = StateClient(root.invocation, replace(settings, token=backend.get("token")))
     try:
         # Only its permission check matters. It also accepts a token that is limited to a slice.
         state.call("slice_access", slice=state.slice_name)
@@ -101,7 +103,7 @@ def _check_remote_states(root: CheckedRoot, values: Values) -> None:
                 " that you trust, run: kl login URL",
             )
     if unknown:
-        print_notice(
+        root.invocation.reporter.notice(
             f"cannot tell which server or password is used in {shorten(sorted(set(unknown)))};"
             f" {root.binary.name} sends your token to an http backend that has no password"
         )

@@ -1,19 +1,17 @@
 """The entry point of planning, for `kl plan` and `kl apply` in one root module.
 
-1. Prompt for missing variables, and choose the strategy, which decides which blocks are planned.
+1. Ask for missing variables, and choose the strategy, which decides which blocks are planned.
 2. Let the planner run Terraform in rounds, until the strategy accepts the plan.
 3. Update the server's records, check the policies, and look for effects on other states.
-4. Print Terraform's plan and kl's notices. The caller then saves or applies the plan.
+4. Report Terraform's plan and kl's notices. The caller then saves or applies the plan.
 """
 
 import re
-from collections.abc import Callable
 from dataclasses import dataclass
 
 from cli.configuration.addresses import addresses
 from cli.configuration.variables import Variables
 from cli.conflicts.links import Link, warnings
-from cli.output import print_notice, print_output
 from cli.planning import policies, state_reads
 from cli.planning.affected_states import reader_notices
 from cli.planning.changed.strategy import ChangedScope
@@ -35,9 +33,6 @@ from cli.planning.unfinished_runs import (
 from cli.planning.verdict import Check, Finding, Guard
 from cli.policies.report import Report
 from cli.terraform import flags as terraform_flags
-
-# Prompts for the value of a variable: name, description, whether it is secret. None: no input.
-Prompt = Callable[[str, str, bool], str | None]
 
 
 @dataclass(frozen=True)
@@ -75,22 +70,22 @@ class Planned:
         return None
 
 
-def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
-    """Plan, and print the result. Raises PlanFailedError after printing Terraform's errors."""
+def plan_request(planner: Planner, request: Request) -> Planned:
+    """Plan, and report the result. Raises PlanFailedError after reporting Terraform's errors."""
     root = planner.root
     variables = Variables(root.directory, request.flags)
     if terraform_flags.allows_input(request.flags) and not variables.unreadable:
-        _prompt_for_missing(root, variables, prompt)
+        _ask_for_missing(root, variables)
     strategy, version_no = _choose_strategy(root, variables, request)
     try:
         last = planner.plan(strategy)
     except PlanFailedError as exc:
-        print_output(exc.output)
-        root.print_locks()
+        root.reporter.output(exc.output)
+        root.report_locks()
         if advice := name_blocking_lock(root.state, exc.output or exc.printed):
-            print_notice(advice)
+            root.reporter.notice(advice)
         for notice in strategy.failure_notices():
-            print_notice(notice)
+            root.reporter.notice(notice)
         raise
 
     last = state_reads.conclude(root, request, last)
@@ -116,22 +111,18 @@ def plan_request(planner: Planner, request: Request, prompt: Prompt) -> Planned:
     # The server makes the plan stale if one of these blocks gets a new dependent before the apply.
     if request.will_apply and last.cut and (blocks := last.plan.destroyed):
         root.state.call("record_destroyed", slice=last.run.name, blocks=addresses(blocks))
-    _print_plan(request, planned)
+    _report_plan(root, request, planned)
     return planned
 
 
-def _print_plan(request: Request, planned: Planned) -> None:
+def _report_plan(root: RootModule, request: Request, planned: Planned) -> None:
     output = planned.last.output
     if request.command == "apply" and not planned.objection:
         # With -json, the apply lists the planned changes again.
         output = re.sub(rb'(?m)^\{.*"type":"planned_change".*\n', b"", output)
-    print_output(output)
+    root.reporter.output(output)
     for notice in planned.policies.lines() + planned.notices:
-        print_notice(notice)
-
-
-def no_input(_name: str, _description: str, _is_secret: bool) -> None:
-    """Do not prompt, so that Terraform reports a variable that has no value."""
+        root.reporter.notice(notice)
 
 
 def _check_policies(root: RootModule, request: Request, last: Round) -> Report:
@@ -163,8 +154,8 @@ def _choose_strategy(
     return PlainScope(root, request), root.state.read_version_no() if settles_moves else 0
 
 
-def _prompt_for_missing(root: RootModule, variables: Variables, prompt: Prompt) -> None:
-    """Prompt once for the variables that Terraform would prompt for in every round."""
+def _ask_for_missing(root: RootModule, variables: Variables) -> None:
+    """Ask once for the variables that Terraform would prompt for in every round."""
     configuration = root.configuration
     for node in sorted(configuration.root("var")):
         name = node.name
@@ -172,7 +163,8 @@ def _prompt_for_missing(root: RootModule, variables: Variables, prompt: Prompt) 
         has_value = name in variables.texts or is_answered
         if not has_value and configuration.fact(node, "default") is None:
             is_secret = configuration.fact(node, "sensitive") == "true"
-            value = prompt(name, configuration.fact(node, "description") or "", is_secret)
+            description = configuration.fact(node, "description") or ""
+            value = root.reporter.ask_variable(name, description, is_secret=is_secret)
             if value is None:
                 return
             variables.assign(name, value)

@@ -1,11 +1,10 @@
-"""Run Terraform in the user's terminal, through the provider relay.
+"""Run Terraform with the inherited standard streams, through the provider relay.
 
 The user must not see the errors of a run that is then repeated without the relay. So standard error
 is buffered, and everything else appears as Terraform prints it.
 """
 
 import os
-import sys
 import tempfile
 import termios
 import tty
@@ -16,6 +15,7 @@ from typing import Any, BinaryIO
 
 from cli.planning.relaying import Texts, run_relayed
 from cli.planning.root_module import RootModule
+from cli.reporter import Reporter
 from cli.terraform import flags
 
 
@@ -27,30 +27,24 @@ def run_command(root: RootModule, args: Sequence[str], texts: Texts) -> int:
     def attempt(attach: Mapping[str, str]) -> bytes:
         nonlocal code
         errors.clear()
-        with buffering_errors(errors) as options:
+        with buffering_errors(root.reporter, errors) as options:
             code = root.binary.run(args, variables=variables | dict(attach), **options)
         return bytes(errors) if code else b""
 
     run_relayed(root, attempt, texts, variables=variables)
-    print_errors(bytes(errors))
+    root.reporter.error_output(bytes(errors))
     return code
 
 
-def print_errors(errors: bytes) -> None:
-    """Write Terraform's buffered errors to standard error, unless that is closed."""
-    if sys.stderr:
-        sys.stderr.buffer.write(errors)
-        sys.stderr.flush()
-
-
 @contextmanager
-def buffering_errors(buffered: bytearray) -> Iterator[dict[str, Any]]:
+def buffering_errors(reporter: Reporter, buffered: bytearray) -> Iterator[dict[str, Any]]:
     """Yield the options for `Popen` that collect standard error in `buffered`.
 
     Terraform wraps its errors at the width of the terminal. So if the user has a terminal,
     Terraform gets a pseudoterminal of the same size.
     """
-    if not (sys.stderr and sys.stderr.isatty()):
+    size = reporter.error_size()
+    if size is None:
         with tempfile.TemporaryFile() as file:
             yield {"stderr": file}
             file.seek(0)
@@ -60,7 +54,7 @@ def buffering_errors(buffered: bytearray) -> Iterator[dict[str, Any]]:
     with open(ours, "rb", buffering=0) as terminal, ThreadPoolExecutor(1) as thread:  # noqa: PTH123
         try:
             tty.setraw(theirs)
-            termios.tcsetwinsize(theirs, termios.tcgetwinsize(sys.stderr))
+            termios.tcsetwinsize(theirs, size)
             thread.submit(_read_to_end, terminal, buffered)
             yield {"stderr": theirs}
         finally:

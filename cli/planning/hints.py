@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Iterable
 
 from cli.configuration.addresses import Node, show
-from cli.output import shorten
+from cli.text import shorten
 
 
 def as_targets(nodes: Iterable[Node]) -> str:

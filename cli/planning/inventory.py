@@ -21,7 +21,6 @@ from cli import git
 from cli.configuration.addresses import Node, covers, show
 from cli.configuration.data_files import repository_of
 from cli.configuration.installed import InstalledModule
-from cli.output import print_notice
 from cli.planning.root_module import RootModule
 from cli.planning.state_client import bookkeeping
 from pyengine.provider.lockfile import read_lock_file
@@ -72,7 +71,7 @@ def take(
             git.current_commit(root.directory),
         )
     except Exception as exc:  # noqa: BLE001 - the exit status belongs to the plan or the apply
-        print_notice(f"cannot read the module and provider versions: {exc}")
+        root.reporter.notice(f"cannot read the module and provider versions: {exc}")
         return None
 
 
@@ -80,7 +79,7 @@ def record(root: RootModule, inventory: Inventory | None) -> None:
     """Store an inventory, if the token may write and the state exists."""
     if inventory is None:
         return
-    with bookkeeping("record the module and provider versions"):
+    with bookkeeping(root.reporter, "record the module and provider versions"):
         arguments = msgspec.to_builtins(inventory)
         root.state.call("record_inventory", slice=root.state.slice_name, **arguments)
 

@@ -15,7 +15,6 @@ from typing import Final, Protocol
 from cli.configuration.addresses import Node
 from cli.configuration.cut import Cut, find_encryption
 from cli.configuration.items import FallbackError
-from cli.output import print_notice, print_output
 from cli.planning.request import FULL_BY_CHOICE
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Progress, Round, plan_cut, plan_directory, plan_plain
@@ -80,17 +79,17 @@ class Planner:
     def plan(self, strategy: Strategy) -> Round:
         """Return the final round. Raises PlanFailedError."""
         if not self._quiet and terraform_flags.values(strategy.flags, "-lock-timeout"):
-            self.root.print_locks()  # the plan may have to wait for them
+            self.root.report_locks()  # the plan may have to wait for them
         last = self._round(strategy, is_again=False)
         while strategy.revise(last):
-            with bookkeeping("delete the slice of the previous round"):
+            with bookkeeping(self.root.reporter, "delete the slice of the previous round"):
                 self.root.runs.end(last.run)
             last = self._round(strategy, is_again=True)
         return last
 
     def _round(self, strategy: Strategy, *, is_again: bool) -> Round:
         """Plan the strategy's cut, or fall back to the real directory."""
-        progress: Progress = None if self._quiet else self._print_progress
+        progress: Progress = None if self._quiet else self._report_progress
 
         def flags(*, native: bool) -> list[str]:
             return strategy.flags + [f"-target={each}" for each in strategy.targets(native=native)]
@@ -114,11 +113,11 @@ class Planner:
 
     def _announce(self, message: str) -> None:
         if not self._quiet:
-            print_notice(message)
+            self.root.reporter.notice(message)
 
-    def _print_progress(self, lines: bytes) -> None:
+    def _report_progress(self, lines: bytes) -> None:
         """With -json, all rounds are one stream, which has one version."""
-        print_output(_VERSION_LINE.sub(b"", lines) if self._has_printed else lines)
+        self.root.reporter.output(_VERSION_LINE.sub(b"", lines) if self._has_printed else lines)
         self._has_printed = self._has_printed or bool(lines)
 
 

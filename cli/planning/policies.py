@@ -24,14 +24,18 @@ def check_plan(
 ) -> Report:
     """Return the violations that a plan adds. `show` returns the plan as JSON."""
     own = prepare_plan(root, plan, show)
-    return check_plans(root.settings, [own, *other_plans], ignored) if own else Report()
+    return (
+        check_plans(root.invocation, root.settings, [own, *other_plans], ignored)
+        if own
+        else Report()
+    )
 
 
 def prepare_plan(
     root: RootModule, plan: Plan, show: Callable[[], bytes], secrets: Sequence[object] = ()
 ) -> StatePlan | None:
     """Return a plan in the form that policies need, or None if there is nothing to check."""
-    if not (plan.managed and stored_policies(root.settings)):
+    if not (plan.managed and stored_policies(root.invocation, root.settings)):
         return None
     if find_encryption(root.configuration):  # the server must learn none of its values
         return replace(removal_plan([], root.state.name, root.state.slice_name), is_encrypted=True)
@@ -41,4 +45,4 @@ def prepare_plan(
 def require_known_names(root: RootModule, ignored: Collection[str]) -> None:
     """Raise `invalid_request` if the user ignores a policy that does not exist."""
     if ignored:
-        require_known(ignored, stored_policies(root.settings))
+        require_known(ignored, stored_policies(root.invocation, root.settings))

@@ -13,7 +13,6 @@ from typing import Final
 from zipfile import BadZipFile, ZipFile
 
 from cli.configuration.graph import Configuration
-from cli.output import print_notice
 from cli.planning.root_module import RootModule
 from cli.terraform.relay.plugins import find_plugins, is_enabled
 from pyengine.errors import KilolockError
@@ -61,8 +60,8 @@ def run_relayed(
     was_interrupted = len(binary.interrupts) > before
     if failure and not was_interrupted:
         for line in "\n".join(session.panics).splitlines():
-            print_notice(line.expandtabs())
-        print_notice(
+            root.reporter.notice(line.expandtabs())
+        root.reporter.notice(
             f"ignore the output above; running {binary.name} again without the provider relay:"
             f" {failure}"
         )

@@ -28,7 +28,7 @@ class Request:
     files: Sequence[str] = ()
     targets: Sequence[Target] = ()
     changed: bool = False
-    # With `changed`: print why each block was planned.
+    # With `changed`: report why each block was planned.
     explain: bool = False
     # With `files` or `targets`: also plan the blocks that the changes affect.
     with_dependents: bool = False
@@ -38,6 +38,8 @@ class Request:
     allow_removed: bool = False
     # The final plan will be saved or applied.
     will_apply: bool = False
+    # The apply is unattended: -auto-approve or a review file has approved it in advance.
+    is_approved: bool = False
     # With `changed`: plan all blocks and use no receipts, as -recursive does without -changed.
     full: bool = False
     # The plan is part of a run with -recursive, which checks policies and reports conflicts with

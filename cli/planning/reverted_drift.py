@@ -21,10 +21,10 @@ from cli.configuration.cut import find_encryption
 from cli.configuration.data_files import repository_of
 from cli.configuration.evaluation import arguments
 from cli.notices import REVERTS_DRIFT, as_warning
-from cli.output import shorten
 from cli.planning.root_module import RootModule
 from cli.terraform.plan import Json, Plan, PlannedChange
 from cli.terraform.state_changes import as_plain_json, differs, planned_values
+from cli.text import shorten
 from pyengine.errors import KilolockError
 
 # These objects expire, or follow their source files, without anyone changing them.

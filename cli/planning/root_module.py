@@ -12,14 +12,15 @@ from typing import Self
 from cli.configuration.graph import Configuration
 from cli.configuration.reverse_graph import Dependents
 from cli.configuration.statements import Statements
-from cli.options import TERRAGRUNT_HINT
-from cli.output import kl_command_in, print_notice
+from cli.invocation import Invocation
 from cli.planning.credentials import check_credentials
 from cli.planning.runs import Runs
 from cli.planning.state_client import StateClient
+from cli.reporter import Reporter
 from cli.terraform import flags
 from cli.terraform.backend import RECORD, BackendRecord
 from cli.terraform.binary import TerraformBinary, find_binary
+from cli.text import TERRAGRUNT_HINT, kl_command_in
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load
 
@@ -27,8 +28,9 @@ from pyengine.settings import Settings, load
 class RootModule:
     """An initialized directory with its binary, backend, state, configuration and runs."""
 
-    def __init__(self, binary: TerraformBinary, settings: Settings) -> None:
+    def __init__(self, invocation: Invocation, binary: TerraformBinary, settings: Settings) -> None:
         """Raise `invalid_configuration` if the state is not in Kilolock."""
+        self.invocation = invocation
         self.binary, self.settings, self.directory = binary, settings, binary.directory
         binary.checks.append(partial(check_credentials, self))
         if settings.state_url is None and (self.directory / "terragrunt.hcl").exists():
@@ -40,7 +42,7 @@ class RootModule:
                 if (binary.data / RECORD).exists()
                 else f"not in an initialized root module; use -chdir, or run: {binary.name} init",
             )
-        self.state = StateClient(settings)
+        self.state = StateClient(invocation, settings)
         # The checksum of the review file that is being applied. Each apply run records it.
         self.review: str | None = None
         self.backend = BackendRecord(binary.data)
@@ -49,16 +51,27 @@ class RootModule:
 
     @classmethod
     def open(
-        cls, directory: Path, started_in: Path, options: Mapping[str, object] | None = None
+        cls,
+        invocation: Invocation,
+        directory: Path,
+        started_in: Path,
+        options: Mapping[str, object] | None = None,
     ) -> Self:
-        """Open a root module. The caller must call `runs.close()`.
+        """Open a root module. Its runs end with the invocation at the latest.
 
         `started_in` is the directory in which the user started `kl`, and `options` has the settings
         from the command line.
         """
         directory = directory.resolve()
         settings = load(options, cwd=directory, backend_only=True)
-        return cls(find_binary(directory, started_in.resolve(), settings), settings)
+        root = cls(invocation, find_binary(directory, started_in.resolve(), settings), settings)
+        invocation.resources.callback(root.runs.close)
+        return root
+
+    @property
+    def reporter(self) -> Reporter:
+        """Return the command's reporter."""
+        return self.invocation.reporter
 
     @cached_property
     def configuration(self) -> Configuration:
@@ -106,12 +119,14 @@ class RootModule:
         """Return a kl command for this root module that can be pasted into the user's shell."""
         return kl_command_in(self.directory, self.binary.started_in, *args)
 
-    def print_locks(self) -> None:
-        """Print the locks on the state, and any unfinished apply. Either may block a plan."""
-        self.state.print_locks()
+    def report_locks(self) -> None:
+        """Report the locks on the state, and any unfinished apply. Either may block a plan."""
+        self.state.report_locks()
         if self.runs.unfinished():
             recover = self.command("recover")
-            print_notice(f"an earlier apply in this directory did not finish; run: {recover}")
+            self.reporter.notice(
+                f"an earlier apply in this directory did not finish; run: {recover}"
+            )
 
 
 def variables_to_repeat(

@@ -27,9 +27,8 @@ from cli.configuration.cut import Cut
 from cli.configuration.graph import Configuration
 from cli.configuration.items import FallbackError
 from cli.configuration.scratch import CUT_PROVIDER, Scratch
-from cli.output import print_notice
 from cli.planning import scratch_checks
-from cli.planning.foreground import buffering_errors, print_errors
+from cli.planning.foreground import buffering_errors
 from cli.planning.outdated import find_outdated
 from cli.planning.plan_output import pass_progress
 from cli.planning.relaying import Attempt, Texts, run_relayed, texts_of_file, texts_of_plan
@@ -209,7 +208,7 @@ class Workplace:
         self._run(attempt, self._texts)
         printed = b""
         if self._in_foreground:
-            print_errors(self._output)
+            self._root.reporter.error_output(self._output)
             printed, self._output = self._output, b""
         if self._code is None:
             raise PlanFailedError(self._output, printed)
@@ -228,7 +227,7 @@ class Workplace:
         )
         if self._in_foreground:
             errors = bytearray()
-            with buffering_errors(errors) as options:
+            with buffering_errors(self._root.reporter, errors) as options:
                 code = run(**options)
             output = printed = bytes(errors)
         else:
@@ -247,7 +246,9 @@ class Workplace:
             output = self._scratch.with_real_paths(output)
         has_planned = code in (0, CHANGES) and self.run.plan.exists()  # a crash exits with 2, too
         if has_planned and reports_error(printed):
-            print_notice(f"{self._root.binary.name} reported an error, so kl discards its plan")
+            self._root.reporter.notice(
+                f"{self._root.binary.name} reported an error, so kl discards its plan"
+            )
             has_planned = False
         return code if has_planned else None, output
 

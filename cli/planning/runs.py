@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
 from cli.configuration.addresses import addresses
-from cli.output import print_notice
 from pyengine.errors import KilolockError
 
 if TYPE_CHECKING:  # `kl status` needs neither
@@ -135,7 +134,7 @@ class Runs:
         """Wait for another apply in this directory, since both could leave an errored.tfstate."""
         if self._apply_lock is None:
             if is_applying(self._data):
-                print_notice(
+                self._state.reporter.notice(
                     "waiting for another kl apply in this directory, or for its Terraform process"
                 )
             self._apply_lock = _locked(self._data / _APPLY_LOCK)

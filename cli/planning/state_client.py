@@ -10,9 +10,10 @@ from contextlib import contextmanager
 from functools import cached_property
 from typing import Any
 
-from cli import client
 from cli.client.http_client import HttpClient
-from cli.output import name_part, print_notice
+from cli.invocation import Invocation
+from cli.reporter import Reporter
+from cli.text import name_part
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings
 from pyengine.state_url import StateUrl
@@ -22,13 +23,19 @@ from pyengine.wording import age
 class StateClient:
     """A client for the state that `settings.state_url` names."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, invocation: Invocation, settings: Settings) -> None:
         assert settings.state_url is not None
+        self._invocation = invocation
         self._settings = settings
         url = StateUrl.read(settings.state_url)
         self.name = url.state
         # The slice in the backend address, or "" for the whole state.
         self.slice_name = url.slice
+
+    @property
+    def reporter(self) -> Reporter:
+        """Return the command's reporter."""
+        return self._invocation.reporter
 
     @cached_property
     def has_slice_token(self) -> bool:
@@ -41,7 +48,7 @@ class StateClient:
 
     def call_server(self, function: str, **arguments: Any) -> Any:  # noqa: ANN401 - any JSON
         """Call any function of `kl` on the state's server."""
-        return client.call_server(self._settings, function, **arguments)
+        return self._invocation.connections.call_server(self._settings, function, **arguments)
 
     def read(self, slice_name: str) -> bytes:
         """Return the document that Terraform would get, or nothing if there is no state yet."""
@@ -51,7 +58,7 @@ class StateClient:
             return b"".join([piece async for piece in pieces])
 
         try:
-            return client.use_server(self._settings, work)
+            return self._invocation.connections.use_server(self._settings, work)
         except KilolockError as exc:
             if exc.code != "state_not_found":
                 raise
@@ -64,7 +71,7 @@ class StateClient:
     def write(self, document: bytes, slice_name: str, lock_id: str) -> None:
         """Store a document as Terraform would."""
         options = {"slice": slice_name, "ID": lock_id}
-        client.use_server(
+        self._invocation.connections.use_server(
             self._settings, lambda http: http.write_state(self.name, document, options)
         )
 
@@ -97,22 +104,22 @@ class StateClient:
                 raise
         return {}
 
-    def print_locks(self) -> None:
-        """Print the state's active locks and queued lock requests."""
+    def report_locks(self) -> None:
+        """Report the state's active locks and queued lock requests."""
         status = self.status()
         for lock in status.get("locks", ()):
             scope = name_part(lock["addresses"], lock["slice"])
-            print_notice(f"{lock['who']} locked {scope} {age(lock['age_seconds'])} ago")
+            self.reporter.notice(f"{lock['who']} locked {scope} {age(lock['age_seconds'])} ago")
         for other in status.get("waiting", ()):
             scope = name_part(other["addresses"], other["slice"])
-            print_notice(
+            self.reporter.notice(
                 f"{other['who']} is waiting to lock {scope}, and keeps its queue position for"
                 f" {age(other['seconds_left'])}"
             )
 
 
 @contextmanager
-def bookkeeping(task: str) -> Iterator[None]:
+def bookkeeping(reporter: Reporter, task: str) -> Iterator[None]:
     """Keep a KilolockError in an optional task from failing the plan or the apply.
 
     An unexpected error becomes the notice "cannot TASK".
@@ -121,4 +128,4 @@ def bookkeeping(task: str) -> Iterator[None]:
         yield
     except KilolockError as exc:
         if exc.code not in ("forbidden", "state_not_found"):  # a read-only token, or a first plan
-            print_notice(f"cannot {task}: {exc.message}")
+            reporter.notice(f"cannot {task}: {exc.message}")

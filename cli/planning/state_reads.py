@@ -22,7 +22,6 @@ from msgspec import Struct
 
 from cli.configuration.addresses import Node, show
 from cli.configuration.remote_states import outputs_read, remote_states
-from cli.output import print_notice
 from cli.planning import inventory
 from cli.planning.inventory import Inventory
 from cli.planning.planned_reads import states_read
@@ -64,7 +63,7 @@ def conclude(root: RootModule, request: Request, last: Round) -> FinalRound:
     """Record the reads and the inventory of an empty plan, or keep them for the apply."""
     reads, installed = None, None
     if request.will_apply or not last.has_changes:
-        with _never_failing():
+        with _never_failing(root):
             reads = _reads_of(root, request, last)
         installed = _inventory_of(root, request, last)
     if not last.has_changes:
@@ -116,11 +115,11 @@ def _reads_of(root: RootModule, request: Request, last: Round) -> Reads | None:
 
 
 @contextmanager
-def _never_failing() -> Iterator[None]:
+def _never_failing(root: RootModule) -> Iterator[None]:
     try:
         yield
     except Exception as exc:  # noqa: BLE001 - the exit status belongs to the plan or the apply
-        print_notice(f"cannot tell which outputs this root module reads or changes: {exc}")
+        root.reporter.notice(f"cannot tell which outputs this root module reads or changes: {exc}")
 
 
 def record(root: RootModule, reads: Reads | None, *, is_applied: bool = True) -> None:
@@ -133,7 +132,7 @@ def record(root: RootModule, reads: Reads | None, *, is_applied: bool = True) ->
     is_after_complete_apply = reads.complete and is_applied
     if not (reads.blocks or is_before_scoped_apply or is_after_complete_apply):
         return
-    with bookkeeping("record which outputs this root module reads"):
+    with bookkeeping(root.reporter, "record which outputs this root module reads"):
         root.state.call(
             "record_state_reads",
             reads=msgspec.to_builtins(reads.blocks),

@@ -20,10 +20,10 @@ from msgspec.structs import replace
 from cli.configuration.addresses import node_of
 from cli.configuration.graph import ALL
 from cli.notices import REVERTS_DRIFT, WARNING, Callout, is_warning
-from cli.output import escaped, shorten
 from cli.planning.values.diff import ChangeValues, diff_lines
 from cli.planning.values.fold import ObjectDiff, fold_all
 from cli.terraform.plan import Plan, PlannedChange, name_action
+from cli.text import escaped, shorten
 from pyengine.wording import count
 
 _MOST_BYTES: Final = 31_500  # a comment on Bitbucket takes 32,000 characters

@@ -18,8 +18,8 @@ import msgspec
 from msgspec import Struct, field
 
 from cli.configuration.variables import Variables
-from cli.options import TERRAGRUNT_HINT
 from cli.terraform import flags
+from cli.text import TERRAGRUNT_HINT
 from pyengine.errors import KilolockError
 from pyengine.module_directory import configuration_files
 

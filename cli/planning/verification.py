@@ -11,7 +11,6 @@ from typing import Final
 from cli.configuration.addresses import Node
 from cli.configuration.fingerprints import PURE
 from cli.configuration.graph import ALL
-from cli.output import print_notice
 from cli.planning.hints import names
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round, plan_directory
@@ -49,7 +48,7 @@ class Difference:
 
 def compare(root: RootModule, last: Round, flags: Sequence[str]) -> tuple[Round, list[Difference]]:
     """Run the full plan, and return it with the differences."""
-    print_notice("verify: planning all blocks")
+    root.reporter.notice("verify: planning all blocks")
     full = plan_directory(root, flags, relayed=False)  # an independent check
     configuration = root.configuration
     # No two plans have the same time.
@@ -60,7 +59,7 @@ def compare(root: RootModule, last: Round, flags: Sequence[str]) -> tuple[Round,
     ]
     read = _varying_data_sources(root, last, full)
     if read:
-        print_notice(
+        root.reporter.notice(
             f"verify: {names(read)} returned other values in the unscoped plan; for their"
             " dependents, only the actions were compared"
         )
@@ -96,10 +95,10 @@ def _varying_data_sources(root: RootModule, scoped: Round, full: Round) -> list[
     return found
 
 
-def print_differences(label: str, differences: Iterable[Difference]) -> None:
-    """Print one line for each difference, without values, which may be secret."""
+def report_differences(root: RootModule, label: str, differences: Iterable[Difference]) -> None:
+    """Report one line for each difference, without values, which may be secret."""
     for difference in differences:
-        print_notice(f"verify: {label}: {difference}")
+        root.reporter.notice(f"verify: {label}: {difference}")
 
 
 def _is_in_check(root: RootModule, node: Node) -> bool:

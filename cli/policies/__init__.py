@@ -8,9 +8,4 @@ its result is a violation. A check passes through these files in order:
 - checking.py sends the reduced plans to the server, or to the database.
 - report.py decides whether the result stops an apply, and words it.
 - after_apply.py repeats the check on the stored values, if the first one could not see them all.
-
-`kl check` takes plans from any tool, and needs two more:
-
-- given_plans.py reads its arguments, and finds the state of each plan.
-- other_states.py finds the objects of other states that those plans would harm.
 """

@@ -10,6 +10,7 @@ import dataclasses
 import msgspec
 from msgspec.structs import replace
 
+from cli.invocation import Invocation
 from cli.notices import as_warning
 from cli.policies.checking import environment_of, run_check
 from cli.policies.plans import StatePlan
@@ -19,7 +20,7 @@ from pyengine.errors import KilolockError
 from pyengine.settings import Settings
 
 
-def name_added_violations(settings: Settings, report: Report) -> list[str]:
+def name_added_violations(invocation: Invocation, settings: Settings, report: Report) -> list[str]:
     """Return a warning for each violation that an apply has added, and its plan did not show.
 
     `report` is the result of the check before the apply.
@@ -28,7 +29,7 @@ def name_added_violations(settings: Settings, report: Report) -> list[str]:
     if not plans:
         return []
     try:
-        second = run_check(settings, environment_of(plans[0].state), plans)
+        second = run_check(invocation, settings, environment_of(plans[0].state), plans)
     except KilolockError as exc:
         return [as_warning(f"policies could not run after the apply: {exc.message}; run kl check")]
 

@@ -11,15 +11,17 @@ turns such a failure into a result.
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import AsyncExitStack, aclosing
-from typing import Any, Final
+from typing import Any
 
-import click
 import msgspec
 from msgspec.structs import replace
 
-from cli import client
+from cli.client.connections import run
+from cli.client.sql_client import embedded_conninfo, open_database
+from cli.invocation import Invocation
 from cli.policies.plans import StatePlan
 from cli.policies.report import OVERRIDE, Report
+from cli.reporter import Reporter
 from cli.terraform.masking import without_secrets
 from pyengine._policies.messages import (
     MAX_REQUEST_BYTES,
@@ -34,13 +36,13 @@ from pyengine.settings import Settings
 from pyengine.state_url import StateUrl, environment_prefix
 from pyengine.wording import count, listed
 
-_CACHE_KEY: Final = "kilolock.policies"
 
-
-def stored_policies(settings: Settings, *, only_mandatory: bool = False) -> list[str]:
+def stored_policies(
+    invocation: Invocation, settings: Settings, *, only_mandatory: bool = False
+) -> list[str]:
     """Return the names of the policies for the state of the state URL. An old server has none."""
     state = StateUrl.read(settings.state_url or "").state
-    policies = _list_policies(settings, environment_of(state))
+    policies = _list_policies(invocation, settings, environment_of(state))
     return [policy["name"] for policy in policies if not (only_mandatory and policy["is_advisory"])]
 
 
@@ -55,7 +57,10 @@ def require_known(ignored: Iterable[str], names: Iterable[str]) -> None:
 
 
 def check_plans(
-    settings: Settings, plans: Iterable[StatePlan], ignored: Collection[str] = ()
+    invocation: Invocation,
+    settings: Settings,
+    plans: Iterable[StatePlan],
+    ignored: Collection[str] = (),
 ) -> Report:
     """Run the stored policies on plans of one server.
 
@@ -64,11 +69,11 @@ def check_plans(
     """
     report = Report()
     for environment, group in by_environment(plans).items():
-        stored = _list_policies(settings, environment)
+        stored = _list_policies(invocation, settings, environment)
         if not stored:
             continue
         try:
-            report += run_check(settings, environment, group)
+            report += run_check(invocation, settings, environment, group)
         except KilolockError as exc:
             failed = [
                 PolicyResult(
@@ -94,6 +99,7 @@ def by_environment(plans: Iterable[StatePlan]) -> dict[str, list[StatePlan]]:
 
 
 def run_check(
+    invocation: Invocation,
     settings: Settings,
     environment: str,
     plans: Sequence[StatePlan],
@@ -114,10 +120,10 @@ def run_check(
         )
 
     if settings.transport == "http":
-        encoded = client.use_server(settings, lambda server: server.check(body))
+        encoded = invocation.connections.use_server(settings, lambda server: server.check(body))
         response = msgspec.json.decode(encoded, type=CheckResponse)
     else:
-        response = client.run(lambda: _check_in_database(settings, request))
+        response = run(lambda: _check_in_database(invocation.reporter, settings, request))
 
     limits = _describe_limits(response, plans)
     secrets: list[object] = []
@@ -140,32 +146,37 @@ def _describe_limits(response: CheckResponse, plans: Sequence[StatePlan]) -> lis
     return limits
 
 
-async def _check_in_database(settings: Settings, request: CheckRequest) -> CheckResponse:
+async def _check_in_database(
+    reporter: Reporter, settings: Settings, request: CheckRequest
+) -> CheckResponse:
     """Run the server's code for a check in this process. Only this path needs these imports."""
     from pyengine._policies.evaluation import check
     from pyengine.places import Places
     from pyengine.query import Limits, QueryDoor
 
     async with AsyncExitStack() as stack:
-        opening = client.open_database(settings, admin=False, create=False, pool=False)
+        opening = open_database(reporter, settings, admin=False, create=False, pool=False)
         database, caller = await stack.enter_async_context(opening)
         databases = await stack.enter_async_context(aclosing(Places(database)))
         if settings.embedded:
-            url: str | None = await client.embedded_conninfo(settings, stack, "kl_query")
+            url: str | None = await embedded_conninfo(reporter, settings, stack, "kl_query")
         else:
             url = settings.query_conninfo
         query_endpoint = QueryDoor(url, Limits(seconds=settings.query_seconds))
         return await check(databases, caller, query_endpoint, request)
 
 
-def _list_policies(settings: Settings, environment: str) -> list[dict[str, Any]]:
+def _list_policies(
+    invocation: Invocation, settings: Settings, environment: str
+) -> list[dict[str, Any]]:
     """Return the rows of kl.list_policies. A command requests them once for each environment."""
-    ctx = click.get_current_context(silent=True)
-    cache = ctx.meta.setdefault(_CACHE_KEY, {}) if ctx else {}
+    cache = invocation.policies
     key = (StateUrl.read(settings.state_url or "").server, environment)
     if key not in cache:
         try:
-            cache[key] = client.call_server(settings, "list_policies", environment=environment)
+            cache[key] = invocation.connections.call_server(
+                settings, "list_policies", environment=environment
+            )
         except KilolockError as exc:
             if exc.code != "server_too_old":
                 raise

@@ -20,7 +20,6 @@ from typing import Final
 import msgspec
 from msgspec import Raw, Struct
 
-from cli.output import encode_json
 from cli.policies.plan_json import (
     ConfiguredModule,
     Json,
@@ -32,6 +31,7 @@ from cli.policies.plan_json import (
     decode_values,
     parse_plan,
 )
+from cli.text import encode_json
 from pyengine._policies.messages import EncodedPlan
 
 # The attribute names, map keys and list indexes that lead to a part of a value.

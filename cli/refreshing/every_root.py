@@ -1,13 +1,10 @@
 """kl refresh -recursive: refresh each selected root module in a process of its own."""
 
-import sys
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from cli.client import use_server
-from cli.output import print_notice
 from cli.refreshing.mirrored import MirroredRoots
 from cli.refreshing.summary import Outcome, RefreshSummary, Target, summarize
 from cli.roots.finding.repository import Repository, describe_uncovered
@@ -36,11 +33,11 @@ def refresh_every_root(
             f" {'; '.join(warnings)}; to import a bucket, run kl mirror",
         )
     refreshes = {root: partial(mirrored.refresh, root) for root in mirrored.states}
-    # A refresh never asks for confirmation, and standard output may be JSON.
-    processes = Jobs(lambda: False, sys.stderr.buffer)
+    # Standard output may be JSON.
+    processes = Jobs(repository.invocation, repository.reporter.error_output)
     found = refresh_roots(repository, processes, options, search_path, jobs, refreshes, encrypted)
     for warning in warnings:
-        print_notice(warning)
+        repository.reporter.notice(warning)
     return found
 
 
@@ -55,7 +52,8 @@ def summarize_root(
         if isinstance(result, str):  # the server may be unreachable, so do not wait again
             settings = replace(settings, retry_max=0)
         address = root.address
-        target = Target(partial(use_server, settings), address.state, address.slice, address.server)
+        use = partial(repository.invocation.connections.use_server, settings)
+        target = Target(use, address.state, address.slice, address.server)
     else:
         return Outcome(RefreshSummary(str(root.address or root.name), error=str(result)))
 

@@ -7,8 +7,8 @@ from msgspec import Struct
 
 from cli.client import ServerClient
 from cli.migration.source_check import check_source
-from cli.output import print_notice
 from cli.refreshing.summary import Outcome, Target, Use, summarize
+from cli.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.providers import Session
@@ -23,7 +23,13 @@ class _Stale(Struct):
 
 
 def refresh_every_state(
-    use: Use, options: Options, search: SearchPath, *, older_than: str, jobs: int
+    reporter: Reporter,
+    use: Use,
+    options: Options,
+    search: SearchPath,
+    *,
+    older_than: str,
+    jobs: int,
 ) -> list[Outcome]:
     """Refresh `jobs` states at a time. A failure does not stop the other refreshes."""
     slots = asyncio.Semaphore(jobs)
@@ -33,7 +39,7 @@ def refresh_every_state(
 
         async def refresh_in_turn(state: str) -> Outcome:
             async with slots:
-                result = await _refresh(client, state, options, search)
+                result = await _refresh(reporter, client, state, options, search)
                 summary = await summarize(client, result, state)
             return Outcome(summary, Target(use, state), has_result=not isinstance(result, str))
 
@@ -44,7 +50,7 @@ def refresh_every_state(
 
 
 async def _refresh(
-    client: ServerClient, state: str, options: Options, search: SearchPath
+    reporter: Reporter, client: ServerClient, state: str, options: Options, search: SearchPath
 ) -> Result | str:
     """Return the result of a refresh, or its error message."""
     try:
@@ -55,7 +61,7 @@ async def _refresh(
             search,
             os.environ,
             lambda _done, _total: None,
-            on_stall=print_notice,
+            on_stall=reporter.notice,
             check_source=check_source,
         )
     except KilolockError as exc:

@@ -8,8 +8,8 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 
-from cli.output import print_notice
 from cli.refreshing.summary import Outcome, Target
+from cli.reporter import Reporter
 from pyengine.errors import KilolockError
 
 
@@ -31,13 +31,13 @@ def find_new_failures(outcomes: Sequence[Outcome]) -> list[Outcome]:
     return [outcome for outcome in failed if not _is_announced(outcome.target)]
 
 
-def mark_announced(failures: Sequence[Outcome]) -> None:
+def mark_announced(reporter: Reporter, failures: Sequence[Outcome]) -> None:
     """Record that the webhook has accepted a message with these failures."""
     for target in filter(None, (outcome.target for outcome in failures)):
         try:
             target.call(object, "mark_failure_announced")
         except KilolockError as exc:
-            print_notice(f"{target.state}: the failure will be announced again: {exc.message}")
+            reporter.notice(f"{target.state}: the failure will be announced again: {exc.message}")
 
 
 def _is_announced(target: Target | None) -> bool:

@@ -6,10 +6,10 @@ from dataclasses import dataclass, field, replace
 from typing import Self
 
 from cli.client.webhook import post
-from cli.output import print_notice
 from cli.refreshing.failures import record_failures
 from cli.refreshing.message import announce
 from cli.refreshing.summary import Outcome, RefreshSummary, Target, summarize
+from cli.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.refresh.result import Result
 from pyengine.settings import Settings
@@ -19,6 +19,7 @@ from pyengine.settings import Settings
 class Job:
     """A context manager around the whole command, so that no failure goes untold."""
 
+    reporter: Reporter
     webhook: str | None
     dry_run: bool
     # Returns the command's settings, which say where the web UI is.
@@ -48,13 +49,15 @@ class Job:
             try:
                 self._finish_after(error)
             except KilolockError as exc:  # the command's own error matters more
-                print_notice(exc.message)
+                self.reporter.notice(exc.message)
 
     def _finish(self) -> None:
         if not self.dry_run:
             record_failures(self.outcomes, self._started)
         if self.webhook:
-            announce(self.webhook, self.outcomes, self.settings, dry_run=self.dry_run)
+            announce(
+                self.reporter, self.webhook, self.outcomes, self.settings, dry_run=self.dry_run
+            )
 
     def _finish_after(self, error: Exception) -> None:
         if self.target and not self.outcomes:

@@ -13,6 +13,7 @@ from cli.refreshing.coverage import LastRefresh, count_covered, group_uncovered
 from cli.refreshing.failures import find_new_failures, mark_announced
 from cli.refreshing.news import News, find_news, mark_findings_announced
 from cli.refreshing.summary import Outcome
+from cli.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.refresh.providers import Session
 from pyengine.settings import Settings
@@ -27,20 +28,25 @@ _OLD_SECONDS: Final = 25 * 3600  # a daily schedule may run a little late
 
 
 def announce(
-    webhook: str, outcomes: Sequence[Outcome], settings: Callable[[], Settings], *, dry_run: bool
+    reporter: Reporter,
+    webhook: str,
+    outcomes: Sequence[Outcome],
+    settings: Callable[[], Settings],
+    *,
+    dry_run: bool,
 ) -> None:
     """Post new findings and new failures, if there are any. Raises `webhook_failed`."""
     failures = find_new_failures(outcomes)
-    news = find_news(outcomes, dry_run=dry_run)
+    news = find_news(reporter, outcomes, dry_run=dry_run)
     if not failures and not news:
         return
     failed = [outcome.summary.state for outcome in failures]
     ending = [*_describe_coverage(outcomes), *_link(outcomes, settings)]
     post(webhook, compose(failed, news, ending), "The next run will try again")
     if not dry_run:
-        mark_announced(failures)
+        mark_announced(reporter, failures)
         for of_state in news:
-            mark_findings_announced(of_state)
+            mark_findings_announced(reporter, of_state)
 
 
 def compose(failed: Sequence[str], news: Sequence[News], ending: Sequence[str]) -> str:

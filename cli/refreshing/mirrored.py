@@ -14,8 +14,8 @@ from typing import Final
 from cli.client import ServerClient
 from cli.configuration.checkout import Checkout
 from cli.migration.mirror import BackendState, read_imports
-from cli.output import print_notice
 from cli.refreshing.summary import Use
+from cli.reporter import Reporter
 from cli.roots.finding import mirrored
 from cli.roots.finding.discovery import OLD_BACKENDS
 from cli.roots.finding.mirrored import NotCoveredError
@@ -42,7 +42,7 @@ def find_old_backend(flags: Sequence[str]) -> Checkout | None:
 
 
 def find_own_state(
-    use: Use, checkout: Checkout, named: str | None, workspace: str | None
+    reporter: Reporter, use: Use, checkout: Checkout, named: str | None, workspace: str | None
 ) -> BackendState | None:
     """Return the mirrored state to refresh with this directory's provider blocks, if any.
 
@@ -70,7 +70,7 @@ def find_own_state(
         problem = f"this root module is not covered ({exc.message})"
         if not named:
             raise NotCoveredError(f"{problem}; see kl mirror, or add -state NAME") from exc
-        print_notice(f"{problem}, so its provider blocks are not used")
+        reporter.notice(f"{problem}, so its provider blocks are not used")
         return None
     return found
 
@@ -112,6 +112,7 @@ class MirroredRoots:
         settings = self._settings()
         os.chdir(root.directory)
         return refresh_mirrored_module(
+            self._repository.reporter,
             root.directory,
             self.states[root],
             self._repository.flags_of(root),

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 
 from msgspec import Struct
 
-from cli.output import print_notice
 from cli.refreshing.summary import Outcome
+from cli.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.refresh.providers import Session
 
@@ -33,13 +33,13 @@ class News:
     findings: Sequence[Finding]
 
 
-def find_news(outcomes: Sequence[Outcome], *, dry_run: bool) -> list[News]:
+def find_news(reporter: Reporter, outcomes: Sequence[Outcome], *, dry_run: bool) -> list[News]:
     """Return the states that have news. A dry run reports the addresses that it has found."""
-    found = [News(outcome, _find(outcome, dry_run=dry_run)) for outcome in outcomes]
+    found = [News(outcome, _find(reporter, outcome, dry_run=dry_run)) for outcome in outcomes]
     return [news for news in found if news.findings]
 
 
-def mark_findings_announced(news: News) -> None:
+def mark_findings_announced(reporter: Reporter, news: News) -> None:
     """Record that the webhook has accepted a message with these findings."""
     target = news.outcome.target
     ids = [finding.finding_id for finding in news.findings if finding.finding_id is not None]
@@ -52,14 +52,14 @@ def mark_findings_announced(news: News) -> None:
             )
         )
     except KilolockError as exc:
-        print_notice(f"{target.state}: its drift will be announced again: {exc.message}")
+        reporter.notice(f"{target.state}: its drift will be announced again: {exc.message}")
 
 
-def _find(outcome: Outcome, *, dry_run: bool) -> list[Finding]:
+def _find(reporter: Reporter, outcome: Outcome, *, dry_run: bool) -> list[Finding]:
     if outcome.target and not dry_run:
         try:
             return outcome.target.call(list[Finding], "drift_news")
         except KilolockError as exc:
             if not outcome.summary.error:
-                print_notice(f"{outcome.target.state}: cannot list its new drift: {exc.message}")
+                reporter.notice(f"{outcome.target.state}: cannot list its new drift: {exc.message}")
     return [Finding(address) for address in outcome.summary.drift]

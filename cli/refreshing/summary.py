@@ -10,8 +10,7 @@ from typing import Any, TypeVar
 
 from msgspec import Struct
 
-from cli.client import ServerClient
-from cli.roots.module_refresh import Work
+from cli.client import ServerClient, Work
 from pyengine.errors import KilolockError
 from pyengine.refresh.providers import Session
 from pyengine.refresh.result import Change, Message, Result
@@ -19,7 +18,7 @@ from pyengine.wording import listed
 
 T = TypeVar("T")
 # Runs a coroutine function with a client of one server or database, and returns its result.
-Use = Callable[[Work], Any]
+Use = Callable[[Work[Any]], Any]
 
 
 class RefreshSummary(Struct):

@@ -16,11 +16,12 @@ from cli.configuration.block_arguments import find_set_arguments
 from cli.configuration.evaluation import Values
 from cli.configuration.ignore_changes import find_ignore_changes
 from cli.configuration.variables import Variables
-from cli.output import print_notice, shorten
 from cli.planning.adoption import NoPlanError, plan_origins
 from cli.planning.mirrored_module import MirroredModule
+from cli.reporter import Reporter
 from cli.roots.finding.mirrored import NotCoveredError, require_variables
 from cli.terraform import flags as terraform_flags
+from cli.text import shorten
 from pyengine.refresh.providers import Session
 from pyengine.refresh.result import AdoptionPlan, Root
 
@@ -36,6 +37,7 @@ class _ToPlan(Struct):
 
 
 def add_drift_inputs(
+    reporter: Reporter,
     root: Root,
     module: MirroredModule,
     flags: Sequence[str],
@@ -72,17 +74,18 @@ def add_drift_inputs(
         root,
         ignore_changes=find_ignore_changes(configuration),
         arguments=blocks,
-        plan=_plan(module, wanted, flags, find_doubt),
+        plan=_plan(reporter, module, wanted, flags, find_doubt),
     )
 
 
 def _plan(
+    reporter: Reporter,
     module: MirroredModule,
     wanted: Sequence[_ToPlan],
     flags: Sequence[str],
     find_doubt: Callable[[Node], str | None],
 ) -> AdoptionPlan:
-    """Plan the objects whose variables are certain. Print why the others cannot be planned."""
+    """Plan the objects whose variables are certain. Report why the others cannot be planned."""
     doubts = {block: find_doubt(block) for block in {node_of(row.address) for row in wanted}}
     problems = {row.address: doubt for row in wanted if (doubt := doubts[node_of(row.address)])}
     origins = {row.address: row.attributes for row in wanted if row.address not in problems}
@@ -103,7 +106,7 @@ def _plan(
                 problems |= dict.fromkeys(together, exc.reason)
                 addresses_by_message[exc.message] += together
     for message, addresses in addresses_by_message.items():
-        print_notice(
+        reporter.notice(
             f"cannot tell whether the configuration has adopted the drift of {shorten(addresses)}:"
             f" {message}"
         )

@@ -7,7 +7,7 @@ and for `kl refresh -recursive`. Terraform evaluates the provider blocks in a pl
 """
 
 import os
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
@@ -15,13 +15,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from cli.client import ServerClient, use_server
+from cli.client import ServerClient, Work
+from cli.invocation import Invocation
 from cli.migration.mirror import BackendState
 from cli.migration.source_check import check_source
-from cli.output import print_notice
 from cli.planning.mirrored_module import MirroredModule
 from cli.planning.provider_blocks import evaluate_blocks
 from cli.planning.root_module import RootModule
+from cli.reporter import Reporter
 from cli.roots.drift_inputs import add_drift_inputs
 from cli.roots.finding.mirrored import require_variables
 from cli.roots.running.initialization import install_without_backend
@@ -37,10 +38,9 @@ from pyengine.refresh.run import refresh
 from pyengine.settings import Settings, load
 from pyengine.state_url import StateUrl
 
-Work = Callable[[ServerClient], Coroutine[Any, Any, Any]]
-
 
 def refresh_root_module(
+    invocation: Invocation,
     directory: Path,
     flags: Sequence[str],
     options: Options,
@@ -49,7 +49,7 @@ def refresh_root_module(
     given: Mapping[str, object] | None = None,
     search_path: Sequence[Path] = (),
     progress: Progress = lambda _done, _total: None,
-    use: Callable[[Work], Any] | None = None,
+    use: Callable[[Work[Any]], Any] | None = None,
 ) -> Result:
     """Refresh the state or slice that `init` recorded in a directory. Needs the main thread.
 
@@ -65,30 +65,34 @@ def refresh_root_module(
             f"{directory} has no initialized Kilolock backend; run: terraform init",
         )
     url = StateUrl.read(settings.state_url)
+    reporter = invocation.reporter
 
     def read_root(providers: list[str]) -> Root:
-        module = RootModule.open(directory, started_in or directory, given)
+        module = RootModule.open(invocation, directory, started_in or directory, given)
         with closing(module.runs):  # the plan has secrets, so it is deleted at once
             blocks = evaluate_blocks(module, providers, flags)
         pull = partial(module.state.read, url.slice)
         local = MirroredModule(module.binary, directory, "default", pull)
         root = Root(directory, blocks, None)
-        return add_drift_inputs(root, local, flags, connect, url.state, url.slice)
+        return add_drift_inputs(reporter, root, local, flags, connect, url.state, url.slice)
 
     options = replace(options, slice=url.slice)
-    connect = use or partial(use_server, settings)
+    connect = use or partial(invocation.connections.use_server, settings)
     find_plugins = partial(SearchPath.from_environment, search_path, directory=directory)
-    return _refresh(directory, url.state, read_root, find_plugins, options, progress, connect)
+    return _refresh(
+        reporter, directory, url.state, read_root, find_plugins, options, progress, connect
+    )
 
 
 def refresh_mirrored_module(
+    reporter: Reporter,
     directory: Path,
     state: BackendState,
     flags: Sequence[str],
     options: Options,
     *,
     settings: Settings,
-    use: Callable[[Work], Any],
+    use: Callable[[Work[Any]], Any],
     started_in: Path | None = None,
     search_path: Sequence[Path] = (),
     progress: Progress = lambda _done, _total: None,
@@ -105,11 +109,11 @@ def refresh_mirrored_module(
         nonlocal module
         binary = find_binary(directory, started_in or directory, settings)
         binary.variables.clear()  # Terraform does not contact Kilolock, so it gets no token
-        binary, locked_in = install_without_backend(binary, state.workspace, flags)
+        binary, locked_in = install_without_backend(reporter, binary, state.workspace, flags)
         module = MirroredModule(binary, locked_in, state.workspace, lambda: use(pull))
         require_variables(module.configuration, terraform_flags.collect("plan", flags))
         root = Root(directory, evaluate_blocks(module, providers, flags), None)
-        return add_drift_inputs(root, module, flags, use, state.name, "")
+        return add_drift_inputs(reporter, root, module, flags, use, state.name, "")
 
     def find_plugins() -> SearchPath:
         if module is None:  # nothing was installed
@@ -118,17 +122,20 @@ def refresh_mirrored_module(
         search = SearchPath.from_environment(search_path, environ=environ, directory=directory)
         return replace(search, locked=read_lock_file(module.locked_in))
 
-    return _refresh(directory, state.name, read_root, find_plugins, options, progress, use)
+    return _refresh(
+        reporter, directory, state.name, read_root, find_plugins, options, progress, use
+    )
 
 
 def _refresh(
+    reporter: Reporter,
     directory: Path,
     state: str,
     read_root: Callable[[list[str]], Root],
     find_plugins: Callable[[], SearchPath],
     options: Options,
     progress: Progress,
-    use: Callable[[Work], Any],
+    use: Callable[[Work[Any]], Any],
 ) -> Result:
     """Refresh a state with what `read_root` finds for the addresses of its providers."""
     options = replace(options, upgrade=True)
@@ -157,7 +164,7 @@ def _refresh(
             os.environ,
             progress,
             root,
-            on_stall=print_notice,
+            on_stall=reporter.notice,
             check_source=check_source,
         )
     )

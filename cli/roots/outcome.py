@@ -13,7 +13,6 @@ from msgspec import UNSET, Struct, UnsetType
 
 from cli.configuration.addresses import Node
 from cli.notices import is_warning
-from cli.output import shorten
 from cli.planning.summary import ChangeRecord
 from cli.planning.values.diff import ChangeValues
 from cli.policies.plans import StatePlan
@@ -21,6 +20,7 @@ from cli.policies.report import Report
 from cli.roots.effects import Effects
 from cli.roots.lookup import Lookup
 from cli.roots.root import DiscoveredRoot
+from cli.text import shorten
 
 
 class Status(Enum):

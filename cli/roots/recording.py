@@ -11,11 +11,11 @@ from typing import Final
 
 from cli import git
 from cli.applying import failures
-from cli.applying.invocation import STOPPED, Failure, current_invocation
-from cli.output import print_notice, shorten
+from cli.invocation import STOPPED, Failure
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import Outcomes
 from cli.roots.reviewing.review_file import Review
+from cli.text import shorten
 from pyengine.errors import KilolockError
 
 # After one of these errors, a further request to that server would only cost time.
@@ -30,7 +30,7 @@ def record_unfinished(
     `missing` describes the roots that are in the review file, but not in the checkout. If a result
     cannot be recorded, the user only gets a notice.
     """
-    invocation = current_invocation()
+    invocation = repository.invocation
     if missing:
         invocation.to_announce["the review"] = Failure(STOPPED, "; ".join(missing))
 
@@ -51,7 +51,8 @@ def record_unfinished(
 
         info = invocation.describe(review.checksum if review else None, root.name)
         try:
-            reason = failures.record(repository.servers.settings(root), failure, info, commit)
+            settings = repository.servers.settings(root)
+            reason = failures.record(invocation, settings, failure, info, commit)
         except KilolockError as exc:
             unrecorded.setdefault(exc.message, []).append(root.name)
             if exc.code in _SERVER_ERRORS:
@@ -61,4 +62,4 @@ def record_unfinished(
             invocation.to_announce[root.name] = replace(failure, reason=reason)
 
     for error, names in unrecorded.items():
-        print_notice(f"cannot record the result of {shorten(names)}: {error}")
+        repository.reporter.notice(f"cannot record the result of {shorten(names)}: {error}")

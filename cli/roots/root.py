@@ -14,8 +14,8 @@ from cli.configuration.addresses import Node, enclosing
 from cli.configuration.checkout import Checkout
 from cli.configuration.evaluation import UNKNOWN
 from cli.configuration.remote_state_urls import StateRead, find_reads
-from cli.output import shorten
 from cli.terraform.backend import ADDRESSES
+from cli.text import shorten
 from pyengine.backend_block import initialized_backend
 from pyengine.state_url import StateUrl
 

@@ -4,13 +4,11 @@ This file has the steps that concern the whole run: it starts the scheduler, com
 all root modules, and writes the reports. running/decisions.py follows a single root.
 """
 
-import sys
 import uuid
 from collections.abc import Callable
 from dataclasses import replace
 
-from cli.applying.invocation import current_invocation
-from cli.output import print_notice
+from cli.invocation import Invocation
 from cli.planning.request import Request
 from cli.planning.unfinished_runs import (
     warn_of_unfinished,
@@ -49,7 +47,7 @@ def run_repository(
     missing = find_missing(options.review, repository) if options.review else []
     if request.ignored_policies:
         require_known(request.ignored_policies, find_policies(repository))
-    request = _with_reviewed_overrides(request, options.review)
+    request = _with_reviewed_overrides(repository.invocation, request, options.review)
     if options.plan_json:
         plan_json.create_directory(options.plan_json)
     review_id = str(options.review.id if options.review else uuid.uuid4())
@@ -61,7 +59,7 @@ def run_repository(
     digests = _hash_roots(repository, options) if options.out else {}
 
     decisions = Decisions(repository, request, options)
-    jobs = Jobs(options.confirm or (lambda: False), sys.stdout.buffer)
+    jobs = Jobs(repository.invocation, repository.reporter.output)
     run_roots(
         decisions.order.roots,
         decisions.comparison.errors,
@@ -117,12 +115,14 @@ def _add_unfinished_runs(repository: Repository, outcomes: Outcomes) -> None:
         outcomes[root].notices += warn_of_unfinished(address.state, runs)
 
 
-def _with_reviewed_overrides(request: Request, review: Review | None) -> Request:
+def _with_reviewed_overrides(
+    invocation: Invocation, request: Request, review: Review | None
+) -> Request:
     """Also ignore the policies that the review has ignored, and record that with each run."""
     if not (review and review.ignored_policies):
         return request
     added = [name for name in review.ignored_policies if name not in request.ignored_policies]
-    current_invocation().overrides += [f"{OVERRIDE} {name}" for name in added]
+    invocation.overrides += [f"{OVERRIDE} {name}" for name in added]
     return replace(request, ignored_policies=[*request.ignored_policies, *added])
 
 
@@ -146,5 +146,7 @@ def _count_jobs(repository: Repository, request: Request, options: RunOptions) -
         unchecked -= set(review.passed_policies)
     if not unchecked:
         return options.most_jobs
-    print_notice("applying one root module at a time, so that policies see the earlier changes")
+    repository.reporter.notice(
+        "applying one root module at a time, so that policies see the earlier changes"
+    )
     return 1

@@ -58,7 +58,7 @@ ROWS = """
 
 @pytest.mark.slow
 @pytest.mark.opentofu
-def test_the_view_equals_the_state_after_the_apply(terraform, backend):
+def test_the_view_equals_the_state_after_the_apply(invocation, terraform, backend):
     terraform.apply(BEFORE)
     terraform.write(AFTER)
     terraform.write('resource "terraform_data" "new" { input = "moved" }', "child/main.tf")
@@ -69,7 +69,7 @@ def test_the_view_equals_the_state_after_the_apply(terraform, backend):
     is_planned = "state_name in (select state_name from planned_changes)"
     query = f"{ROWS} from planned_resources where {is_planned}"
     settings = load({"state_url": backend.address})
-    (result,) = run_check(settings, "", [plan], [Policy("all", query)]).policies
+    (result,) = run_check(invocation, settings, "", [plan], [Policy("all", query)]).policies
     terraform("apply", "tfplan")
     applied = backend.rows(f"{ROWS} from kl.resources where state_name = %(name)s")
     assert {(row.state_name, row.address, row.message) for row in result.violations} == set(applied)

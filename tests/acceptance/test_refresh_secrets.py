@@ -15,7 +15,7 @@ PROVIDER = 'provider["terraform.io/builtin/terraform"]'
 
 
 @pytest.fixture
-def evaluate(terraform, monkeypatch):
+def evaluate(invocation, terraform, monkeypatch):
     """Evaluate a block with a secret. Its run stays, as it does when the server is unreachable."""
     terraform.apply('resource "terraform_data" "a" {}')
 
@@ -23,7 +23,7 @@ def evaluate(terraform, monkeypatch):
         terraform.write(f'provider "terraform" {{\n  token = "s3cret"\n  region = {region}\n}}')
         for name, value in kl(terraform).environment().items():
             monkeypatch.setenv(name, value)
-        root = RootModule.open(terraform.folder, terraform.folder)
+        root = RootModule.open(invocation, terraform.folder, terraform.folder)
         try:
             return evaluate_blocks(root, [PROVIDER], [])[PROVIDER]
         finally:

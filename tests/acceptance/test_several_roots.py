@@ -24,7 +24,9 @@ word = "NAME"
 
 @pytest.mark.slow
 @pytest.mark.parametrize("scope", [{"files": ["main.tf"]}, {"changed": True}], ids=["f", "changed"])
-def test_two_root_modules_from_a_third_directory(folder, service, tmp_path, monkeypatch, scope):
+def test_two_root_modules_from_a_third_directory(
+    invocation, folder, service, tmp_path, monkeypatch, scope
+):
     roots = {name: folder() for name in ("network", "app")}
     for name, terraform in roots.items():
         address = service.backend().address
@@ -40,9 +42,9 @@ def test_two_root_modules_from_a_third_directory(folder, service, tmp_path, monk
     (tmp_path / "elsewhere" / ".kl.toml").write_text('protocol = "http"')
 
     for name, terraform in [*roots.items(), *roots.items()]:
-        root = RootModule.open(terraform.folder, tmp_path / "elsewhere")
+        root = RootModule.open(invocation, terraform.folder, tmp_path / "elsewhere")
         with closing(root.runs):
-            last = plan_request(Planner(root), Request("plan", [], **scope), pytest.fail).last
+            last = plan_request(Planner(root), Request("plan", [], **scope)).last
         (change,) = last.plan.changes
         assert change.address == f"terraform_data.{name}"
         assert change.after["input"][1] == [name, f"{name}\n"]

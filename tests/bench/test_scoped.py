@@ -38,8 +38,11 @@ from cli.configuration.variables import Variables
 from cli.planning.changed.receipts import Receipts
 from cli.planning.root_module import RootModule
 from cli.terraform.prior_state import PriorState
-receipts = Receipts(RootModule.open(Path(), Path()), Variables(Path(), []))
-receipts.record(receipts.digests, PriorState.from_shown({}), 1)
+from cli.invocation import Invocation
+from cli.terminal import Terminal
+with Invocation(Terminal()) as invocation:
+    receipts = Receipts(RootModule.open(invocation, Path(), Path()), Variables(Path(), []))
+    receipts.record(receipts.digests, PriorState.from_shown({}), 1)
 """
 
 

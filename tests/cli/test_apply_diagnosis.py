@@ -4,8 +4,8 @@ import pytest
 
 from cli.applying.diagnosis import Diagnosis
 from cli.applying.failures import message_for
-from cli.applying.invocation import Failure, find_job_url
 from cli.configuration.graph import Configuration
+from cli.invocation import Failure, find_job_url
 
 GITHUB = {
     "GITHUB_SERVER_URL": "https://git.example.com",

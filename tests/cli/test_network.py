@@ -15,6 +15,7 @@ import pytest
 
 from cli.client import http_client, retries
 from cli.client.http_transport import proxy_for
+from cli.terminal import Terminal
 from pyengine.errors import KilolockError
 from pyengine.settings import load
 from tests.support.certificates import self_signed
@@ -140,7 +141,7 @@ def test_a_forced_upload_is_not_repeated(kl, gateway, backend, waits):
 def test_a_lost_response_is_requested_again_if_that_is_safe(service, backend, waits, tmp_path):
     async def run(proxy):
         settings = load({"state_url": proxy.url}, env={}, cwd=tmp_path)
-        async with aclosing(http_client.HttpClient(settings, set())) as client:
+        async with aclosing(http_client.HttpClient(settings, set(), Terminal())) as client:
             await client.call("check_health", {})
             proxy.lose += ["POST"]
             await client.call("state_history", {"state": backend.name})
@@ -297,7 +298,7 @@ def test_a_function_or_argument_that_the_server_lacks(service, tmp_path):
     async def code(function, **arguments):
         settings = load({"state_url": service.url}, env={}, cwd=tmp_path)
         with pytest.raises(KilolockError) as caught:
-            async with aclosing(http_client.HttpClient(settings, set())) as client:
+            async with aclosing(http_client.HttpClient(settings, set(), Terminal())) as client:
                 await client.call(function, arguments)
         return caught.value.code
 
@@ -323,7 +324,7 @@ def test_a_command_outlives_a_restart_of_the_server(service, tmp_path, monkeypat
 
         async def run():
             settings = load({"state_url": url}, env={"KL_TOKEN": token}, cwd=tmp_path)
-            async with aclosing(http_client.HttpClient(settings, set())) as client:
+            async with aclosing(http_client.HttpClient(settings, set(), Terminal())) as client:
                 await client.call("check_health", {})
                 stack.close()
                 assert isinstance(json.loads(await client.call("list_states", {})), list)
@@ -342,12 +343,14 @@ def test_all_proxy_is_the_fallback(name):
 
 
 _FORKING = """
-import os, sys, click
-from cli.client import call_server
+import os, sys
+from cli.invocation import Invocation
+from cli.terminal import Terminal
 from pyengine.errors import KilolockError
 from pyengine.settings import load
 
-with click.Context(click.Command("kl")):
+with Invocation(Terminal()) as invocation:
+    call_server = invocation.connections.call_server
     call_server(load({"state_url": sys.argv[1] + "/v1/states/a"}), "list_states")
     print("reached", flush=True)
     input()

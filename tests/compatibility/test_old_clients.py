@@ -157,23 +157,23 @@ def test_a_server_of_format_1_gives_no_wrong_result(newest_cluster, old_database
             assert httpx.request(method, url, json=body, timeout=60).status_code >= 500, method
 
 
-def test_an_old_server_has_no_policies(newest_cluster, old_database, checkouts, kl):
+def test_an_old_server_has_no_policies(invocation, newest_cluster, old_database, checkouts, kl):
     with (
         newest_cluster.clone(old_database(newest_cluster, FORMAT_2)) as database,
         checkouts[FORMAT_2].serving(database) as server,
     ):
-        assert stored_policies(load({"state_url": server})) == []
+        assert stored_policies(invocation, load({"state_url": server})) == []
         assert "kl: server_too_old" in kl("check", "-state-url", server).err
 
 
-def test_an_old_server_ends_no_conflict(newest_cluster, old_database, checkouts):
+def test_an_old_server_ends_no_conflict(invocation, newest_cluster, old_database, checkouts):
     user = Link(Relation.USES, "queue.a", "app", "worker.a", "queue")
     queue = Identity.of("queue.a", {"id": "jobs"})
     with (
         newest_cluster.clone(old_database(newest_cluster, FORMAT_2)) as database,
         checkouts[FORMAT_2].serving(database) as server,
     ):
-        client = StateClient(load({"state_url": f"{server}/v1/states/prod"}))
+        client = StateClient(invocation, load({"state_url": f"{server}/v1/states/prod"}))
         decide = partial(decide_conflicts, client.call, "", users=[user], destroyed=[queue])
         # There is nothing to decide, so no request fails.
         assert decide(changes=[UserChange("app", "worker.other", "delete")]) == [user]

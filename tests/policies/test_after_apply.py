@@ -20,17 +20,19 @@ ADDED = "warning: the apply has added a violation of policy names: "
 
 
 @pytest.fixture
-def apply(server, sign_in):
+def apply(invocation, server, sign_in):
     """Check a plan of `app`, store the given states, and return the notices of the second check."""
 
     def apply(policy, *changes, slice_name="", **documents):
         sign_in("state:read", **({"slice": slice_name} if slice_name else {}))
         settings = load()
         with stored(server, "names", policy):
-            report = check_plans(settings, [read_plan(plan(*changes), "app", slice_name)])
+            report = check_plans(
+                invocation, settings, [read_plan(plan(*changes), "app", slice_name)]
+            )
             for name, document in documents.items():
                 server.backend(name).post(document).raise_for_status()
-            return name_added_violations(settings, report)
+            return name_added_violations(invocation, settings, report)
 
     return apply
 

@@ -100,12 +100,12 @@ def test_destroying_a_deposed_object_keeps_the_current_one(server, found):
 
 
 @pytest.mark.usefixtures("kl")
-def test_a_reviewed_removal_frees_the_name_and_violates_nothing(server):
+def test_a_reviewed_removal_frees_the_name_and_violates_nothing(invocation, server):
     server.backend("shop").post(queues(a="jobs"))
     plans = [read_plan(ADD_JOBS, "app"), removal_plan(["queue.a"], "shop")]
     removed = "select *, 'removed' as message from planned_changes where attributes is null"
     with stored(server, "names", TAKEN), stored(server, "removed", removed):
-        report = check_plans(load(), pickle.loads(pickle.dumps(plans)))  # noqa: S301
+        report = check_plans(invocation, load(), pickle.loads(pickle.dumps(plans)))  # noqa: S301
     assert [result.has_passed for result in report.policies] == [True, True]
 
 

@@ -93,11 +93,13 @@ def test_secrets_that_another_plan_exports(seen):
 
 
 @pytest.mark.usefixtures("kl")
-def test_secrets_that_a_preview_has_read(server):
+def test_secrets_that_a_preview_has_read(invocation, server):
     keyed = change('queue.a["planted-key"]', "create", None, "planted-key")
     names = "select *, attributes ->> 'name' as message from planned_changes"
     with stored(server, "names", names):
-        report = check_plans(load(), [read_plan(plan(keyed), "app", secrets=["planted-key"])])
+        report = check_plans(
+            invocation, load(), [read_plan(plan(keyed), "app", secrets=["planted-key"])]
+        )
     assert report.lines()[0] == f'policy names: queue.a["***"] in app: {MASK}'
 
 

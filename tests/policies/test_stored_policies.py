@@ -48,12 +48,12 @@ def test_no_policy_is_added_while_queries_are_disabled(kld):
     assert "queries are disabled" in kld("policy", "add", "a", "-", sql=TAKEN, KL_QUERY_URL=None)
 
 
-def test_a_policy_sees_only_its_environment(server, check, kl):
+def test_a_policy_sees_only_its_environment(invocation, server, check, kl):
     other = server.call("create_environment", workspace="default", name="other")
     server.backend("shop").post(queues(a="jobs", b="jobs"))
     server.backend(f"{other}/shop").post(queues(c="jobs"))
     with stored(server, "names", TAKEN, environment="default/other"):
-        assert stored_policies(load()) == []
+        assert stored_policies(invocation, load()) == []
         assert kl("check").lines == ["1 policy, 0 violations."]
         assert check({"shop": ADD_JOBS, f"{other}/shop": ADD_JOBS}).lines[:-1] == [
             f"policy names: queue.c in {other}/shop: the name jobs is taken",
@@ -122,12 +122,15 @@ def test_a_timeout_affects_no_other_policy(server, kl, monkeypatch):
 
 
 @pytest.mark.usefixtures("kl")
-def test_a_server_without_a_query_role_passes_nothing(server, monkeypatch):
+def test_a_server_without_a_query_role_passes_nothing(invocation, server, monkeypatch):
     plans = [read_plan(ADD_JOBS, "app")]
     with serving(KL_DATABASE_URL=server.database.conninfo()) as (_, url):
         monkeypatch.setenv("KL_STATE_URL", url)
         with stored(server, "names", TAKEN):
-            enforced, ignored = check_plans(load(), plans), check_plans(load(), plans, ["names"])
+            enforced, ignored = (
+                check_plans(invocation, load(), plans),
+                check_plans(invocation, load(), plans, ["names"]),
+            )
     assert enforced.refusal.endswith("add -ignore-policy names")
     assert ignored.refusal is None
 

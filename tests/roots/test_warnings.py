@@ -6,8 +6,7 @@ import subprocess
 import pytest
 
 from cli import git
-from cli.notices import Callout, as_warning
-from cli.output import RoutineNotice
+from cli.notices import Callout, RoutineNotice, as_warning
 from cli.planning.summary import ChangeRecord, code
 from cli.roots.outcome import RootOutcome, Status
 from cli.roots.reviewing.report import as_markdown

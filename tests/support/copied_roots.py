@@ -8,13 +8,14 @@ import sys
 import tempfile
 from pathlib import Path
 
-from cli.client import call_server
 from cli.configuration.addresses import show
+from cli.invocation import Invocation
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.finding.servers import Servers
 from cli.roots.skipping.receipts import SkipRule, digests_of
 from cli.roots.skipping.survey import ReceiptComparison
+from cli.terminal import Terminal
 
 
 def record_empty_plans(repository, names):
@@ -47,13 +48,12 @@ def record_empty_plans(repository, names):
                 "refreshed": True,
             },
         }
-        settings = repository.servers.settings(root)
         for function, arguments in calls.items():
-            call_server(settings, function, state=root.address.state, **arguments)
+            repository.servers.call(root, function, state=root.address.state, **arguments)
 
 
 if __name__ == "__main__":
     top = Path(sys.argv[1])
-    servers = Servers({}, runs_terraform=True)
-    with tempfile.TemporaryDirectory() as scratch:
+    with Invocation(Terminal()) as invocation, tempfile.TemporaryDirectory() as scratch:
+        servers = Servers(invocation, {}, runs_terraform=True)
         record_empty_plans(Repository(top, top, servers, [], Path(scratch)), set(sys.argv[2:]))

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 from psycopg.rows import dict_row
 
-from cli.client import SqlClient
+from cli.client.sql_client import SqlClient
 from pyengine import db, states
 from pyengine.places import Places
 from pyengine.provider.discovery import SearchPath

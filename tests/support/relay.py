@@ -23,10 +23,13 @@ from cli.main import _show_log
 from cli.planning.foreground import run_command
 from cli.planning.relaying import texts_of_plan
 from cli.planning.root_module import RootModule
+from cli.invocation import Invocation
+from cli.terminal import Terminal
 _show_log("info")
-root = RootModule.open(Path.cwd(), Path.cwd())
-texts = lambda: texts_of_plan(root, root.configuration, "")
-sys.exit(run_command(root, ["validate", *sys.argv[1:]], texts))
+with Invocation(Terminal()) as invocation:
+    root = RootModule.open(invocation, Path.cwd(), Path.cwd())
+    texts = lambda: texts_of_plan(root, root.configuration, "")
+    sys.exit(run_command(root, ["validate", *sys.argv[1:]], texts))
 """
 _READER = """
 provider "restapi" {

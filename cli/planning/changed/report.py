@@ -13,7 +13,7 @@ from typing import Protocol
 
 from cli import git
 from cli.configuration.addresses import Node, addresses, is_root_output, show
-from cli.output import RoutineNotice, print_notice, shorten
+from cli.notices import RoutineNotice
 from cli.planning.changed.outline import Outline
 from cli.planning.changed.reasons import PlanCause, Reason
 from cli.planning.hints import names
@@ -21,7 +21,8 @@ from cli.planning.orphans import Orphans
 from cli.planning.request import NOT_REFRESHED, Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
-from cli.planning.verification import compare, print_differences
+from cli.planning.verification import compare, report_differences
+from cli.text import shorten
 from pyengine.errors import KilolockError
 from pyengine.wording import count
 
@@ -137,20 +138,20 @@ def verify(changed: ChangedResult, last: Round) -> bool:
     if full is not last:
         changed.record(full)
     if not differences:
-        print_notice("verify: the plan equals the unscoped plan")
+        root.reporter.notice("verify: the plan equals the unscoped plan")
         return True
 
-    print_differences("MISMATCH", differences)
+    report_differences(root, "MISMATCH", differences)
     if changed.outline.may_write:
         contradicted = {difference.change.node for difference in differences}
         root.state.call("drop_receipts", addresses=addresses(contradicted))
     outcome = "were dropped" if changed.outline.may_write else "stay, since this token cannot write"
-    print_notice(
+    root.reporter.notice(
         f"verify: the plans disagree; the wrong cached results {outcome}. If a resource type reads"
         " the clock or local files, add it to always_plan in .kl.toml"
     )
     if changed.refreshes:
-        print_notice(
+        root.reporter.notice(
             "verify: the unscoped plan also shows drift that kl refresh has not stored yet"
         )
     return False

@@ -21,7 +21,6 @@ from cli.configuration.addresses import Node, addresses, node_of, parse_target
 from cli.configuration.cut import Cut, Scope, cut
 from cli.configuration.items import FallbackError
 from cli.configuration.variables import Variables
-from cli.output import print_notice
 from cli.planning import accounts
 from cli.planning.changed import downstream, report
 from cli.planning.changed.drift import Drift, find_drift, find_read_drift, find_refreshed
@@ -176,7 +175,9 @@ class ChangedScope:
 
         if state_changed:
             self._require_refresh_of_drift(receipts, last)
-            print_notice("no results were cached, because the state changed during the plan")
+            self.root.reporter.notice(
+                "no results were cached, because the state changed during the plan"
+            )
         else:
             self.record(last)
         return False
@@ -263,17 +264,19 @@ class ChangedScope:
         pending_drift = self._require_refresh_of_drift(receipts, last)
         directories = {configuration.module(module) for module in configuration.modules}
         if self._variables.was_edited() or any(directory.was_edited() for directory in directories):
-            print_notice("no results were cached, because a file changed during the plan")
+            self.root.reporter.notice(
+                "no results were cached, because a file changed during the plan"
+            )
             return
         objects = [] if last.cut else configuration.objects  # `plan_cut` has checked a cut
         if reason := find_other_provider(configuration, last.plan, objects):
-            print_notice(f"no results were cached, because {reason}")
+            self.root.reporter.notice(f"no results were cached, because {reason}")
             return
 
         may_change = self.root.statements.connected(change.node for change in last.plan.changes)
         may_change.update(self._affected(receipts, last), last.outdated, pending_drift)
         planned = last.cut.keep if last.cut else receipts.digests.keys()
-        with bookkeeping("cache the results of this plan"):
+        with bookkeeping(self.root.reporter, "cache the results of this plan"):
             receipts.record(planned - may_change, last.plan.state, self.outline.version_no)
 
     def _require_refresh_of_drift(self, receipts: Receipts, last: Round) -> set[Node]:
@@ -287,7 +290,7 @@ class ChangedScope:
         changing = {change.node for change in last.plan.changes}
         pending = _drift_read_by(changing, receipts, drift) | (changing & drift.keys())
         if pending:
-            with bookkeeping("record the drift that this plan has found"):
+            with bookkeeping(self.root.reporter, "record the drift that this plan has found"):
                 self.root.state.call("forget_readings", blocks=addresses(pending))
         return pending
 

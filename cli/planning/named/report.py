@@ -16,15 +16,15 @@ from typing import Final, Protocol
 from cli.configuration.addresses import Node, enclosing, is_root_output, parent, show
 from cli.configuration.cut import Scope
 from cli.configuration.graph import Configuration
-from cli.output import print_notice, shorten
 from cli.planning.dependents import Impact
 from cli.planning.hints import as_targets, names
 from cli.planning.orphans import Orphans
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.planning.verdict import Finding, Guard
-from cli.planning.verification import compare, print_differences
+from cli.planning.verification import compare, report_differences
 from cli.terraform.plan import PlannedChange
+from cli.text import shorten
 from pyengine.wording import count
 
 _MOST_GROUPS: Final = 40
@@ -141,11 +141,11 @@ def verify(named: NamedResult, last: Round) -> bool:
         else:
             omitted.append(difference)
 
-    print_differences("left out", omitted)
-    print_differences("MISMATCH", mismatches)
+    report_differences(root, "left out", omitted)
+    report_differences(root, "MISMATCH", mismatches)
     verdict = "disagree" if mismatches else "agree"
     left_out = count(len(omitted), "change")
-    print_notice(f"verify: the plans {verdict} inside the scope; it leaves out {left_out}")
+    root.reporter.notice(f"verify: the plans {verdict} inside the scope; it leaves out {left_out}")
     return not mismatches
 
 

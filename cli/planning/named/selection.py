@@ -35,7 +35,6 @@ from cli.configuration.directory import File, read_file
 from cli.configuration.expressions import CONFIGURATION
 from cli.configuration.items import OBJECTS, STATEMENTS, kind_of
 from cli.configuration.variables import Variables
-from cli.output import print_notice
 from cli.planning.hints import as_targets, names
 from cli.planning.orphans import Orphans
 from cli.planning.root_module import RootModule
@@ -194,7 +193,7 @@ class Selection:
             still_assigned.update(self._variables.files[file])
         self.inputs.update(node for node in declared if node.name not in still_assigned)
         if not self._variables.files[path]:
-            print_notice(f"{name} sets no variables")
+            self._root.reporter.notice(f"{name} sets no variables")
 
     def _add_data_file(self, name: str, path: Path) -> None:
         if name.endswith((".tfvars", ".tfvars.json")):
@@ -210,9 +209,11 @@ class Selection:
         if not found and not path.exists() and git.last_content(path) is None:
             raise _invalid(f"{name} does not exist")
         if not found:
-            print_notice(f"no block was found that reads {name}")
+            self._root.reporter.notice(f"no block was found that reads {name}")
         elif not path.exists():
-            print_notice(f"{name} does not exist; planning the blocks that would read it")
+            self._root.reporter.notice(
+                f"{name} does not exist; planning the blocks that would read it"
+            )
         self._add_nodes(found)
         self._add_dependents({node for node in found if node.kind != "resource"})
 

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from msgspec import UNSET, Struct
 
-from cli.output import escaped
+from cli.text import escaped
 from pyengine.wording import count
 
 Json = Any

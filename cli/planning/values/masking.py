@@ -11,10 +11,8 @@ import msgspec
 from msgspec import Raw, Struct
 from msgspec.structs import asdict, replace
 
-from cli import client
 from cli.configuration.addresses import Node
 from cli.configuration.cut import find_encryption
-from cli.output import encode_json, shorten
 from cli.planning.root_module import RootModule
 from cli.planning.values.diff import Attributes, ChangeValues
 from cli.planning.values.exposure import Exposure, MoreSecrets, Previewed
@@ -22,6 +20,7 @@ from cli.planning.values.unknown import planned_attributes
 from cli.policies.plan_json import Change, Json, PlanJson, ResourceChange, decode_values, parse_plan
 from cli.policies.plans import compact, encode_plan, identify, is_change, marked_parts
 from cli.terraform.plan import Plan
+from cli.text import encode_json, shorten
 from pyengine.errors import KilolockError
 
 # Data sources that compose a document, and return their arguments unchanged.
@@ -132,7 +131,9 @@ def read_values(
         ),
         review_id=review_id,
     )
-    response = client.use_server(root.settings, lambda server: server.plan_values(compact(encoded)))
+    response = root.invocation.connections.use_server(
+        root.settings, lambda server: server.plan_values(compact(encoded))
+    )
     return _result_of(response, plan, plan_json, exposure)
 
 

@@ -7,12 +7,10 @@ and reads whose removal is not applied yet.
 
 from dataclasses import dataclass, field
 
-from cli.client import call_server
 from cli.configuration.addresses import node_of
 from cli.roots.finding.repository import Repository
 from cli.roots.root import DiscoveredRoot
 from pyengine.errors import KilolockError
-from pyengine.settings import Settings
 from pyengine.state_url import StateUrl
 
 
@@ -44,7 +42,7 @@ def find_readers(root: DiscoveredRoot, repository: Repository) -> StateReaders:
                     found.roots.add(other)
 
     try:
-        rows = call_server(repository.servers.settings(root), "output_consumers", state=own.state)
+        rows = repository.servers.call(root, "output_consumers", state=own.state)
     except KilolockError as exc:
         rows = []
         if exc.code != "state_not_found":
@@ -62,16 +60,19 @@ def find_readers(root: DiscoveredRoot, repository: Repository) -> StateReaders:
     return found
 
 
-def is_empty(settings: Settings, address: StateUrl) -> bool:
-    """Return whether a state or slice is known to have neither a managed object nor an output."""
+def is_empty(repository: Repository, root: DiscoveredRoot, address: StateUrl) -> bool:
+    """Return whether a state or slice is known to have neither a managed object nor an output.
+
+    The request has the credentials of `root`.
+    """
     arguments = {"state": address.state, "slice": address.slice}
     try:
-        outline = call_server(settings, "state_outline", **arguments)
+        outline = repository.servers.call(root, "state_outline", **arguments)
         if not outline["version_no"]:
             return True
         if outline["outputs"]:
             return False
-        rows = call_server(settings, "list_resources", **arguments)
+        rows = repository.servers.call(root, "list_resources", **arguments)
     except KilolockError:  # for example, the state is encrypted, or the token cannot read it
         return False
     return all(node_of(row["address"]).kind == "data" for row in rows)

@@ -19,15 +19,15 @@ from pathlib import Path, PurePosixPath
 from types import MappingProxyType
 from typing import Any, Final
 
-from cli.client import call_server
 from cli.configuration.checkout import Checkout
 from cli.configuration.remote_state_urls import StateRead
 from cli.notices import as_warning
-from cli.output import shorten
+from cli.reporter import Reporter
 from cli.roots.finding.discovery import Discovery
 from cli.roots.finding.servers import Servers, StateHead, Wanted, own_states, recorded_path
 from cli.roots.root import DiscoveredRoot
 from cli.terraform import flags as terraform_flags
+from cli.text import shorten
 from pyengine.errors import KilolockError
 from pyengine.settings.trust import same_server
 from pyengine.state_url import StateUrl
@@ -58,6 +58,7 @@ class Repository:
         self.top = top
         self.started_in = started_in
         self.servers = servers
+        self.invocation = servers.invocation
         self._flags = flags
         self.only, self.exclude = list(only), list(exclude)
         self.is_destroy: Final = terraform_flags.is_on(flags, "-destroy")
@@ -101,6 +102,11 @@ class Repository:
         # The server groups the states of one repository under this ID.
         self.id, recorded = servers.siblings(self.heads)
         self.warnings: Final = self._find_warnings(discovery.uncovered, recorded)
+
+    @property
+    def reporter(self) -> Reporter:
+        """Return the command's reporter."""
+        return self.invocation.reporter
 
     def selects(self, name: str) -> bool:
         """Return whether -only and -exclude select a root or a directory."""
@@ -229,9 +235,10 @@ class Repository:
         root = self._client_for(reader, address)
         if root is None:
             return {}
-        settings = self.servers.settings(root)
         try:
-            found = call_server(settings, "read_outputs", state=address.state, slice=address.slice)
+            found = self.servers.call(
+                root, "read_outputs", state=address.state, slice=address.slice
+            )
         except KilolockError as exc:
             if exc.code not in ("state_not_found", "slice_not_found", "environment_not_found"):
                 raise

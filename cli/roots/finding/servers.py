@@ -17,8 +17,9 @@ from urllib.parse import parse_qsl, urlsplit
 import msgspec
 from msgspec import Struct
 
-from cli.client import call_server
 from cli.configuration.data_files import repository_of
+from cli.invocation import Invocation
+from cli.planning.state_client import StateClient
 from cli.planning.unfinished_runs import (
     UnfinishedRun,
 )
@@ -57,12 +58,15 @@ class StateHead(Struct, frozen=True):
 class Servers:
     """The settings of each root, and the requests that cover many roots."""
 
-    def __init__(self, options: Mapping[str, object], *, runs_terraform: bool) -> None:
+    def __init__(
+        self, invocation: Invocation, options: Mapping[str, object], *, runs_terraform: bool
+    ) -> None:
         """Take the connection `options` of the command line.
 
         If the command `runs_terraform`, TF_HTTP_PASSWORD reaches every root's server anyway, so kl
         may send it too.
         """
+        self.invocation = invocation
         self.options = options
         self._env = dict(os.environ)
         self._runs_terraform = runs_terraform
@@ -82,6 +86,14 @@ class Servers:
     def settings(self, root: DiscoveredRoot) -> Settings:
         """Return the settings that `kl plan` would have in an initialized root."""
         return replace(self._settings[self._key(root)], state_url=root.url)
+
+    def call(self, root: DiscoveredRoot, function: str, /, **arguments: Any) -> Any:  # noqa: ANN401
+        """Call a function of `kl` on a root's server, with that root's credentials."""
+        return self.invocation.connections.call_server(self.settings(root), function, **arguments)
+
+    def state_of(self, root: DiscoveredRoot) -> StateClient:
+        """Return a client for a root's own state."""
+        return StateClient(self.invocation, self.settings(root))
 
     def _key(self, root: DiscoveredRoot) -> str:
         """Return a key that is equal for the roots that share credentials and a .kl.toml.
@@ -189,7 +201,7 @@ class Servers:
             root, first = wanted[positions[0]]
             states = [wanted[position][1].state for position in positions]
             try:
-                rows = call_server(self.settings(root), "sibling_roots", states=states)
+                rows = self.call(root, "sibling_roots", states=states)
             except KilolockError as exc:
                 if exc.code != "forbidden":  # a token for a slice sees no other state
                     raise
@@ -227,7 +239,7 @@ class Servers:
                     for name, array in arrays.items()
                 }
                 try:
-                    return list(call_server(self.settings(root), function, **given, **common))
+                    return list(self.call(root, function, **given, **common))
                 except KilolockError as exc:
                     if exc.code not in _SINGLE_STATE_ERRORS or len(positions) == 1:
                         return [exc] * len(positions)

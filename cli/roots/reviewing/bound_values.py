@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from cli.configuration.addresses import node_of
-from cli.output import escaped, shorten
 from cli.planning.root_module import RootModule
 from cli.planning.summary import ChangeRecord, records_of
 from cli.planning.values.diff import UNKNOWN, Json, contrast
@@ -20,6 +19,7 @@ from cli.roots.reviewing.review_file import ReviewedRoot
 from cli.roots.reviewing.secret_outputs import SecretOutputs
 from cli.roots.running.work import RootTask
 from cli.terraform.plan import Plan
+from cli.text import escaped, shorten
 
 _MOST_NAMED: Final = 3
 _MOST_ENTRIES: Final = 10
@@ -31,7 +31,7 @@ def name_other_values(
     module: RootModule,
     plan: Plan,
     show: Callable[[], bytes],
-    notify: Callable[[str], None],
+    notices: list[str],
     reviewed: ReviewedRoot | None,
 ) -> str | None:
     """Name the planned values that differ from the reviewed ones. `show` gives the plan's JSON."""
@@ -68,7 +68,8 @@ def name_other_values(
     if reason := _name_differences(plan, planned, inputs, differences, reviewed):
         return escaped(reason)
     if names := ", ".join(sorted(differences.free)):
-        notify(escaped(f"these inputs differ from the review, and are free: {names}"))
+        notices.append(escaped(f"these inputs differ from the review, and are free: {names}"))
+        module.reporter.notice(notices[-1])
     return None
 
 

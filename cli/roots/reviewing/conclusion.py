@@ -11,9 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cli.notices import as_warning, is_warning
-from cli.output import print_notice, shorten
 from cli.planning.request import NOT_REFRESHED, Request
-from cli.planning.state_client import StateClient
 from cli.policies.report import Report
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
@@ -25,6 +23,7 @@ from cli.roots.reviewing.lookups import suggest_order
 from cli.roots.reviewing.review_file import Review
 from cli.roots.running.work import RunOptions
 from cli.roots.skipping.survey import ReceiptComparison
+from cli.text import shorten
 
 
 @dataclass(frozen=True)
@@ -41,29 +40,29 @@ class Conclusion:
     command_with: Callable[[list[str]], str]
 
     def report(
-        self, outcomes: Outcomes, missing: list[str], unprinted: list[str], policies: Report
+        self, outcomes: Outcomes, missing: list[str], unreported: list[str], policies: Report
     ) -> None:
-        """Print the table and the notices, and write the summary if one was requested.
+        """Report the table and the notices, and write the summary if one was requested.
 
-        `missing` describes the reviewed roots that this checkout lacks. `unprinted` has the notices
-        that were found after their roots had ended, so that the log does not have them yet.
+        `missing` describes the reviewed roots that this checkout lacks. `unreported` has the
+        notices that were found after their roots had ended, so that the log lacks them.
         """
-        command = self.request.command
+        command, reporter = self.request.command, self.repository.reporter
         notes = [*map(as_warning, missing), *self._notes(outcomes)]
         named = {root.name: outcome for root, outcome in outcomes.items()}
 
         for line in policies.lines():
-            print_notice(line)
+            reporter.notice(line)
         if command == "plan" and policies.refusal:  # an apply has it in the table
             notes.append(policies.refusal)
-        report.print_outcomes(command, named, explain=self.request.explain)
+        reporter.roots_ended(report.table_of(command, named, explain=self.request.explain))
 
         warnings = []
         for name, outcome in named.items():
             warnings += [f"{name}: {line}" for line in outcome.warnings]
         warnings += filter(is_warning, notes)
-        for note in dict.fromkeys([*warnings, *unprinted, *notes]):
-            print_notice(note)
+        for note in dict.fromkeys([*warnings, *unreported, *notes]):
+            reporter.notice(note)
 
         if self.options.summary:
             callouts = policies.callouts(_roots_by_state(outcomes))
@@ -102,7 +101,7 @@ class Conclusion:
         for root, outcome in outcomes.items():
             reviewed = review.by_name.get(root.name)
             if reviewed and reviewed.changes and outcome.status is Status.UNCHANGED:
-                state = StateClient(self.repository.servers.settings(root))
+                state = self.repository.servers.state_of(root)
                 reason = "already applied" if was_applied(state, reviewed) else "not needed"
                 by_reason[reason].append(root.name)
         return [

@@ -13,7 +13,6 @@ from collections.abc import Iterable, Iterator
 from cli.configuration.addresses import node_of
 from cli.conflicts.links import OVERRIDE, Link, Relation
 from cli.notices import as_warning
-from cli.output import shorten
 from cli.planning.runs import ERRORED
 from cli.roots.finding.order import Order
 from cli.roots.finding.readers import find_readers, is_empty
@@ -21,6 +20,7 @@ from cli.roots.finding.repository import Repository
 from cli.roots.outcome import Outcomes, RootOutcome, Status
 from cli.roots.reviewing.lookups import find_affected
 from cli.roots.root import DiscoveredRoot, name_roots
+from cli.text import shorten
 
 
 def skip_if_empty(root: DiscoveredRoot, repository: Repository) -> RootOutcome | None:
@@ -40,10 +40,9 @@ def name_remaining_readers(
 ) -> str | None:
     """Return why a root must not be destroyed. A reader with an empty state does not count."""
     readers = find_readers(root, repository)
-    settings = repository.servers.settings(root)
     not_destroyed_first = readers.roots.difference(order.follows[root])
     remaining = {other for other in not_destroyed_first if not _is_destroyed(other, repository)}
-    states = sorted(str(state) for state in readers.states if not is_empty(settings, state))
+    states = sorted(str(state) for state in readers.states if not is_empty(repository, root, state))
 
     reasons = []
     if names := name_roots(remaining.difference(repository.roots)):
@@ -118,4 +117,4 @@ def _is_destroyed(root: DiscoveredRoot, repository: Repository) -> bool:
     """Return whether a root's state is empty, and no errored.tfstate may have further objects."""
     if (root.directory / ERRORED).exists():
         return False
-    return bool(root.address and is_empty(repository.servers.settings(root), root.address))
+    return bool(root.address and is_empty(repository, root, root.address))

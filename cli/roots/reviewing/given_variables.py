@@ -14,8 +14,8 @@ from collections.abc import Iterable
 from cli.configuration.checkout import Checkout
 from cli.configuration.evaluation import UNKNOWN, Value, Values, arguments
 from cli.configuration.variables import Variables
-from cli.output import shorten
 from cli.roots.root import DiscoveredRoot
+from cli.text import shorten
 
 
 def find_given(root: DiscoveredRoot) -> list[str]:

@@ -6,13 +6,12 @@ Before the new plan is applied, `check_review` checks that the root has the revi
 (bound_values.py). Each returns the reason to stop, or None.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from functools import partial
 
 from msgspec import UNSET
 
 from cli.configuration.checkout import Checkout
-from cli.output import shorten
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round, Workplace
 from cli.planning.state_client import StateClient
@@ -25,21 +24,20 @@ from cli.roots.reviewing.later_changes import name_later_changes
 from cli.roots.reviewing.review_file import Review, ReviewedRoot, url_of
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.work import RootTask
+from cli.text import shorten
 from pyengine.module_directory import CONFIGURATION
 
 
-def check_review(
-    task: RootTask, module: RootModule, last: Round, notify: Callable[[str], None]
-) -> str | None:
+def check_review(task: RootTask, module: RootModule, last: Round, notices: list[str]) -> str | None:
     """Return why the review file does not cover the plan, or None if nothing is wrong.
 
-    `notify` gets a notice about the differences that the review allows.
+    A notice about the differences that the review allows is reported, and added to `notices`.
     """
     review, root = task.options.review, task.root
     if review is None:
         return None
     show = Workplace(module, last.run, task.request.flags).show
-    compare_values = partial(name_other_values, task, module, last.plan, show, notify)
+    compare_values = partial(name_other_values, task, module, last.plan, show, notices)
     if not last.needs_apply:  # it may be empty because it lacks a reviewed value
         return compare_values(review.by_name.get(root.name))
     # An upstream apply, or anyone else, may have written a file since the run began.

@@ -19,7 +19,6 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import Any
 
-from cli.client import call_server
 from cli.configuration.addresses import Node, node_of
 from cli.configuration.cut import find_encryption
 from cli.configuration.statements import Statements
@@ -105,7 +104,7 @@ class ImportSearch:
 
     @property
     def _state(self) -> StateClient:
-        return StateClient(self.repository.servers.settings(self.root))
+        return self.repository.servers.state_of(self.root)
 
     def _call(self, function: str, **arguments: object) -> list[dict[str, Any]]:
         """Request a comparison with the credentials of `root`."""
@@ -152,8 +151,7 @@ def _find_imported(
     # An earlier run may have made the import, so that no plan shows it. The server's search for
     # states that manage the same object can miss it, too, because that search ignores short IDs.
     try:
-        settings = repository.servers.settings(root)
-        rows = call_server(settings, "resources_at", state=repository.heads[root].name)
+        rows = repository.servers.call(root, "resources_at", state=repository.heads[root].name)
     except KilolockError as exc:
         if exc.code not in ("state_not_found", "unsupported_capability"):
             return None

@@ -16,10 +16,10 @@ from typing import Any
 from msgspec import UNSET, UnsetType
 
 from cli.applying.overlap import name_changes
-from cli.output import shorten
 from cli.planning.state_client import StateClient
 from cli.planning.summary import ChangeRecord
 from cli.roots.reviewing.review_file import Review, ReviewedRoot
+from cli.text import shorten
 from pyengine.errors import KilolockError
 
 

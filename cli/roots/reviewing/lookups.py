@@ -13,11 +13,11 @@ from collections.abc import Iterator, Sequence
 from cli.configuration.addresses import Node, show
 from cli.configuration.graph import Configuration
 from cli.notices import as_warning
-from cli.output import shorten
 from cli.roots.finding.order import Order
 from cli.roots.lookup import finds_type
 from cli.roots.outcome import Outcomes, RootOutcome
 from cli.roots.root import DiscoveredRoot, name_roots
+from cli.text import shorten
 
 
 def mark_lookups(

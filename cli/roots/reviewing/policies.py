@@ -28,7 +28,9 @@ def find_policies(repository: Repository, *, only_mandatory: bool = False) -> se
     for first, *_ in _checkable_together(repository, repository.roots):
         with suppress(KilolockError):  # each of these roots then fails by itself
             settings = repository.servers.settings(first)
-            names.update(stored_policies(settings, only_mandatory=only_mandatory))
+            names.update(
+                stored_policies(repository.invocation, settings, only_mandatory=only_mandatory)
+            )
     return names
 
 
@@ -39,7 +41,9 @@ def check_run(repository: Repository, outcomes: Outcomes, ignored: Collection[st
     checked_environments = set()
     for roots in _checkable_together(repository, plans):
         settings = repository.servers.settings(roots[0])
-        report += check_plans(settings, [plans[root] for root in roots], ignored)
+        report += check_plans(
+            repository.invocation, settings, [plans[root] for root in roots], ignored
+        )
         if _environment_of(roots[0]) in checked_environments:
             limit = f"policies checked {name_roots(roots)} apart from the roots with another token"
             report += Report(limits=[limit])

@@ -36,7 +36,6 @@ from cli.configuration.evaluation import arguments
 from cli.configuration.items import FallbackError
 from cli.configuration.scratch import Scratch
 from cli.configuration.syntax import NativeFile, edited
-from cli.output import encode_json
 from cli.planning import scratch_checks
 from cli.planning.relaying import texts_of_plan
 from cli.planning.root_module import RootModule
@@ -44,6 +43,7 @@ from cli.planning.rounds import PlanFailedError, Round, Workplace
 from cli.planning.runs import Runs
 from cli.roots.outcome import Output
 from cli.terraform.backend import RECORD
+from cli.text import encode_json
 from pyengine.quoting import quoted
 
 Json = Any

@@ -1,9 +1,8 @@
 """Format the results of `-recursive`, and derive its exit status.
 
-- After a run, conclusion.py calls `print_outcomes` for the table, `notes` for the hints below it,
+- After a run, conclusion.py calls `table_of` for the table, `notes` for the hints below it,
   and `as_markdown` for the file of -summary.
-- `print_review` shows a saved review file in the same form.
-- `describe` and `print_list` serve -list, which predicts a run without starting Terraform.
+- `describe` serves -list, which predicts a run without starting Terraform.
 
 Roots that destroy objects are listed first, and unchanged roots are usually only counted. The
 `ReceiptComparison` is made before the run, and says for each root why it must be planned or can be
@@ -15,20 +14,17 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import chain, filterfalse
 from typing import Any, Final
 
-import click
-
-from cli.notices import Callout, is_warning
-from cli.output import RoutineNotice, escaped, print_notice, print_table, shorten
+from cli.notices import Callout, RoutineNotice, is_warning
 from cli.planning import summary
 from cli.planning.rounds import CHANGES
+from cli.reporter import RootTable
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import Outcomes, RootOutcome, Status
-from cli.roots.reviewing.review_file import Review
 from cli.roots.root import DiscoveredRoot
 from cli.roots.skipping.survey import ReceiptComparison
+from cli.text import shorten
 from pyengine.errors import EXIT_FAILED
-from pyengine.state_url import name_with_slice
 from pyengine.wording import count
 
 NamedOutcomes = Mapping[str, RootOutcome]  # in order
@@ -38,21 +34,16 @@ IGNORES: Final = "the policy {} is ignored"
 _UNCHANGED: Final = (Status.UNCHANGED, Status.SKIPPED)
 
 
-def print_outcomes(command: str, outcomes: NamedOutcomes, *, explain: bool) -> None:
-    """Print the totals and the table. Only count the unchanged roots, unless `explain`."""
-    click.echo()
-    listed = _listed(outcomes)
-    if listed:
-        click.echo(f"{_headline(command, outcomes)}\n")
+def table_of(command: str, outcomes: NamedOutcomes, *, explain: bool) -> RootTable:
+    """Return the totals and the table. It only counts the unchanged roots, unless `explain`."""
+    listed = listed_roots(outcomes)
+    headline = _headline(command, outcomes) if listed else None
     if explain:
         listed += [
             (name, outcome) for name, outcome in outcomes.items() if outcome.status in _UNCHANGED
         ]
-    if listed:
-        rows = [(name, outcome.status.value, outcome.detail or None) for name, outcome in listed]
-        print_table(("root", "result", "details"), rows, optional=())
-        click.echo()
-    click.echo(count_roots(outcomes))
+    rows = [(name, outcome.status.value, outcome.detail or None) for name, outcome in listed]
+    return RootTable(headline, rows, count_roots(outcomes))
 
 
 def count_roots(outcomes: NamedOutcomes) -> str:
@@ -176,7 +167,7 @@ def as_markdown(
     marked = {name for name, outcome in outcomes.items() if outcome.warnings}
     for callout in callouts:
         marked.update(name for name, _ in callout.findings)
-    listed = _listed(outcomes)
+    listed = listed_roots(outcomes)
     for name, outcome in outcomes.items():
         if name in marked and outcome.status in _UNCHANGED:
             listed.append((name, outcome))
@@ -193,32 +184,6 @@ def as_markdown(
         [notice for notice in notices if not isinstance(notice, RoutineNotice)],
         callouts,
     )
-
-
-def print_review(review: Review) -> None:
-    """Print a review file as the plan did, with each root's changes."""
-    outcomes = {
-        root.name: RootOutcome(Status(root.result), root.detail, changes=root.changes)
-        for root in review.roots
-    }
-    for name, outcome in _listed(outcomes):
-        if outcome.changes:
-            click.echo(f"\n=== {escaped(name)}")
-            rows = [
-                (change.action, change.address, change.details() or None)
-                for change in outcome.changes
-            ]
-            print_table(("action", "address", "details"), rows, optional=())
-            for diff in summary.diffs_of(outcome.changes, review.by_name[name].values or [], {}):
-                click.echo("\n".join(["", *diff.lines]))
-    print_outcomes("plan", outcomes, explain=False)
-    if review.is_destroy:
-        print_notice(DESTROYS)
-    for name in review.ignored_policies or ():
-        print_notice(IGNORES.format(name))
-    for root in review.roots:
-        for notice in root.notices:
-            print_notice(f"{root.name}: {notice}")
 
 
 def describe(
@@ -280,16 +245,6 @@ def _predict(
     return "skip", unchanged
 
 
-def print_list(rows: Sequence[Mapping[str, Any]]) -> None:
-    """Print the rows of `describe` as a table."""
-    table = []
-    for row in rows:
-        state = name_with_slice(row["state"], row["slice"]) if row["state"] else None
-        after = row["after"] if row["order_known"] else [*row["after"], "(unknown)"]
-        table.append((row["name"], state, shorten(after, 4) or None, row["action"], row["reason"]))
-    print_table(("root", "state", "after", "action", "reason"), table, optional=())
-
-
 def _headline(command: str, outcomes: NamedOutcomes) -> str:
     """Return Terraform's totals for all roots."""
     changes = chain.from_iterable(outcome.changes for outcome in outcomes.values())
@@ -309,7 +264,7 @@ def _section(name: str, outcome: RootOutcome) -> summary.Section:
     )
 
 
-def _listed(outcomes: NamedOutcomes) -> list[tuple[str, RootOutcome]]:
+def listed_roots(outcomes: NamedOutcomes) -> list[tuple[str, RootOutcome]]:
     """Return the roots that are not unchanged, those that destroy objects first."""
     rank = {status: number for number, status in enumerate(Status)}
     found = [

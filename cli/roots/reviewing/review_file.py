@@ -21,7 +21,6 @@ from typing import Final
 import msgspec
 from msgspec import UNSET, Struct, UnsetType
 
-from cli.output import encode_json, shorten
 from cli.planning.request import Request
 from cli.planning.summary import ChangeRecord
 from cli.planning.values.diff import ChangeValues
@@ -31,6 +30,7 @@ from cli.roots.outcome import BoundInput, Outcomes
 from cli.roots.reviewing.digests import RootDigest
 from cli.roots.reviewing.given_variables import find_given
 from cli.roots.root import DiscoveredRoot
+from cli.text import encode_json, shorten
 from pyengine import textfile
 from pyengine.errors import KilolockError
 from pyengine.state_url import state_path, with_slice

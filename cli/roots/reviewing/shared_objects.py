@@ -20,13 +20,12 @@ from cli.configuration.addresses import node_of
 from cli.conflicts.decision import UserChange, decide_conflicts, undecided
 from cli.conflicts.identity import Identity
 from cli.conflicts.links import Link, Relation, warnings
-from cli.output import shorten
-from cli.planning.state_client import StateClient
 from cli.roots.effects import Effects
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import Outcomes, RootOutcome, Status
 from cli.roots.reviewing.imports import ImportSearch
 from cli.roots.root import DiscoveredRoot
+from cli.text import shorten
 from pyengine.errors import KilolockError
 
 
@@ -97,7 +96,7 @@ def _without_ended_uses(
     """
     users = [link for link in links if link.relation is Relation.USES]
     others = [link for link in links if link.relation is not Relation.USES]
-    state = StateClient(repository.servers.settings(root))
+    state = repository.servers.state_of(root)
     try:
         return decide_conflicts(state.call, state.slice_name, users=users, changes=changes) + others
     except KilolockError as exc:  # the run has ended, and must still be reported

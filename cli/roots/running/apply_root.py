@@ -13,10 +13,9 @@ from functools import cache, partial
 from cli.applying.failures import record_in
 from cli.applying.from_request import NOTHING_APPLIED, apply_request
 from cli.applying.guard import scope_checks, warn_of_added_violations
-from cli.applying.invocation import FAILED, STOPPED, Failure, current_invocation
 from cli.conflicts.links import Link, find_refusal, warnings
-from cli.output import print_notice, shorten
-from cli.planning.entry import Planned, no_input
+from cli.invocation import FAILED, STOPPED, Failure
+from cli.planning.entry import Planned
 from cli.planning.policies import check_plan
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round, Workplace
@@ -29,19 +28,18 @@ from cli.roots.reviewing import guards
 from cli.roots.reviewing.destruction import name_lookups
 from cli.roots.reviewing.policies import pending_removals
 from cli.roots.reviewing.shared_objects import root_names, with_imports
-from cli.roots.running.jobs import Confirm
 from cli.roots.running.results import conclude_failure, conclude_success, outcome_of
 from cli.roots.running.work import RootTask
+from cli.text import shorten
 
 
 class RootApply:
     """The apply of one initialized root."""
 
-    def __init__(self, task: RootTask, module: RootModule, confirm: Confirm) -> None:
+    def __init__(self, task: RootTask, module: RootModule) -> None:
         self._task = task
         self._module = module
-        self._confirm = confirm
-        self._is_attended = task.options.confirm is not None
+        self._is_attended = not task.request.is_approved
 
         # The checks also yield these parts of the outcome.
         self._awaits: list[str] = []
@@ -52,10 +50,9 @@ class RootApply:
         """Plan, check and apply the root, and return its outcome."""
         task, module = self._task, self._module
         module.review = task.options.review.checksum if task.options.review else None
-        current_invocation().root_name = task.root.name
+        module.invocation.root_name = task.root.name
 
-        confirm = self._confirm if self._is_attended else None
-        attempt = apply_request(module, task.request, no_input, self._judge, confirm)
+        attempt = apply_request(module, task.request, self._judge)
         if attempt.error:
             raise attempt.error
         planned, failure = attempt.planned, attempt.failure
@@ -66,10 +63,10 @@ class RootApply:
             return conclude_failure(task, module, "the plan failed")
 
         if refusal := attempt.refusal:
-            print_notice(refusal.reason)
+            module.reporter.notice(refusal.reason)
             if refusal == planned.finding:  # other roots must not count on such a plan's effects
                 return self._unapplied(planned, Failure(STOPPED, refusal.reason))
-            print_notice(NOTHING_APPLIED)
+            module.reporter.notice(NOTHING_APPLIED)
         if failure:
             outcome = self._unapplied(planned, failure)
         else:
@@ -103,7 +100,7 @@ class RootApply:
             **scope_checks(module, task.request, planned),
             Guard.WRONG_ACCOUNT: planned.find_wrong_account,
             Guard.UNREVIEWED: partial(
-                guards.check_review, task, module, planned.last, self._notify
+                guards.check_review, task, module, planned.last, self._notices
             ),
             Guard.PENDING_IMPORT: name_awaited,
             **link_checks(links, partial(find_refusal, roots=root_names(task.repository))),
@@ -112,11 +109,7 @@ class RootApply:
         }
         if self._is_attended:  # the user sees the conflicts despite -ignore-other-states
             return judge(Entrance.PROMPT, checks)
-        return judge(Entrance.UNATTENDED, checks, current_invocation().overrides)
-
-    def _notify(self, notice: str) -> None:
-        self._notices.append(notice)
-        print_notice(notice)
+        return judge(Entrance.UNATTENDED, checks, module.invocation.overrides)
 
     def _find_links(self, planned: Planned) -> list[Link]:
         """Return a plan's links, including the imports of other roots. Show them to a user."""
@@ -134,7 +127,7 @@ class RootApply:
 
         if self._is_attended and not self._awaits:
             for line in warnings(links, root_names(task.repository)):
-                print_notice(line)
+                task.reporter.notice(line)
         return links
 
     def _unapplied(self, planned: Planned, failure: Failure) -> RootOutcome:
@@ -151,14 +144,14 @@ class RootApply:
 
 
 def _check_policies(task: RootTask, module: RootModule, last: Round) -> Report:
-    """Run the server's policies on the plan, and print their report."""
-    if not (last.plan.managed and stored_policies(module.settings)):
+    """Run the server's policies on the plan, and report the result."""
+    if not (last.plan.managed and stored_policies(module.invocation, module.settings)):
         return Report()
     removals = pending_removals(task.root, task.repository, task.outcomes, task.options.review)
     show = Workplace(module, last.run, task.request.flags).show
     report = check_plan(module, last.plan, show, task.request.ignored_policies, removals)
     for line in report.lines():
-        print_notice(line)
+        module.reporter.notice(line)
     return report
 
 

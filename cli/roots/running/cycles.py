@@ -10,7 +10,6 @@ that root, and so sees its planned or applied outputs.
 
 from dataclasses import dataclass
 
-from cli.output import shorten
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import RootOutcome, Status
@@ -19,6 +18,7 @@ from cli.roots.reviewing.lookups import find_affected
 from cli.roots.root import DiscoveredRoot, name_roots
 from cli.roots.running.planned_outputs import changes_read
 from cli.roots.running.progress import Progress, Stage
+from cli.text import shorten
 
 # For each root of a cycle, the roots whose changes it may read, but has not seen.
 _Unseen = dict[DiscoveredRoot, list[DiscoveredRoot]]

@@ -25,7 +25,6 @@ four reasons to run a root again.
 from dataclasses import replace
 from functools import partial
 
-from cli.applying.invocation import current_invocation
 from cli.configuration.addresses import node_of
 from cli.notices import as_warning
 from cli.planning.request import Request
@@ -100,7 +99,7 @@ class Decisions:
         task = self._task(root, request, sources, outcomes)
         unfinished = find_uncertain_writers(root, self.order, outcomes)
         if task.reason_to_plan or self._options.verify:
-            return lambda _: task.run(lambda module: RootPlan(task, module, unfinished).run())
+            return lambda: task.run(lambda module: RootPlan(task, module, unfinished).run())
 
         # The receipt holds for the stored outputs, which an unfinished root may yet change.
         outcome = self._skips.outcome_of(root)
@@ -117,7 +116,7 @@ class Decisions:
         task = self._task(root, self._request, {}, self.outcomes)
         if task.reason_to_plan is None:
             return self._skips.outcome_of(root)
-        return lambda confirm: task.run(lambda module: RootApply(task, module, confirm).run())
+        return lambda: task.run(lambda module: RootApply(task, module).run())
 
     def _unfinished_before(self, root: DiscoveredRoot) -> list[DiscoveredRoot]:
         """Return the earlier roots whose results prevent the apply of a root."""
@@ -141,8 +140,10 @@ class Decisions:
         if self._request.is_destroy and not empty:
             checks[Guard.STILL_READ] = partial(self._name_readers, root)
 
-        entrance = Entrance.PROMPT if self._options.confirm else Entrance.UNATTENDED
-        refusal = judge(entrance, checks, current_invocation().overrides, is_last=False).refusal
+        entrance = Entrance.UNATTENDED if self._request.is_approved else Entrance.PROMPT
+        refusal = judge(
+            entrance, checks, self.repository.invocation.overrides, is_last=False
+        ).refusal
         return RootOutcome(Status.STOPPED, refusal.reason) if refusal else empty
 
     def _name_readers(self, root: DiscoveredRoot) -> str | None:
@@ -157,7 +158,7 @@ class Decisions:
         if outcome := skip_if_empty(root, self.repository):
             return outcome
         task = self._task(root, self._request, {}, self.outcomes)
-        return lambda _: task.run(lambda module: RootPlan(task, module, []).run())
+        return lambda: task.run(lambda module: RootPlan(task, module, []).run())
 
     def _warn_of_readers(self, root: DiscoveredRoot) -> None:
         """Say in a plan with -destroy what its apply will refuse."""

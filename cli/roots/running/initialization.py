@@ -12,7 +12,6 @@ import fcntl
 import hashlib
 import os
 import subprocess
-import sys
 import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -24,7 +23,7 @@ from cli.configuration.installed import MANIFEST, InstalledModule, read_installe
 from cli.configuration.mirror import Mirror
 from cli.configuration.variables import Variables
 from cli.migration.store import STATE_FILE
-from cli.output import print_notice, print_output
+from cli.reporter import Reporter
 from cli.roots.environment import invalidate_shells
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.provider_links import install_providers
@@ -38,7 +37,12 @@ from pyengine.provider.lockfile import LOCK_FILE
 
 
 def initialize(
-    root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str], *, exists: bool
+    reporter: Reporter,
+    root: DiscoveredRoot,
+    binary: TerraformBinary,
+    flags: Sequence[str],
+    *,
+    exists: bool,
 ) -> None:
     """Leave the data directory initialized for the root's own state, or raise.
 
@@ -51,19 +55,19 @@ def initialize(
             "the http backend has no workspaces; unset TF_WORKSPACE, and select a root module with"
             " -root or -only",
         )
-    _leave_other_state(root, binary, exists=exists)
+    _leave_other_state(reporter, root, binary, exists=exists)
 
-    lock = _UsageLock(root)
+    lock = _UsageLock(reporter, root)
     lock.take(fcntl.LOCK_SH)
     is_current = _read(_stamp_file(root)) == _init_digest(root, binary, flags)
     if not is_current or root.recorded_backend() is None or terraform_flags.init_upgrades():
         lock.take(fcntl.LOCK_EX)
-        _initialize(root, binary, flags)
+        _initialize(reporter, root, binary, flags)
         lock.take(fcntl.LOCK_SH)
 
 
 def install_without_backend(
-    binary: TerraformBinary, workspace: str, flags: Sequence[str]
+    reporter: Reporter, binary: TerraformBinary, workspace: str, flags: Sequence[str]
 ) -> tuple[TerraformBinary, Path]:
     """Install the providers and modules of a root module whose backend kl must not contact.
 
@@ -79,19 +83,19 @@ def install_without_backend(
     if installed := _read(binary.data / MANIFEST):  # these modules need no second download
         (data / MANIFEST).write_bytes(installed)
     try:
-        _init_among_links(private, flags)
+        _init_among_links(reporter, private, flags)
     except KilolockError as exc:
         if not (binary.data / RECORD).exists():
             raise
         # The user's own init may have had a -plugin-dir, or credentials for a registry.
-        print_notice(f"{exc.message}; using the providers and modules of the last init")
+        reporter.notice(f"{exc.message}; using the providers and modules of the last init")
         return binary, binary.directory
     return private, data
 
 
-def _init_among_links(binary: TerraformBinary, flags: Sequence[str]) -> None:
+def _init_among_links(reporter: Reporter, binary: TerraformBinary, flags: Sequence[str]) -> None:
     """Run `init -backend=false`, and keep the resulting lock file in the data directory."""
-    print_notice(f"running {binary.name} init -backend=false")
+    reporter.notice(f"running {binary.name} init -backend=false")
     no_user_flags = {"TF_CLI_ARGS_init": "", "TF_WORKSPACE": "default"}
     with tempfile.TemporaryDirectory(prefix="kl-") as temporary:
         top = Path(temporary).resolve() / "root"
@@ -105,10 +109,10 @@ def _init_among_links(binary: TerraformBinary, flags: Sequence[str]) -> None:
                 among_links, ["-backend=false", *flags], {**variables, **no_user_flags}
             )
             if code:  # standard output may be JSON
-                print(output.decode(errors="replace"), file=sys.stderr, flush=True)
+                reporter.error_output(output + b"\n")
                 raise KilolockError("terraform_failed", f"{binary.name} init failed")
 
-        install_providers(Checkout(binary.directory, flags), among_links, init, ())
+        install_providers(reporter, Checkout(binary.directory, flags), among_links, init, ())
         (binary.data / LOCK_FILE).write_bytes(_read(links / LOCK_FILE) or b"")
 
 
@@ -120,7 +124,8 @@ def forget(root: DiscoveredRoot) -> None:
 class _UsageLock:
     """Keeps `init` out of a shared data directory until the processes that use it have ended."""
 
-    def __init__(self, root: DiscoveredRoot) -> None:
+    def __init__(self, reporter: Reporter, root: DiscoveredRoot) -> None:
+        self._reporter = reporter
         self._name = root.data
         # It is never closed, so the lock lasts until the process exits.
         self._descriptor: int | None = None
@@ -133,11 +138,13 @@ class _UsageLock:
             try:
                 fcntl.flock(self._descriptor, mode | fcntl.LOCK_NB)
             except BlockingIOError:
-                print_notice(f"waiting for another kl process that uses {self._name}")
+                self._reporter.notice(f"waiting for another kl process that uses {self._name}")
                 fcntl.flock(self._descriptor, mode)
 
 
-def _leave_other_state(root: DiscoveredRoot, binary: TerraformBinary, *, exists: bool) -> None:
+def _leave_other_state(
+    reporter: Reporter, root: DiscoveredRoot, binary: TerraformBinary, *, exists: bool
+) -> None:
     """Deselect the earlier backend's workspace. Raises if its state may not be migrated yet."""
     selection = binary.data / "environment"
     workspace = os.fsdecode(_read(selection) or b"").strip() or "default"
@@ -149,7 +156,7 @@ def _leave_other_state(root: DiscoveredRoot, binary: TerraformBinary, *, exists:
             f" {root.data} to start with an empty state",
         )
     if workspace != "default":
-        print_notice(f"deselecting the workspace {workspace}, since the http backend has none")
+        reporter.notice(f"deselecting the workspace {workspace}, since the http backend has none")
         selection.unlink(missing_ok=True)
 
 
@@ -161,9 +168,11 @@ def _has_other_backend(root: DiscoveredRoot, binary: TerraformBinary) -> bool:
     return record.get("address") not in (root.url, *filter(None, root.sharing))
 
 
-def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str]) -> None:
+def _initialize(
+    reporter: Reporter, root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str]
+) -> None:
     """Run `init`, check that it has recorded the root's state, and write the stamp."""
-    print_notice(f"running {binary.name} init")
+    reporter.notice(f"running {binary.name} init")
     forget(root)  # a failed init may leave anything behind
     had_lock_file = (root.directory / LOCK_FILE).exists()
     has_own_backend = root.recorded_backend() is not None
@@ -179,10 +188,10 @@ def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[s
         if code and has_own_backend and b"Backend configuration changed" in output:
             code, output = _run_init(binary, [*flags, *reconfigure], variables)
         if code:
-            print_output(output)
+            reporter.output(output)
             raise KilolockError("terraform_failed", f"{binary.name} init failed")
 
-    install_providers(_checkout(root), binary, init, terraform_flags.of_init())
+    install_providers(reporter, _checkout(root), binary, init, terraform_flags.of_init())
 
     if root.recorded_backend() is None:
         raise KilolockError(
@@ -191,7 +200,7 @@ def _initialize(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[s
             " check TF_CLI_ARGS_init",
         )
     if not had_lock_file and (root.directory / LOCK_FILE).exists():
-        print_notice(
+        reporter.notice(
             f"init created {LOCK_FILE}, perhaps only for this platform; before you commit it, run:"
             f" {binary.name} providers lock"
         )

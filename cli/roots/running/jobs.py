@@ -14,7 +14,6 @@ cancellation, too. It is not forwarded, because a second signal stops Terraform 
 
 import os
 import signal
-import sys
 import tempfile
 import traceback
 from collections.abc import Callable, Iterator
@@ -23,20 +22,19 @@ from dataclasses import dataclass
 from multiprocessing.connection import Connection, Pipe, wait
 from typing import IO, Final, NoReturn
 
-import click
-
-from cli.client import disconnect
-from cli.output import escaped, print_notice
+from cli.client.connections import TerminatedError
+from cli.invocation import Invocation
+from cli.notices import as_log_line
+from cli.reporter import Reporter
 from cli.roots.outcome import RootOutcome, Status
 from cli.roots.root import DiscoveredRoot
 from cli.terraform.errors import reports_interrupt, reports_terminated_child
 from cli.terraform.signals import STOP_SIGNALS, Witness
+from cli.text import escaped
 from pyengine.errors import KilolockError
 
-# Prompts the user whether to apply the plan that was just printed.
-Confirm = Callable[[], bool]
 # Runs in the child process.
-Work = Callable[[Confirm], RootOutcome]
+Work = Callable[[], RootOutcome]
 
 INTERRUPTED: Final = "it was interrupted"
 
@@ -56,17 +54,17 @@ class _Job:
     pipe: Connection
     # The temporary file with the child's standard output and standard error.
     output: IO[bytes]
-    unprinted: bytes
+    unreported: bytes
     position: int = 0  # in `output`
     needs_approval: bool = False
     is_done: bool = False
 
     def read(self) -> None:
-        """Add the new output to `unprinted`, without moving the child's file offset."""
+        """Add the new output to `unreported`, without moving the child's file offset."""
         if self.output.closed:
             return
         while text := os.pread(self.output.fileno(), 1 << 20, self.position):
-            self.unprinted += text
+            self.unreported += text
             self.position += len(text)
 
     def was_signalled(self, outcome: RootOutcome | None) -> bool:
@@ -85,9 +83,10 @@ class _Job:
 class Jobs:
     """The running processes. After a signal, `is_interrupted` is set and nothing is approved."""
 
-    def __init__(self, confirm: Confirm, stream: IO[bytes]) -> None:
-        self._confirm, self._stream = confirm, stream
-        self._jobs: list[_Job] = []  # until all of their output is printed
+    def __init__(self, invocation: Invocation, report_log: Callable[[bytes], None]) -> None:
+        """`report_log` is the method of the reporter that gets the output of the jobs."""
+        self._invocation, self._report_log = invocation, report_log
+        self._jobs: list[_Job] = []  # until all of their output is reported
         self._is_prompting = False
         self.is_interrupted = False
 
@@ -111,12 +110,13 @@ class Jobs:
         before = {number: signal.signal(number, interrupt) for number in STOP_SIGNALS}
         try:
             yield
-        except click.exceptions.Exit:  # a call to the server has handled a SIGTERM itself
+        except TerminatedError:  # a call to the server has handled a SIGTERM itself
             interrupt(signal.SIGTERM, None)
             raise
         finally:
             if self._jobs:
-                disconnect()  # the delegate has inherited the pipes, and would keep them open
+                # The delegate has inherited the pipes, and would keep them open.
+                self._invocation.connections.close()
             for job in self._jobs:  # only after an error in this process, such as a closed stdout
                 job.pipe.close()
             for job in self._jobs:
@@ -130,7 +130,6 @@ class Jobs:
         """Start a process for a root."""
         ours, theirs = Pipe()
         output = tempfile.TemporaryFile()  # noqa: SIM115 - closed when the job ends
-        sys.stdout.flush()
         signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)  # until the child has its handlers
         if pid := os.fork():
             theirs.close()
@@ -143,10 +142,10 @@ class Jobs:
         # Only the child gets here.
         for pipe in (ours, *(job.pipe for job in self._jobs)):
             pipe.close()
-        _serve(work, theirs, output)
+        _serve(self._invocation, work, theirs, output)
 
     def wait(self) -> list[tuple[DiscoveredRoot, RootOutcome]]:
-        """Print output and prompt until at least one job has ended. Return the ended jobs."""
+        """Report output and ask for approvals until a job has ended. Return the ended jobs."""
         ended: list[tuple[DiscoveredRoot, RootOutcome]] = []
         while not ended:
             active = [job for job in self._jobs if not job.is_done]
@@ -156,7 +155,7 @@ class Jobs:
                     continue
                 if outcome := self._receive(job):
                     ended.append((job.root, outcome))
-            self._print()
+            self._report()
 
         for job in self._jobs:  # the caller is about to start further roots
             if not job.is_done:
@@ -184,7 +183,7 @@ class Jobs:
     def _notice_signal(self, job: _Job, outcome: RootOutcome | None) -> None:
         if not self.is_interrupted and job.was_signalled(outcome):
             self.is_interrupted = True
-            print_notice(
+            self._invocation.reporter.notice(
                 f"a process of {job.root.name} was stopped from outside, as in a cancelled CI job,"
                 " so no further root module starts"
             )
@@ -195,17 +194,16 @@ class Jobs:
                 with suppress(ProcessLookupError):
                     os.kill(job.pid, number)
 
-    def _print(self) -> None:
-        """Print the jobs' output in starting order, up to the first job that is still running.
+    def _report(self) -> None:
+        """Report the jobs' output in starting order, up to the first job that is still running.
 
         Only that job can prompt, so a prompt always follows the plan that it is about.
         """
         while self._jobs:
             job = self._jobs[0]
             job.read()
-            self._stream.write(job.unprinted)
-            self._stream.flush()
-            job.unprinted = b""
+            self._report_log(job.unreported)
+            job.unreported = b""
             if job.needs_approval:
                 job.needs_approval = False
                 with suppress(OSError):
@@ -217,44 +215,65 @@ class Jobs:
     def _prompt(self) -> bool:
         try:
             self._is_prompting = True
-            return not self.is_interrupted and self._confirm()
+            reporter = self._invocation.reporter
+            return not self.is_interrupted and reporter.approve(destroys_all=False)
         except KeyboardInterrupt:
             return False
         finally:
             self._is_prompting = False
 
 
-def _serve(work: Work, pipe: Connection, output: IO[bytes]) -> NoReturn:
+class _JobReporter(Reporter):
+    """The reporter in a job's process, which leaves the real reporter to the main process.
+
+    It writes into the job's file, so that kl's notices keep their places in Terraform's output.
+    """
+
+    def __init__(self, pipe: Connection, output: IO[bytes]) -> None:
+        self._pipe = pipe
+        # A stream that can also read would move the file offset, which Terraform shares.
+        self._output = os.fdopen(output.fileno(), "wb", closefd=False)
+
+    def notice(self, message: str) -> None:
+        self.output(f"{as_log_line(message)}\n".encode())
+
+    def output(self, text: bytes) -> None:
+        self._output.write(text)
+        self._output.flush()
+
+    def error_output(self, text: bytes) -> None:
+        self.output(text)
+
+    def approve(self, *, destroys_all: bool) -> bool:  # noqa: ARG002 - it is only one of the roots
+        self._pipe.send(None)
+        return bool(self._pipe.recv())
+
+
+def _serve(invocation: Invocation, work: Work, pipe: Connection, output: IO[bytes]) -> NoReturn:
     """Do the work in the child process, then exit."""
-
-    def confirm() -> bool:
-        sys.stdout.flush()
-        pipe.send(None)
-        return bool(pipe.recv())
-
     try:
         for number in STOP_SIGNALS:
             signal.signal(number, signal.default_int_handler)
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
         os.dup2(output.fileno(), 1)
         os.dup2(output.fileno(), 2)
+        reporter = _JobReporter(pipe, output)
+        invocation.report_to(reporter)
         try:
             signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
-            outcome = work(confirm)
+            outcome = work()
         except (KilolockError, OSError) as exc:
-            print_notice(str(exc))
+            reporter.notice(str(exc))
             outcome = RootOutcome(Status.FAILED, " ".join(str(exc).split()))
-        except (KeyboardInterrupt, EOFError, click.Abort, click.exceptions.Exit):
+        except (KeyboardInterrupt, EOFError, TerminatedError):
             outcome = RootOutcome(Status.FAILED, INTERRUPTED, may_have_changed=True)
         except Exception:  # noqa: BLE001 - the other roots continue
-            traceback.print_exc()
+            reporter.error_output(traceback.format_exc().encode(errors="backslashreplace"))
             outcome = RootOutcome(
                 Status.FAILED,
                 "internal error in kl; see the traceback in the output",
                 may_have_changed=True,
             )
-        sys.stdout.flush()
-        sys.stderr.flush()
         pipe.send(outcome)
     finally:
         os._exit(0)

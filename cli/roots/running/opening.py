@@ -10,13 +10,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from cli.output import kl_command_in
 from cli.planning.root_module import RootModule
 from cli.roots.environment import OF_ONE_ROOT
 from cli.roots.finding.repository import Repository
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.initialization import initialize
 from cli.terraform.binary import TerraformBinary, find_binary
+from cli.text import kl_command_in
 from pyengine.settings import Settings
 
 _PATHS: Final = ("TF_CLI_CONFIG_FILE", "TERRAFORM_CONFIG", "TF_PLUGIN_CACHE_DIR", "SSL_CERT_FILE")
@@ -34,13 +34,17 @@ def prepare_environment(started_in: Path) -> None:
 
 
 class _Module(RootModule):
-    """A root module whose suggested commands work from `shell`, the user's own directory."""
+    """A root module whose suggested commands work from the directory of the user's shell."""
 
     def __init__(
-        self, binary: TerraformBinary, settings: Settings, root: DiscoveredRoot, shell: Path
+        self,
+        binary: TerraformBinary,
+        settings: Settings,
+        root: DiscoveredRoot,
+        repository: Repository,
     ) -> None:
-        super().__init__(binary, settings)
-        self._root, self._shell = root, shell
+        super().__init__(repository.invocation, binary, settings)
+        self._root, self._shell = root, repository.started_in
 
     def command(self, *args: str) -> str:
         """Return a kl command line that selects this root, with -root or else with variables."""
@@ -71,5 +75,6 @@ def open_root(root: DiscoveredRoot, repository: Repository) -> RootModule:
         flag for flag in repository.flags_of(root) if flag.startswith(("-var", "-no-color"))
     ]
     current = replace(root, checkout=repository.read_again(root))  # an apply may have added files
-    initialize(current, binary, for_init, exists=bool(repository.heads[root].version_no))
-    return _Module(binary, settings, root, repository.started_in)
+    exists = bool(repository.heads[root].version_no)
+    initialize(repository.reporter, current, binary, for_init, exists=exists)
+    return _Module(binary, settings, root, repository)

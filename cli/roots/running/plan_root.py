@@ -21,10 +21,9 @@ from cli.configuration.items import FallbackError
 from cli.configuration.remote_state_urls import reading_blocks
 from cli.configuration.remote_states import unaffected_outputs
 from cli.notices import as_warning
-from cli.output import print_notice, print_output
 from cli.planning.accounts import find_wrong_account
 from cli.planning.affected_states import reader_notices
-from cli.planning.entry import no_input, plan_request
+from cli.planning.entry import plan_request
 from cli.planning.links import find_links, read_moves
 from cli.planning.orphans import Orphans
 from cli.planning.planned_reads import planned_urls
@@ -74,7 +73,9 @@ class RootPlan:
         try:
             outcome = self._preview() or self._plan_stored()
         except _NoPreviewError as reason:
-            print_notice(f"{reason}; planning on the stored outputs, so its review is incomplete")
+            self.task.reporter.notice(
+                f"{reason}; planning on the stored outputs, so its review is incomplete"
+            )
             outcome = self._plan_stored()
             if not (outcome.status.is_unfinished or self.unfinished):
                 # Its own readers can still rely on the outputs that depend on no changed value.
@@ -99,15 +100,15 @@ class RootPlan:
         task, module = self.task, self.module
         planned = None
         try:
-            planned = plan_request(Planner(module), task.request, no_input)
+            planned = plan_request(Planner(module), task.request)
             task.check_reads(module, planned.last)  # raises if a writer had to be planned first
             if task.options.verify and not planned.strategy.verify(planned.last):
                 return conclude_failure(task, module, "the plan differs from the unscoped plan")
         except PlanFailedError as exc:
             # The planner has printed its own errors, but not those of the second plan of -verify.
-            print_output(exc.output if planned else b"")
+            self.task.reporter.output(exc.output if planned else b"")
             if reason := self._explain_failure(exc.output, None):
-                print_notice(f"{reason}, so none of its changes can be reviewed yet")
+                self.task.reporter.notice(f"{reason}, so none of its changes can be reviewed yet")
                 return RootOutcome(
                     Status.INCOMPLETE,
                     f"it cannot be planned yet: {reason}",
@@ -120,11 +121,11 @@ class RootPlan:
         self._pass_on_json(outcome, planned.last, show)
         for notice in self._add_values(outcome, planned.last, show, Previewed()):
             outcome.notices.append(notice)
-            print_notice(notice)
+            self.task.reporter.notice(notice)
         checks = planned.strategy_checks() | {Guard.WRONG_ACCOUNT: planned.find_wrong_account}
         for warning in judge(Entrance.PLAN, checks, is_last=False).warnings:
             outcome.notices.insert(0, as_warning(warning.reason))
-            print_notice(warning.reason)
+            self.task.reporter.notice(warning.reason)
 
         if preview_error:
             urls = planned_urls(module.configuration, planned.last.plan)
@@ -151,7 +152,9 @@ class RootPlan:
         # meanwhile.
         plan_json_texts: list[bytes] = []
         needs_json = (
-            task.options.plan_json or task.request.with_values or stored_policies(module.settings)
+            task.options.plan_json
+            or task.request.with_values
+            or stored_policies(module.invocation, module.settings)
         )
         keep_json = plan_json_texts.append if needs_json else None
         try:
@@ -183,11 +186,13 @@ class RootPlan:
     def _conclude_preview(
         self, last: Round, names: str, previewed: Previewed, show: Callable[[], bytes]
     ) -> RootOutcome:
-        """Print a preview on the planned outputs of the roots in `names`, without their secrets."""
+        """Report a preview on the planned outputs of the roots `names`, without their secrets."""
         task, module = self.task, self.module
-        print_notice(f"a preview on the planned outputs of {names}; the apply plans it again")
+        self.task.reporter.notice(
+            f"a preview on the planned outputs of {names}; the apply plans it again"
+        )
         secrets = previewed.secrets
-        print_output(without_secrets(last.output, secrets))
+        self.task.reporter.output(without_secrets(last.output, secrets))
 
         links = find_links(module, last.plan, read_moves(module.state))
         outcome = outcome_of(module, last, "preview", links)
@@ -203,7 +208,7 @@ class RootPlan:
         outcome.notices += warn_of_reverted_drift(module, last.plan, outcome.masked_addresses)
         outcome.notices += reader_notices(module, last.plan, task.request.states_of_run)
         for notice in outcome.notices:
-            print_notice(notice)
+            self.task.reporter.notice(notice)
         return outcome
 
     def _failed_preview(self, output: bytes, states: dict[str, PlannedState]) -> RootOutcome:
@@ -212,7 +217,7 @@ class RootPlan:
         # Terraform's advice for an unknown value is to use -target, which would not help.
         is_misleading = bool(reason) and b"-target" in output
         if self.task.request.explain or not is_misleading:
-            print_output(without_secrets(output, self._secrets()))
+            self.task.reporter.output(without_secrets(output, self._secrets()))
         if reason:
             raise _NoPreviewError(reason)
         names = name_roots(self.task.writers)
@@ -301,7 +306,7 @@ class RootPlan:
             except KilolockError as exc:
                 if exc.code not in ("forbidden", "unsupported_capability"):
                     raise
-                print_notice(
+                self.task.reporter.notice(
                     f"the sensitive outputs of {address} cannot be read, and are not masked"
                 )
                 continue

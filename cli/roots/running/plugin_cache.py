@@ -20,7 +20,7 @@ from typing import Final
 import platformdirs
 
 from cli.configuration.checkout import Checkout
-from cli.output import print_notice
+from cli.reporter import Reporter
 from cli.terraform.binary import TerraformBinary
 from pyengine.provider._platforms import choose_platform
 from pyengine.provider._turns import taking_turns
@@ -54,7 +54,9 @@ class PrivateCache:
 
 
 @contextmanager
-def plugin_cache(checkout: Checkout, binary: TerraformBinary) -> Iterator[PrivateCache]:
+def plugin_cache(
+    reporter: Reporter, checkout: Checkout, binary: TerraformBinary
+) -> Iterator[PrivateCache]:
     """Yield the cache for an `init` that runs inside the `with` block.
 
     Afterwards its downloads are shared. A failed `init` must raise, because they may be incomplete.
@@ -104,7 +106,7 @@ def plugin_cache(checkout: Checkout, binary: TerraformBinary) -> Iterator[Privat
         yield PrivateCache(variables, verified)
         for name in _packages(private) - linked:
             with suppress(OSError):  # the root keeps its own copy
-                _share(private / name, shared / name, kl_cache)
+                _share(reporter, private / name, shared / name, kl_cache)
 
 
 def _packages(cache: Path) -> set[Path]:
@@ -113,12 +115,12 @@ def _packages(cache: Path) -> set[Path]:
     return {path.relative_to(cache) for path in found if path.is_dir()}
 
 
-def _share(installed: Path, cached: Path, kl_cache: Path) -> None:
+def _share(reporter: Reporter, installed: Path, cached: Path, kl_cache: Path) -> None:
     """Add a package that `init` has just installed to the shared cache, or check the copy there."""
     cached.parent.mkdir(parents=True, exist_ok=True)
     if cached.exists():
         if package_hash(cached, user_cache()) != package_hash(installed, user_cache()):
-            print_notice(f"{cached} differs from the provider that init installed; remove it")
+            reporter.notice(f"{cached} differs from the provider that init installed; remove it")
             return
     elif installed.is_symlink():  # to an unpacked mirror
         cached.symlink_to(installed.resolve())

@@ -27,6 +27,7 @@ import msgspec
 from cli.configuration.checkout import Checkout
 from cli.configuration.graph import Configuration
 from cli.configuration.provider_graph import without_default_host
+from cli.reporter import Reporter
 from cli.roots.running.plugin_cache import CachedPackage, plugin_cache
 from cli.terraform import flags as terraform_flags
 from cli.terraform.binary import TerraformBinary
@@ -55,14 +56,18 @@ class _UncertainError(Exception):
 
 
 def install_providers(
-    checkout: Checkout, binary: TerraformBinary, init: Init, user_flags: Sequence[str]
+    reporter: Reporter,
+    checkout: Checkout,
+    binary: TerraformBinary,
+    init: Init,
+    user_flags: Sequence[str],
 ) -> None:
     """Run `init` in the binary's directory, which has the checkout's lock file or a copy of it.
 
     `user_flags` has the flags that `init` takes from the environment.
     """
     try:
-        with plugin_cache(checkout, binary) as cache:
+        with plugin_cache(reporter, checkout, binary) as cache:
             packages = _choose_packages(cache.verified, checkout, binary, user_flags)
             if packages:
                 _init_with_links(packages, checkout, binary, init, cache.variables)
@@ -72,7 +77,7 @@ def install_providers(
         _LOG.info("running init again without links: %s", exc)
         # The first attempt's downloads are discarded. For a cached package, `init` would not add
         # the registry's checksums to the lock file.
-        with plugin_cache(checkout, binary) as cache:
+        with plugin_cache(reporter, checkout, binary) as cache:
             init(cache.variables)
 
 

@@ -8,7 +8,6 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from cli.output import print_notice
 from cli.roots.finding.repository import Repository
 from cli.roots.finding.servers import StateHead
 from cli.roots.module_refresh import refresh_root_module
@@ -63,13 +62,14 @@ def refresh_roots(
         else:
             open_root(root, repository)
             result = refresh_root_module(
+                repository.invocation,
                 root.directory,
                 repository.flags_of(root),
                 options,
                 given=repository.servers.options,
                 search_path=absolute_paths,
             )
-        print_notice(f"the refresh {_ENDINGS.get(result.status, result.status)}")
+        repository.reporter.notice(f"the refresh {_ENDINGS.get(result.status, result.status)}")
         status = Status.FAILED if result.has_failed else Status.UNCHANGED
         return RootOutcome(status, refreshed=result)
 
@@ -77,9 +77,9 @@ def refresh_roots(
         if root in encrypted:
             return RootOutcome(Status.SKIPPED)
         if root not in mirrored and not repository.heads[root].version_no:
-            print_notice(f"{root.name} has no state yet")
+            repository.reporter.notice(f"{root.name} has no state yet")
             return RootOutcome(Status.SKIPPED)
-        return lambda _: refresh(root)
+        return lambda: refresh(root)
 
     run_roots(
         roots,

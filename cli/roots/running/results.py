@@ -11,8 +11,7 @@ from typing import Final
 
 from cli.applying.diagnosis import Diagnosis
 from cli.conflicts.links import Link
-from cli.notices import as_warning
-from cli.output import RoutineNotice, print_notice
+from cli.notices import RoutineNotice, as_warning
 from cli.planning import summary
 from cli.planning.changed.strategy import ChangedScope
 from cli.planning.entry import Planned
@@ -47,7 +46,7 @@ def conclude_success(task: RootTask, module: RootModule, planned: Planned) -> Ro
     may_write = planned.strategy.outline.may_write and not module.state.has_slice_token
     if may_write:
         # With this record, a later run can warn if the directory is deleted but the state is not.
-        with bookkeeping("record the directory of this root module"):
+        with bookkeeping(task.reporter, "record the directory of this root module"):
             module.state.call(
                 "record_root",
                 repository=task.repository.id,
@@ -60,7 +59,7 @@ def conclude_success(task: RootTask, module: RootModule, planned: Planned) -> Ro
     if task.reason_to_plan is None and last.needs_apply:
         _report_wrong_skip(task, outcome)
     elif root in task.comparison.inputs and not _has_work_left(planned):
-        with bookkeeping("cache the result of this root module"):
+        with bookkeeping(task.reporter, "cache the result of this root module"):
             _store_receipts(task, module, last, outcome, may_write=may_write)
     return outcome
 
@@ -116,7 +115,7 @@ def outcome_of(module: RootModule, last: Round, kind: str, links: list[Link]) ->
 
 def _report_wrong_skip(task: RootTask, outcome: RootOutcome) -> None:
     """Report that -verify has found changes in a root whose receipt matched."""
-    print_notice("verify: it has changes, although -changed would have skipped it")
+    task.reporter.notice("verify: it has changes, although -changed would have skipped it")
     outcome.notices.insert(0, as_warning("-changed would have skipped these changes"))
     # With a setting such as `skip_unedited`, the user has accepted this risk.
     if not task.comparison.setting_of(task.root):
@@ -158,4 +157,4 @@ def _store_receipts(
             reason = "this token cannot cache plan results"
 
     if reason and task.request.explain and reason != task.reason_to_plan:
-        print_notice(f"it will not be skipped next time, because {reason}")
+        task.reporter.notice(f"it will not be skipped next time, because {reason}")

@@ -10,14 +10,13 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from cli.client import call_server
 from cli.configuration.addresses import show
-from cli.output import print_notice, shorten
 from cli.planning.planned_reads import planned_urls
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.planning.state_client import bookkeeping
+from cli.reporter import Reporter
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.lookup import has_lookups
@@ -28,6 +27,7 @@ from cli.roots.root import DiscoveredRoot
 from cli.roots.running.opening import open_root
 from cli.roots.running.unexpected_reads import ReadCheck, TooEarlyError
 from cli.roots.skipping.survey import ReceiptComparison
+from cli.text import shorten
 from pyengine.errors import KilolockError
 from pyengine.state_url import StateUrl
 
@@ -49,8 +49,6 @@ class RunOptions:
 
     # Also plan the roots that -changed would skip, and compare scoped plans with unscoped ones.
     verify: bool
-    # Prompts the user. None if the apply is unattended.
-    confirm: Callable[[], bool] | None
     # Apply a plan even if it conflicts with another state.
     ignore_other_states: bool
     # The review file that bounds an apply.
@@ -96,11 +94,16 @@ class RootTask:
         """Return the roots that write the states in `sources`."""
         return [writer for source in self.sources.values() for writer in source.writers]
 
+    @property
+    def reporter(self) -> Reporter:
+        """Return the command's reporter."""
+        return self.repository.reporter
+
     def run(self, work: Callable[[RootModule], RootOutcome]) -> RootOutcome:
         """Initialize the root, and do the work in it."""
         if self.request.explain:
             reason = self.reason_to_plan or "-verify plans every root module"
-            print_notice(f"planned, because {reason}")
+            self.reporter.notice(f"planned, because {reason}")
 
         try:
             module = open_root(self.root, self.repository)
@@ -110,7 +113,9 @@ class RootTask:
                 outcome = work(module)
         except TooEarlyError as exc:
             blocks = shorten(sorted({show(node) for node, _ in exc.reads}))
-            print_notice(f"{blocks} may read another root of this run, so it runs again later")
+            self.reporter.notice(
+                f"{blocks} may read another root of this run, so it runs again later"
+            )
             return RootOutcome(Status.NOT_RUN, early_reads=exc.reads)
         except KilolockError:
             self.drop_receipts()
@@ -144,8 +149,8 @@ class RootTask:
         """
         has_matching_receipt = self.comparison.reasons[self.root] is None
         if self.root.address and (self.options.verify or has_matching_receipt):
-            settings = self.repository.servers.settings(self.root)
+            state = self.repository.servers.state_of(self.root)
             # Without addresses, the receipts of single blocks stay. Those of all root modules of
             # this state are dropped.
-            with bookkeeping("drop the cached result of this root module"):
-                call_server(settings, "drop_receipts", state=self.root.address.state, addresses=[])
+            with bookkeeping(self.reporter, "drop the cached result of this root module"):
+                state.call("drop_receipts", addresses=[])

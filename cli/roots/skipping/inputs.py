@@ -34,7 +34,6 @@ from cli.configuration.named_files import content_digest
 from cli.configuration.remote_state_urls import reading_blocks
 from cli.configuration.statements import Statements
 from cli.configuration.variables import Variables
-from cli.output import shorten
 from cli.planning.changed.receipts import find_full_plan_reason, surroundings_of
 from cli.planning.root_module import RootModule
 from cli.planning.runs import ERRORED
@@ -44,6 +43,7 @@ from cli.roots.skipping import pins
 from cli.terraform import flags
 from cli.terraform.binary import TerraformBinary
 from cli.terraform.plan import Plan
+from cli.text import shorten
 from pyengine.provider.lockfile import LOCK_FILE, read_lock_file
 from pyengine.settings import Settings
 

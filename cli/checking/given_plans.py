@@ -1,7 +1,7 @@
-"""Read the arguments of `kl check`: plans in JSON from any tool, and the state of each.
+"""Find the state of each plan that `kl check` is given.
 
-A plan's JSON does not name its state, so an argument has the form [STATE=]FILE. STATE is a name, a
-state URL, or the location from which `kl migrate from` has imported the state, such as
+A plan's JSON does not name its state, so the user does: by its name, by a
+state URL, or by the location from which `kl migrate from` has imported the state, such as
 s3://bucket/app.tfstate. That location is the import's *origin*.
 
 Policies see the stored state with the plan's changes laid over it. With a wrong or outdated state,
@@ -9,24 +9,20 @@ they would check the wrong objects. So each plan is also compared with its state
 mismatch is an error, and a possible one becomes a warning.
 """
 
-import os
 import re
-import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 from typing import Final
 from urllib.parse import unquote
 
-import click
 import msgspec
 
-from cli.client import call
+from cli.client import Call
 from cli.migration.store import gcs_state_name, state_name
 from cli.notices import as_warning
-from cli.policies.plan_json import PlanJson, ResourceChange, parse_plan
-from cli.state_options import slice_of
+from cli.policies.plan_json import PlanJson, ResourceChange
 from pyengine.errors import KilolockError
 from pyengine.state_url import StateUrl, environment_prefix
 from pyengine.wording import listed
@@ -74,27 +70,12 @@ class GivenPlan:
         return addresses
 
 
-def read_given_plans(ctx: click.Context, arguments: Sequence[str]) -> list[GivenPlan]:
-    """Read arguments of the form [STATE=]FILE."""
-    pairs = [_split_argument(argument) for argument in arguments]
-    unnamed = [file for name, file in pairs if not name]
-    if len(unnamed) > 1:
-        raise click.UsageError("name the state of each plan, as in prod/network=plan.json", ctx)
-    if "state" in ctx.ensure_object(dict) and not unnamed:
-        raise click.UsageError("-state names the state of a plan that has no STATE=", ctx)
-    return [_read_given_plan(ctx, name, file) for name, file in pairs]
-
-
-def _read_given_plan(ctx: click.Context, name: str, file: str) -> GivenPlan:
-    """Parse one plan, find its state, and compare the two."""
-    if file == "-":
-        plan = parse_plan(sys.stdin.buffer.read(), "standard input")
-    else:
-        plan = parse_plan(Path(file).expanduser().read_bytes(), file)
-
+def compare_with_state(
+    call: Call, plan: PlanJson, file: str, state: str, slice_name: str
+) -> GivenPlan:
+    """Compare a plan with its state. `file` names the plan in errors."""
     has_existing_objects = any(stored_objects(plan))
-    state, slice_name = _find_state(ctx, name, may_be_new=not has_existing_objects)
-    (head,) = call(ctx, "state_heads", states=[state], slices=[slice_name])
+    (head,) = call("state_heads", states=[state], slices=[slice_name])
     is_new = head["version_no"] == 0
     if is_new and has_existing_objects:
         raise KilolockError(
@@ -104,12 +85,12 @@ def _read_given_plan(ctx: click.Context, name: str, file: str) -> GivenPlan:
         )
 
     can_compare_ids = not is_new and not slice_name
-    is_unrelated = can_compare_ids and not _shares_objects(ctx, state, plan, file)
-    unstored = [] if is_new else _find_unstored(ctx, state, slice_name, plan)
+    is_unrelated = can_compare_ids and not _shares_objects(call, state, plan, file)
+    unstored = [] if is_new else _find_unstored(call, state, slice_name, plan)
     return GivenPlan(plan, head["name"], slice_name, is_new, is_unrelated, unstored)
 
 
-def _find_unstored(ctx: click.Context, state: str, slice_name: str, plan: PlanJson) -> list[str]:
+def _find_unstored(call: Call, state: str, slice_name: str, plan: PlanJson) -> list[str]:
     """Return the addresses that the plan leaves unchanged, but that the stored state lacks."""
     unchanged = {
         resource.address
@@ -117,7 +98,7 @@ def _find_unstored(ctx: click.Context, state: str, slice_name: str, plan: PlanJs
         if resource.change.actions == ("no-op",) and not resource.previous_address
     }
     try:
-        rows = call(ctx, "list_resources", state=state, slice=slice_name) if unchanged else []
+        rows = call("list_resources", state=state, slice=slice_name) if unchanged else []
     except KilolockError as exc:
         if exc.code != "unsupported_capability":  # an encrypted state has its own notice
             raise
@@ -125,7 +106,7 @@ def _find_unstored(ctx: click.Context, state: str, slice_name: str, plan: PlanJs
     return sorted(unchanged - {row["address"] for row in rows})
 
 
-def _shares_objects(ctx: click.Context, state: str, plan: PlanJson, file: str) -> bool:
+def _shares_objects(call: Call, state: str, plan: PlanJson, file: str) -> bool:
     """Return False if the state has none of the plan's IDs. Raise if another workspace has more.
 
     All Terraform workspaces of a root module have one key in its backend block, so it is easy to
@@ -139,7 +120,7 @@ def _shares_objects(ctx: click.Context, state: str, plan: PlanJson, file: str) -
     if not ids:
         return True
 
-    best, *_ = call(ctx, "match_workspaces", state=state, ids=ids)
+    best, *_ = call("match_workspaces", state=state, ids=ids)
     if not best["is_given"]:
         raise KilolockError(
             "invalid_request",
@@ -156,46 +137,30 @@ def stored_objects(plan: PlanJson) -> Iterator[ResourceChange]:
             yield resource
 
 
-def _split_argument(argument: str) -> tuple[str, str]:
-    """Return the state, or "", and the file. Both may contain "=", so an existing file decides."""
-    parts = argument.split("=")
-    for number in range(len(parts)):
-        state, file = "=".join(parts[:number]), "=".join(parts[number:])
-        # Unlike Path.exists, this is false for "", and for a name that is too long.
-        if file == "-" or os.path.exists(os.path.expanduser(file)):  # noqa: PTH110, PTH111
-            return state, file
-    url, _, query = argument.partition("?")
-    if "://" in url and query:  # any part of it may be a SAS token
-        raise click.UsageError(f"no existing file follows {url}; write URL=plan.json")
-    return state, file
-
-
-def _find_state(ctx: click.Context, name: str, *, may_be_new: bool) -> tuple[str, str]:
+def find_state(call: Call, name: str, plan: PlanJson) -> tuple[str, str]:
     """Return the state and the slice for a name, a state URL or an imported location."""
-    name = name or ctx.ensure_object(dict).get("state", "")
-    if not name:
-        return slice_of(ctx)
+    may_be_new = not any(stored_objects(plan))
     if url := StateUrl.parse(name):
         return url.state, url.slice
     if "://" in name:
-        return _imported_from(ctx, name, may_be_new=may_be_new), ""
+        return _imported_from(call, name, may_be_new=may_be_new), ""
     if name.startswith(("/", "./", "../")):  # no state has such a name
-        return _imported_from(ctx, str(Path(name).resolve()), may_be_new=may_be_new), ""
+        return _imported_from(call, str(Path(name).resolve()), may_be_new=may_be_new), ""
     state, _, slice_name = name.partition("?slice=")
     return state, slice_name
 
 
-def _imported_from(ctx: click.Context, location: str, *, may_be_new: bool) -> str:
+def _imported_from(call: Call, location: str, *, may_be_new: bool) -> str:
     """Return the name of the state that was imported from a location.
 
     If there is none and the state `may_be_new`, infer the name that an import would give it.
     """
-    origins = {str(row["name"]): row["origin"] for row in call(ctx, "list_imports")}
+    origins = {str(row["name"]): row["origin"] for row in call("list_imports")}
     if location.startswith(("https://", "http://")):
         location = unquote(location.partition("?")[0])  # without a SAS token
     names = [name for name, origin in origins.items() if origin == location]
     try:
-        names = names or [str(row["name"]) for row in call(ctx, "imports_at", location=location)]
+        names = names or [str(row["name"]) for row in call("imports_at", location=location)]
     except KilolockError as exc:
         if exc.code != "server_too_old":
             raise

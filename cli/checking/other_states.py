@@ -7,20 +7,19 @@ This module describes them to cli/conflicts, which also serves kl's own plans.
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-import click
 import msgspec
 
-from cli.client import call
+from cli.checking.given_plans import GivenPlan, stored_objects
+from cli.client import Call
 from cli.conflicts.decision import UserChange, decide_conflicts
 from cli.conflicts.identity import Identity
 from cli.conflicts.links import Link, Relation
 from cli.conflicts.search import StateCall, search_other_states
-from cli.policies.given_plans import GivenPlan, stored_objects
 from cli.policies.plan_json import ResourceChange
 from pyengine.errors import KilolockError
 
 
-def find_users(ctx: click.Context, given: GivenPlan, plans: Sequence[GivenPlan]) -> list[Link]:
+def find_users(call: Call, given: GivenPlan, plans: Sequence[GivenPlan]) -> list[Link]:
     """Return the links of the objects that `given` destroys.
 
     `plans` has all plans of the check, including `given`.
@@ -34,8 +33,8 @@ def find_users(ctx: click.Context, given: GivenPlan, plans: Sequence[GivenPlan])
     if not given.addresses_with("delete"):
         return links
 
-    links += _find_arrived(ctx, given)
-    call_for_state = partial(call, ctx, state=given.state)
+    links += _find_arrived(call, given)
+    call_for_state = partial(call, state=given.state)
     users, unsearched = _search(call_for_state, given)
     imported = list(_imports(plans))
     deleted = (
@@ -93,11 +92,11 @@ def _imports(plans: Sequence[GivenPlan]) -> Iterator[tuple[str, Identity]]:
                 yield given.state, _identity_of(resource)
 
 
-def _find_arrived(ctx: click.Context, given: GivenPlan) -> list[Link]:
+def _find_arrived(call: Call, given: GivenPlan) -> list[Link]:
     """Return the objects that `kl state mv` has moved here, and that the plan removes."""
     removed = set(given.addresses_with("delete")) - set(given.addresses_with("create"))
     try:
-        moves = call(ctx, "pending_moves", state=given.state, slice=given.slice_name)
+        moves = call("pending_moves", state=given.state, slice=given.slice_name)
     except KilolockError as exc:
         if exc.code != "unsupported_capability":
             raise

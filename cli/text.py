@@ -1,0 +1,64 @@
+"""Turn names and values into text for messages.
+
+They come from states that other people can write, so `cell` and `escaped` remove the effect of
+their control characters.
+"""
+
+import os
+import re
+import shlex
+from collections.abc import Sequence
+from datetime import datetime
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from pyengine.wording import listed
+
+TERRAGRUNT_HINT: Final = (
+    "this is a Terragrunt unit; run: terragrunt exec --in-download-dir -- kl ..."
+)
+_TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
+_MOST_SHOWN: Final = 10  # in a sentence
+
+
+encode_json: Final = msgspec.json.Encoder(decimal_format="number").encode
+
+
+def shorten(names: Sequence[str], most: int = _MOST_SHOWN) -> str:
+    """Join the first `most` names for use in a sentence, and say how many more there are."""
+    return listed(names, most)
+
+
+def name_part(addresses: Sequence[str], slice_name: str | None) -> str:
+    """Describe the part of a state that a lock covers."""
+    if addresses == ["*"]:
+        return f"slice {slice_name}" if slice_name else "everything"
+    return listed(addresses, 2) or "the dependencies of a plan"
+
+
+def kl_command_in(directory: Path, started_in: Path, *args: str) -> str:
+    """Return a kl command for `directory`, to paste into a shell that is in `started_in`."""
+    path = os.path.relpath(directory, started_in)
+    chdir = [] if path == "." else [f"-chdir={path}"]
+    return escaped(shlex.join(["kl", *chdir, *args]))
+
+
+def cell(value: object) -> str:
+    """Return a value as one line without control characters. Times are local; None is "-"."""
+    if value is None:
+        return "-"
+    text = str(value)
+    if _TIME.fullmatch(text):
+        return f"{datetime.fromisoformat(text).astimezone():%Y-%m-%d %H:%M:%S}"
+    return escaped(text)
+
+
+def escaped(text: str) -> str:
+    """Escape control characters, which a terminal would interpret."""
+    if text.isprintable():
+        return text
+    return "".join(
+        char if char.isprintable() else char.encode("unicode_escape").decode() for char in text
+    )
