@@ -59,6 +59,8 @@ class Invocation:
         self.began_at = time.monotonic()
         # The given flags that switch off a guard, each with its value if it has one.
         self.overrides: list[str] = []
+        # The checksum of the review file that is being applied.
+        self.review: str | None = None
         # In the process of one of many root modules, the name of that root module.
         self.root_name: str | None = None
         # The failed applies for the webhook, by the name of the root module or the state.
@@ -79,14 +81,14 @@ class Invocation:
         """Replace the reporter in a forked process, whose copy of it would reach nobody."""
         self.reporter = self.connections.reporter = reporter
 
-    def describe(self, review: str | None, root_name: str | None = None) -> dict[str, object]:
-        """Return the `info` of an apply run. `review` is the checksum of its review file."""
+    def describe(self, root_name: str | None = None) -> dict[str, object]:
+        """Return the `info` of an apply run."""
         info = {
             "invocation": self.id,
             "root": root_name or self.root_name,
             "ci_run": os.environ.get("GITHUB_RUN_ID") or os.environ.get("CI_JOB_ID"),
             "job_url": find_job_url(os.environ),
-            "review": review,
+            "review": self.review,
             "overrides": self.overrides,
         }
         return {name: value for name, value in info.items() if value}

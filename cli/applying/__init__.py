@@ -1,15 +1,16 @@
-"""Apply the plan of one root module, record that apply, and recover if it did not finish.
+"""Save or apply the plan of one root module, record that apply, and recover if it did not finish.
 
-There are two ways in, and both end in apply.py, which runs `terraform apply`:
+There are three ways in. The last two end in apply.py, which runs `terraform apply`:
 
+- plan_and_save.py plans a request, and may save that plan.
 - from_request.py plans a request, and applies that plan.
 - from_file.py applies a saved plan.
 
 Before Terraform starts:
 
+- variable_files.py copies the variable files that can be read only once.
 - saved_plan.py describes a plan in a manifest, and saves both in one file.
-- guard.py has the checks by which cli/planning/verdict.py judges the plan.
-- overlap.py finds the changes of concurrent applies that the plan would undo.
+- guard_notices.py words the verdict of planning/guards.py.
 - apply_run.py records the apply in kl.apply_runs, and then watches for an abort.
 - found_drift.py tells the server about the drift that the apply will store.
 

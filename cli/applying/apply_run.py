@@ -32,7 +32,7 @@ def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:
     """Record an apply, and return its ID. `locks` says whether Terraform will lock the state."""
     apply_id = str(uuid.uuid4())
     branch = git.describe_branch(root.directory, manifest.commit) if manifest.blocks else None
-    info = root.invocation.describe(root.review) | {
+    info = root.invocation.describe() | {
         "fallback_reason": manifest.reason or None,
         "git_branch": branch,
         "empty_plan": manifest.is_empty or None,

@@ -59,7 +59,7 @@ def conclude(root: RootModule, failure: Failure | None) -> int:
 
 def record_in(root: RootModule, failure: Failure) -> None:
     """Record the failure of an open root module, or report why that is not possible."""
-    info = root.invocation.describe(root.review)
+    info = root.invocation.describe()
     try:
         record(root.invocation, root.settings, failure, info, git.current_commit(root.directory))
     except KilolockError as exc:

@@ -14,23 +14,43 @@ from pathlib import Path
 
 import msgspec
 
-from cli.applying import guard, saved_plan
+from cli.applying import failures, guard_notices, saved_plan
 from cli.applying.apply import apply_plan, require_no_errored_state
 from cli.applying.saved_plan import Manifest
 from cli.configuration.addresses import node_of
 from cli.conflicts.links import Link, Relation, warnings
 from cli.invocation import STOPPED, Failure
 from cli.planning import links, policies
+from cli.planning.guards import Case, judge
 from cli.planning.planner import Planner
+from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import NATIVE
 from cli.planning.runs import Run
-from cli.planning.verdict import Entrance, judge
+from cli.planning.verdict import Entrance
+from cli.policies.report import Report
 from cli.terraform.plan import Plan
 from cli.terraform.plan_file import read_plan
 from cli.terraform.shown_plan import shown_json
 from cli.terraform.state_changes import changes_state
 from pyengine.errors import KilolockError
+
+
+class SavedPlan(Case):
+    """The case of a saved plan. The guards of its scope have judged it before it was saved."""
+
+    entrance = Entrance.SAVED_PLAN
+
+    def __init__(
+        self,
+        root: RootModule,
+        flags: Sequence[str],
+        plan: Plan,
+        plan_links: Sequence[Link],
+        policy_report: Report,
+    ) -> None:
+        self.invocation, self.request, self.root = root.invocation, Request("apply", flags), root
+        self.plan, self.links, self.policies = plan, plan_links, policy_report
 
 
 def apply_file(
@@ -39,11 +59,24 @@ def apply_file(
     manifest: Manifest | None,
     flags: Sequence[str],
     ignored_policies: Sequence[str],
-) -> Failure | None:
-    """Apply the saved plan in the file `name`. Return None if that succeeds.
+) -> int:
+    """Apply the saved plan in the file `name`, and return the exit status.
 
     `manifest` is None if Terraform has saved the plan.
     """
+    with failures.recording(root):
+        failure = _judge_and_apply(root, name, manifest, flags, ignored_policies)
+    return failures.conclude(root, failure)
+
+
+def _judge_and_apply(
+    root: RootModule,
+    name: str,
+    manifest: Manifest | None,
+    flags: Sequence[str],
+    ignored_policies: Sequence[str],
+) -> Failure | None:
+    """Return None if the guards let the plan pass, and its apply succeeds."""
     path = root.directory / name
     saved_plan.require_own_label(root, name)  # kl names the state and server in the zip comment
     if manifest:
@@ -60,16 +93,17 @@ def apply_file(
 
     for warning in policy_report.lines() + warnings(plan_links):
         root.reporter.notice(warning)
-    checks = guard.single_root_checks(policy_report, plan_links)
-    if refusal := judge(Entrance.SAVED_PLAN, checks, root.invocation.overrides).refusal:
-        guard.report_refusal(root, refusal)
+    verdict = judge(SavedPlan(root, flags, plan, plan_links, policy_report))
+    guard_notices.report_warnings(root, verdict)
+    if refusal := verdict.refusal:
+        guard_notices.report_refusal(root, refusal)
         return Failure(STOPPED, refusal.reason)
 
     manifest = _complete_manifest(root, path, plan, manifest)
     root.runs.lock_directory()
     run = _start_run(root, name, manifest)
     failure = apply_plan(root, run, path, manifest, flags)
-    guard.warn_of_added_violations(root, policy_report, failure)
+    guard_notices.warn_of_added_violations(root, policy_report, failure)
 
     if failure is None:
         # A move by `kl state mv -to-state` is pending until its block has followed the object.

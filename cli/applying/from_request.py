@@ -1,32 +1,34 @@
 """`kl apply` without a plan file: plan a request, have it approved, and hand it to apply.py.
 
 The request may have a scope (-f, -target or -changed). A *plain* request has none, and behaves like
-`terraform apply`. With -recursive, each root module passes through here, too.
+`terraform apply`. With -recursive, each root module passes through `apply_request`, too.
 
 An attempt gets a row in kl.apply_runs even if its plan fails, is empty or is refused.
 """
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
 from cli import git
-from cli.applying import apply_run, saved_plan
+from cli.applying import apply_run, failures, saved_plan
 from cli.applying.apply import StalePlanError, apply_plan, require_no_errored_state
 from cli.applying.diagnosis import Diagnosis, without_keys
-from cli.applying.guard import warn_of_added_violations
+from cli.applying.guard_notices import report_refusal, report_warnings, warn_of_added_violations
+from cli.applying.variable_files import with_lasting_files
 from cli.configuration.cut import find_encryption
 from cli.invocation import FAILED, NOT_RUN, STOPPED, Failure
 from cli.planning.changed.strategy import ChangedScope
-from cli.planning.entry import Planned, plan_request
+from cli.planning.entry import NewPlan, Planned, plan_request
+from cli.planning.guards import Case, judge
 from cli.planning.links import settle_moves
 from cli.planning.planner import Planner
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import FALLBACK, NATIVE, PlanFailedError
-from cli.planning.verdict import Finding, Verdict
+from cli.planning.verdict import Objection, Verdict
 from pyengine.errors import KilolockError
 
 NOTHING_APPLIED: Final = "nothing was applied"
@@ -42,20 +44,42 @@ class Attempt:
     planned: Planned | None
     # None if the plan was applied, or was empty.
     failure: Failure | None = None
-    # The finding that has stopped the plan. The caller prints it.
-    refusal: Finding | None = None
+    # The objection that has stopped the plan. The caller reports it.
+    refusal: Objection | None = None
     # What has ended the planning. The caller raises it, after it has recorded `failure`.
     error: KilolockError | KeyboardInterrupt | None = None
+
+
+def plan_and_apply(root: RootModule, request: Request) -> int:
+    """Plan and apply a root module without -recursive. Return the exit status."""
+    request = replace(request, command="apply", will_apply=True)
+    if request.is_plain:
+        request = with_lasting_files(root, request)
+
+    with failures.recording(root):
+        attempt = apply_request(root, request, partial(NewPlan, root, request))
+    status = failures.conclude(root, attempt.failure)
+    if attempt.error:
+        raise attempt.error
+    if attempt.planned and (refusal := attempt.refusal):
+        if refusal == attempt.planned.objection:  # the same error as from `kl plan -out`
+            raise KilolockError("invalid_request", refusal.reason)
+        report_refusal(root, refusal)
+        root.reporter.notice(NOTHING_APPLIED)
+    return status
 
 
 def apply_request(
     root: RootModule,
     request: Request,
-    judge_plan: Callable[[Planned], Verdict],
+    case_of: Callable[[Planned], Case],
 ) -> Attempt:
-    """Plan, and apply unless the verdict or the user rejects the plan."""
+    """Plan, and apply unless a guard or the user rejects the plan.
+
+    `case_of` adds the facts of the caller's entrance to a plan, for the guards.
+    """
     planner = Planner(root, is_plain=request.is_plain)
-    attempt = partial(_plan_and_apply, planner, request, judge_plan)
+    attempt = partial(_attempt, planner, request, case_of)
     # `terraform apply` keeps its lock from the plan to the apply, so it never has a stale plan.
     # kl runs the two separately, and makes up for that by planning again.
     if request.is_plain and request.is_approved:
@@ -66,10 +90,10 @@ def apply_request(
     return attempt(may_plan_again=False)
 
 
-def _plan_and_apply(
+def _attempt(
     planner: Planner,
     request: Request,
-    judge_plan: Callable[[Planned], Verdict],
+    case_of: Callable[[Planned], Case],
     *,
     may_plan_again: bool,
 ) -> Attempt:
@@ -97,7 +121,8 @@ def _plan_and_apply(
         failure = Failure(FAILED, "the plan was interrupted")
         return abort(Attempt(planned, failure, error=KeyboardInterrupt()))
 
-    verdict = judge_plan(planned)
+    verdict = judge(case_of(planned))
+    report_warnings(root, verdict)
     if refusal := verdict.refusal:
         return abort(Attempt(planned, Failure(STOPPED, refusal.reason), refusal))
     if must_apply and not _is_approved(root, request, planned, verdict):

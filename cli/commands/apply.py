@@ -4,7 +4,7 @@
 
 - With -recursive, `run_recursive` applies many root modules.
 - With a plan file, `_apply_saved` applies that plan.
-- Otherwise, `_plan_and_apply` plans one root module, gets approval, and applies the plan.
+- Otherwise, `_apply_unsaved` applies a new plan of one root module.
 
 A scope is the set of resources that a plan may change, chosen with -changed, -f or -target. A
 request or a saved plan without a scope is called plain. A plain apply in a directory without a
@@ -18,9 +18,9 @@ from uuid import UUID
 
 import click
 
-from cli.applying import failures, guard, recovery, saved_plan
+from cli.applying import failures, recovery, saved_plan
 from cli.applying.from_file import apply_file
-from cli.applying.from_request import NOTHING_APPLIED, apply_request
+from cli.applying.from_request import plan_and_apply
 from cli.calls import call, invocation_of
 from cli.commands.env import root_option
 from cli.commands.plan import (
@@ -29,7 +29,6 @@ from cli.commands.plan import (
     request_of,
     scope_options,
     summary_option,
-    with_lasting_files,
 )
 from cli.commands.recursive import (
     is_recursive,
@@ -50,11 +49,8 @@ from cli.commands.terraform_options import (
 from cli.configuration.expressions import CONFIGURATION
 from cli.conflicts.links import OVERRIDE
 from cli.options import TEXT, Command, format_of, shared_options
-from cli.output import kl_command, print_json, print_notice
-from cli.planning.entry import Planned
+from cli.output import kl_command, print_json
 from cli.planning.request import Request
-from cli.planning.root_module import RootModule
-from cli.planning.verdict import Entrance, Verdict, judge
 from cli.terraform import flags
 from pyengine.errors import KilolockError
 
@@ -145,11 +141,11 @@ def apply(
         return _apply_saved(ctx, plans[0], ignore_policy)
 
     request = request_of(ctx, names, scope, will_apply=True)
-    return _plan_and_apply(ctx, request, auto_approve=auto_approve)
+    return _apply_unsaved(ctx, request, auto_approve=auto_approve)
 
 
-def _plan_and_apply(ctx: click.Context, request: Request, *, auto_approve: bool) -> int:
-    """Plan and apply the current root module."""
+def _apply_unsaved(ctx: click.Context, request: Request, *, auto_approve: bool) -> int:
+    """Check the flags for a new plan of the current root module, and have it applied."""
     root = find_root_module(ctx) if request.is_plain else root_module_of(ctx)
     if root is None:
         parsed_flags = ["-auto-approve"] if auto_approve else []
@@ -161,9 +157,7 @@ def _plan_and_apply(ctx: click.Context, request: Request, *, auto_approve: bool)
         if request.is_plain:  # Terraform exits with status 1
             raise KilolockError("invalid_request", problem)
         raise click.UsageError(problem, ctx)
-    if request.is_plain:
-        request = with_lasting_files(root, request)
-    return _apply_if_approved(root, request, auto_approve=auto_approve)
+    return plan_and_apply(root, replace(request, is_approved=auto_approve))
 
 
 def _given_overrides(ctx: click.Context) -> list[str]:
@@ -176,29 +170,6 @@ def _given_overrides(ctx: click.Context) -> list[str]:
         elif value:
             given.append(option)
     return given
-
-
-def _apply_if_approved(root: RootModule, request: Request, *, auto_approve: bool) -> int:
-    """Plan, and apply unless a guard or the user rejects the plan. Return the exit status."""
-    entrance = Entrance.UNATTENDED if auto_approve else Entrance.PROMPT
-    request = replace(request, is_approved=auto_approve)
-
-    def judge_plan(planned: Planned) -> Verdict:
-        checks = guard.scope_checks(root, request, planned)
-        checks |= guard.single_root_checks(planned.policies, planned.links)
-        return judge(entrance, checks, root.invocation.overrides)
-
-    with failures.recording(root):
-        attempt = apply_request(root, request, judge_plan)
-    status = failures.conclude(root, attempt.failure)
-    if attempt.error:
-        raise attempt.error
-    if attempt.planned and (refusal := attempt.refusal):
-        if refusal == attempt.planned.finding:  # the same error as from `kl plan -out`
-            raise KilolockError("invalid_request", refusal.reason)
-        guard.report_refusal(root, refusal)
-        print_notice(NOTHING_APPLIED)
-    return status
 
 
 def _apply_saved(ctx: click.Context, name: str, ignored_policies: tuple[str, ...]) -> int:
@@ -222,9 +193,7 @@ def _apply_saved(ctx: click.Context, name: str, ignored_policies: tuple[str, ...
     else:
         refuse_unknown_flags(ctx)
         given = flags.collect("apply", flags_of(ctx))
-    with failures.recording(root):
-        failure = apply_file(root, name, manifest, given, ignored_policies)
-    return failures.conclude(root, failure)
+    return apply_file(root, name, manifest, given, ignored_policies)
 
 
 @click.command(cls=Command)

@@ -2,7 +2,7 @@
 
 A policy is a SQL query on the states of one Kilolock environment, which is a namespace of states.
 Each row that it returns is a violation. With plans, it sees the states as they will be after the
-apply, and only new rows count. cli/policies reads the plans and requests the check.
+apply, and only new rows count. cli/checking does the work.
 
 The command also looks for links, which tie an object of a plan to another state: for example, that
 state uses or manages an object that the plan destroys.
@@ -12,7 +12,6 @@ import os
 import sys
 from collections.abc import Sequence
 from functools import partial
-from itertools import chain
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -20,15 +19,12 @@ import click
 
 from cli.calls import call, invocation_of
 from cli.checking.given_plans import GivenPlan, compare_with_state, find_state
-from cli.checking.other_states import find_users
+from cli.checking.run import Checked, Users, check_states
 from cli.conflicts import links
 from cli.options import TEXT, Command, format_of, settings_of, shared_options
 from cli.output import print_json
 from cli.planning.summary import as_markdown
-from cli.planning.verdict import Entrance, Guard, judge, link_checks
-from cli.policies.checking import by_environment, require_known, run_check
 from cli.policies.plan_json import parse_plan
-from cli.policies.plans import reduce_plan
 from cli.policies.report import Report
 from cli.state_options import slice_of, state_option
 from cli.text import escaped
@@ -38,9 +34,6 @@ from pyengine.errors import EXIT_FAILED
 from pyengine.wording import count
 
 _EXIT_VIOLATIONS: Final = 3  # 2 means wrong usage
-
-# The state of a plan, and the objects elsewhere that use or manage what the plan destroys.
-Users = tuple[str, list[links.Link]]
 
 
 @click.command(cls=Command)
@@ -108,10 +101,15 @@ def check(
 
     policies = [_read_policy(file) for file in files]
     plans = _read_given_plans(ctx, arguments)
-    report = _run_policies(ctx, plans, policies, environment).ignoring(ignored)
-    require_known(ignored, (result.name for result in report.policies))
-    users = [(given.state, find_users(partial(call, ctx), given, plans)) for given in plans]
-    status = _exit_status(report, users)
+    checked = check_states(
+        invocation_of(ctx),
+        settings_of(ctx),
+        plans,
+        environment=environment,
+        policies=policies,
+        ignored=ignored,
+    )
+    report, users, status = checked.policies, checked.users, _exit_status(checked)
 
     notices = list(filter(None, map(GivenPlan.describe_mismatch, plans)))
     notices += _describe_users(users)
@@ -176,38 +174,11 @@ def _split_argument(argument: str) -> tuple[str, str]:
     return state, file
 
 
-def _run_policies(
-    ctx: click.Context,
-    plans: Sequence[GivenPlan],
-    policies: Sequence[Policy],
-    environment: str | None,
-) -> Report:
-    """Run one check for each environment, with `policies` or else with the stored policies."""
-    stored = call(ctx, "list_policies", environment=environment)  # an old server fails here
-    if not (stored or policies):
-        return Report()
-    if plans:
-        groups = by_environment(
-            reduce_plan(given.plan, given.state, given.slice_name) for given in plans
-        )
-    elif policies:
-        groups = {environment or "": []}
-    else:
-        groups = {policy["environment"]: [] for policy in stored}
-    report = Report()
-    for name, group in groups.items():
-        report += run_check(invocation_of(ctx), settings_of(ctx), name, group, policies)
-    return report
-
-
-def _exit_status(report: Report, users: Sequence[Users]) -> int:
+def _exit_status(checked: Checked) -> int:
     """Return the exit status. A mandatory policy that could not run outranks any violation."""
-    if any(result.error for result in report.blocking):
+    if any(result.error for result in checked.policies.blocking):
         return EXIT_FAILED
-    all_links = list(chain.from_iterable(state_links for _, state_links in users))
-    checks = link_checks(lambda: all_links, links.find_refusal)
-    checks[Guard.POLICY] = lambda: report.refusal
-    return _EXIT_VIOLATIONS if judge(Entrance.CHECK, checks).refusal else 0
+    return _EXIT_VIOLATIONS if checked.verdict.refusal else 0
 
 
 def _totals(report: Report, *, has_plans: bool) -> str:

@@ -3,8 +3,8 @@
 A scope is the set of resources that a plan may change, chosen with -changed, -f or -target. A
 request without a scope is called plain, and behaves like `terraform plan`.
 
-`kl plan` turns its options into a `Request`, has cli/planning plan it, and saves the result for
--out. It hands -recursive to recursive.py, and a plain request in a directory without a Kilolock
+`kl plan` turns its options into a `Request`, and calls `plan_and_save`.
+It hands -recursive to recursive.py, and a plain request in a directory without a Kilolock
 backend to Terraform. `kl apply` plans first, too, so it shares the options and helpers here.
 """
 
@@ -15,8 +15,7 @@ from typing import Any, Final
 
 import click
 
-from cli.applying import saved_plan
-from cli.applying.guard import single_root_checks
+from cli.applying.plan_and_save import plan_and_save
 from cli.commands.env import root_option
 from cli.commands.recursive import (
     is_recursive,
@@ -38,27 +37,16 @@ from cli.commands.terraform_options import (
     terraform_flags,
 )
 from cli.configuration.addresses import parse_target
-from cli.notices import as_warning
 from cli.options import F
 from cli.output import print_notice
-from cli.planning.entry import Planned, plan_request
 from cli.planning.foreground import run_command
-from cli.planning.planner import Planner
 from cli.planning.relaying import texts_of_file
 from cli.planning.request import Request
-from cli.planning.root_module import RootModule
-from cli.planning.rounds import CHANGES, PlanFailedError, Round, Workplace
-from cli.planning.summary import addresses_in, as_markdown, code, records_of, section_of, totals
+from cli.planning.rounds import CHANGES
 from cli.planning.terragrunt import require_unit_arguments
-from cli.planning.values.masking import PlanValues, read_values
-from cli.planning.verdict import Entrance, judge
 from cli.terraform import flags
-from cli.terraform.masking import mask_keys
-from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.module_directory import configuration_files
 
-# Terraform does not inherit the files that these names stand for.
-_DESCRIPTORS: Final = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
 _SWITCHES: Final = {
     "-with-dependents": "With -f or -target: also plan the blocks that the changes affect.",
     "-allow-incomplete": "With -f or -target: continue although affected blocks are left out.",
@@ -246,109 +234,13 @@ def plan(
             return pass_through(ctx, "plan", *parsed_flags)
         if not out and (names := flags.values(request.flags, "-out")):  # from TF_CLI_ARGS
             out = names[-1]
-        request = replace(with_lasting_files(root, request), will_apply=bool(out))
     else:
         root = root_module_of(ctx)
         request = replace(request, with_values=values)
 
     detailed_exitcode = detailed_exitcode or flags.is_on(request.flags, "-detailed-exitcode")
-    status = _plan_and_save(root, request, out, summary, verify=verify)
+    status = plan_and_save(root, request, out, summary, verify=verify)
     return 0 if status == CHANGES and not detailed_exitcode else status
-
-
-def _plan_and_save(
-    root: RootModule, request: Request, out: str | None, summary: str | None, *, verify: bool
-) -> int:
-    """Plan one root module, and write the files of -summary and -out.
-
-    Return the exit status as with -detailed-exitcode. The planner may run Terraform in several
-    rounds, of which `planned.last` is the result.
-    """
-    planner = Planner(root, is_plain=request.is_plain)
-    planned = None
-    try:
-        planned = plan_request(planner, request)
-        if summary:
-            Path(summary).write_text(_summary_of(root, request, planned), encoding="utf-8")
-        if verify and not planned.strategy.verify(planned.last):
-            _remove_earlier_plan(out)
-            return EXIT_FAILED
-    except PlanFailedError as exc:
-        # `plan_request` prints its own errors, so only those of -verify remain.
-        root.reporter.output(exc.output if planned else b"")
-        _remove_earlier_plan(out)
-        return EXIT_FAILED
-
-    checks = single_root_checks(planned.policies, planned.links) | planned.strategy_checks()
-    verdict = judge(Entrance.PLAN_TO_SAVE if out else Entrance.PLAN, checks)
-    if refusal := verdict.refusal:
-        _remove_earlier_plan(out)
-        if refusal == planned.finding:
-            raise KilolockError("invalid_request", refusal.reason)
-        print_notice(refusal.reason)
-        return EXIT_FAILED
-    if planned.finding in verdict.warnings:  # the plan's notices have the other warnings
-        print_notice(f"kl apply would stop: {planned.objection}")
-    if out:
-        _save(root, planned.last, planner.fallback, request, out)
-    return CHANGES if planned.last.has_changes else 0
-
-
-def _remove_earlier_plan(out: str | None) -> None:
-    """If this plan is not saved, an earlier one in its file must not pass for it."""
-    if out and Path(out).is_file():
-        Path(out).unlink()
-
-
-def _summary_of(root: RootModule, request: Request, planned: Planned) -> str:
-    changes = records_of(planned.last.plan)
-    notices = [as_warning(planned.objection)] if planned.objection else []
-    values = PlanValues()
-    if request.with_values:
-        show = Workplace(root, planned.last.run, request.flags).show
-        values = read_values(root, planned.last.plan, show)
-    notices += planned.notices + planned.policies.notices() + values.notices
-    masked = mask_keys(addresses_in(changes), values.secrets)
-    section = section_of("", notices, changes, values.changes, masked)
-    return as_markdown(
-        planned.policies.title(f"Plan for {code(root.state.name)}"),
-        totals(changes).capitalize(),
-        [section],
-        callouts=planned.policies.callouts(),
-    )
-
-
-def _save(root: RootModule, last: Round, fallback: str | None, request: Request, out: str) -> None:
-    """Save a plan. `fallback` says why, if kl could not plan a reduced copy of the directory."""
-    manifest = saved_plan.describe(root, last, fallback, is_plain=request.is_plain)
-    saved_plan.save(root, last, manifest, request.flags, Path(out))
-    # A plan of such a copy is bound to a temporary slice of the state, which its apply needs.
-    root.runs.end(last.run, keep_slice=True)
-    apply = root.command("apply", f"./{out}" if out.startswith("-") else out)
-    print_notice(f"saved the plan; to apply it, run: {apply}")
-
-
-def with_lasting_files(root: RootModule, request: Request) -> Request:
-    """Replace each -var-file that can be read only once, such as a pipe, by a copy.
-
-    Terraform needs it again for the apply, and for a plan that is repeated. The copy is in the
-    private directory of a run, which ends with the command.
-    """
-    given = []
-    for flag in request.flags:
-        name, _, value = flag.partition("=")
-        path = root.directory / value
-        if name == "-var-file" and _is_stream(path):
-            copy = root.runs.new().directory / f"variables{path.suffix}"
-            copy.write_bytes(path.read_bytes())
-            given.append(f"-var-file={root.path_for_terraform(copy)}")
-        else:
-            given.append(flag)
-    return replace(request, flags=given)
-
-
-def _is_stream(path: Path) -> bool:
-    return str(path).startswith(_DESCRIPTORS) or path.is_fifo() or path.is_char_device()
 
 
 def pass_through(ctx: click.Context, name: str, *args: str) -> int:

@@ -15,7 +15,6 @@ import os
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -32,7 +31,6 @@ from pyengine import textfile
 from pyengine.errors import EXIT_FAILED, KilolockError
 
 if TYPE_CHECKING:
-    from cli.planning.request import Request
     from cli.roots.finding.repository import Repository
     from cli.roots.reviewing.review_file import Review
 
@@ -157,8 +155,10 @@ def run_recursive(
 
     `scope` has the values of the options that choose a scope, such as -changed.
     """
+    from cli.planning.request import Request
     from cli.planning.rounds import CHANGES
-    from cli.roots.run import run_repository
+    from cli.roots.reviewing.review_file import with_flags_of_plan
+    from cli.roots.run import list_roots, run_repository
     from cli.roots.running.work import RunOptions
 
     given = ctx.meta[RECURSIVE_OPTIONS]
@@ -171,14 +171,22 @@ def run_recursive(
     if _is_destroy(ctx, review, changed=scope["changed"]):
         flags.append("-destroy")
     if review:
-        flags = _with_flags_of_plan(flags, review)
+        flags = with_flags_of_plan(flags, review)
 
-    request = _build_request(ctx, scope, flags, has_review_file=bool(review or out))
     is_approved = ctx.params.get("auto_approve") or terraform_flags.is_on(flags, "-auto-approve")
-    request = replace(request, is_approved=bool(review) or is_approved)
+    request = Request(
+        str(ctx.command.name),
+        flags,
+        changed=scope["changed"],
+        explain=scope["explain"],
+        allow_removed=scope["allow_removed"],
+        is_approved=is_approved,
+        accept_deletions=scope["accept_deletions"],
+        with_values=bool(ctx.params.get("values")),
+        ignored_policies=ctx.params["ignore_policy"],
+    )
     options = RunOptions(
         verify=verify,
-        ignore_other_states=bool(ctx.params.get("ignore_other_states")),
         review=review,
         out=Path(out) if out else None,
         binds_secrets=bool(ctx.params.get("bind_secrets")),
@@ -190,52 +198,12 @@ def run_recursive(
 
     with opened_repository(ctx, flags) as repository:
         if "list" in given:
-            return _print_list(ctx, repository, flags, request)
+            return _print_list(ctx, repository, flags, list_roots(repository, request, options))
         code = run_repository(
             repository, request, options, partial(_command_with, ctx, review_file)
         )
     is_detailed = detailed_exitcode or terraform_flags.is_on(flags, "-detailed-exitcode")
     return 0 if code == CHANGES and not is_detailed else code
-
-
-def _with_flags_of_plan(flags: list[str], review: "Review") -> list[str]:
-    """Add the flags that the apply of a review file needs to repeat the reviewed plan.
-
-    A saved plan would have kept them. They come first, so that the apply's own flags win.
-    """
-    inherited = ["-refresh=false"] if review.refresh is False else []
-    for flag in terraform_flags.from_environment("plan"):
-        name = flag.partition("=")[0]
-        if name in ("-var", "-var-file", "-refresh") and flag not in flags:
-            inherited.append(flag)
-    return [*inherited, *flags]
-
-
-def _build_request(
-    ctx: click.Context, scope: Mapping[str, Any], flags: list[str], *, has_review_file: bool
-) -> "Request":
-    """Return the request for each root. `has_review_file` is true if one is written or applied."""
-    from cli.planning.request import Request
-
-    command = str(ctx.command.name)
-    plans_all_blocks = not scope["changed"]
-    # Only a plan of the changed blocks that nobody will apply needs no access to the cloud.
-    refreshes = command == "apply" or has_review_file or plans_all_blocks
-    return Request(
-        command,
-        [*terraform_flags.without(flags, "-json"), "-input=false"],
-        # Every root is planned as with -changed. `full` then leaves out no block.
-        changed=True,
-        full=plans_all_blocks,
-        explain=scope["explain"],
-        allow_removed=bool(scope["allow_removed"] or plans_all_blocks or has_review_file),
-        will_apply=command == "apply",
-        is_recursive=True,
-        refreshes=terraform_flags.is_on(flags, "-refresh", default=refreshes),
-        with_values=bool(ctx.params.get("values")),
-        accept_deletions=scope["accept_deletions"],
-        ignored_policies=ctx.params["ignore_policy"],
-    )
 
 
 def _is_destroy(ctx: click.Context, review: "Review | None", *, changed: bool) -> bool:
@@ -264,19 +232,11 @@ def _read_review(ctx: click.Context, name: str, scope: Mapping[str, Any]) -> "Re
 
 
 def _print_list(
-    ctx: click.Context, repository: "Repository", flags: Sequence[str], request: "Request"
+    ctx: click.Context, repository: "Repository", flags: Sequence[str], rows: list[dict[str, Any]]
 ) -> int:
-    """Print the roots in their order for -list, and whether each would be planned or skipped."""
+    """Print the rows of -list, and return the exit status."""
     from cli.commands.recursive_report import print_roots
-    from cli.roots.finding.order import Order
-    from cli.roots.reviewing import report
-    from cli.roots.skipping.survey import ReceiptComparison
 
-    order = Order(repository)
-    comparison = ReceiptComparison(
-        repository, order, changed=not request.full, refreshes=request.refreshes
-    )
-    rows = report.describe(repository, order, comparison)
     if terraform_flags.is_on(flags, "-json") or format_of(ctx) == "json":
         print_json(rows)
     else:

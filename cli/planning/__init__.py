@@ -12,8 +12,8 @@ the state, but has no block.
 - The strategies use `dependents`, `orphans`, `accounts`, `verification`, `lock_access` and `hints`.
 - After a plan, `policies` checks it, and `links`, `moves` and `affected_states` relate it to other
   states. `state_reads` (with `planned_reads`) and `inventory` update the server's records.
-  `reverted_drift` warns of undone manual changes, and `summary` renders
-  Markdown.
+  `reverted_drift` warns of undone manual changes, and `summary` renders Markdown.
+- `guards` then judges the plan, by the table in `verdict`. `overlap` is one of its checks.
 - `provider_blocks` uses a plan to evaluate provider blocks for refreshes, and `adoption` one to
   see whether a block has adopted drift. Both can run in a `mirrored_module`.
 """

@@ -3,7 +3,7 @@
 1. Ask for missing variables, and choose the strategy, which decides which blocks are planned.
 2. Let the planner run Terraform in rounds, until the strategy accepts the plan.
 3. Update the server's records, check the policies, and look for effects on other states.
-4. Report Terraform's plan and kl's notices. The caller then saves or applies the plan.
+4. Report Terraform's plan and kl's notices. The caller then has the guards judge the plan.
 """
 
 import re
@@ -15,6 +15,7 @@ from cli.conflicts.links import Link, warnings
 from cli.planning import policies, state_reads
 from cli.planning.affected_states import reader_notices
 from cli.planning.changed.strategy import ChangedScope
+from cli.planning.guards import Case
 from cli.planning.hints import names
 from cli.planning.links import find_links, read_moves
 from cli.planning.moves import settle_followed
@@ -30,20 +31,20 @@ from cli.planning.unfinished_runs import (
     read_unfinished,
     warn_of_unfinished,
 )
-from cli.planning.verdict import Check, Finding, Guard
+from cli.planning.verdict import Objection
 from cli.policies.report import Report
 from cli.terraform import flags as terraform_flags
 
 
 @dataclass(frozen=True)
 class Planned:
-    """A plan that was shown to the user, with kl's findings about it."""
+    """A plan that was shown to the user, with what kl knows about it."""
 
     strategy: Strategy
     # The final run of `terraform plan`.
     last: Round
     # What the strategy has against saving or applying the plan as it is, or None.
-    finding: Finding | None
+    objection: Objection | None
     notices: list[str]
     # The plan's conflicts with other states, such as destroying an object that one of them uses.
     links: list[Link]
@@ -54,20 +55,14 @@ class Planned:
     # Empty with -recursive, whose check includes other root modules.
     policies: Report
 
-    @property
-    def objection(self) -> str | None:
-        """Return the reason of the strategy's finding, for a plan's messages."""
-        return self.finding.reason if self.finding else None
 
-    def strategy_checks(self) -> dict[Guard, Check]:
-        """Return the strategy's finding in the form that `judge` takes."""
-        return {self.finding.guard: lambda: self.objection} if self.finding else {}
+class NewPlan(Case):
+    """The case of a plan that kl has just made without -recursive."""
 
-    def find_wrong_account(self) -> str | None:
-        """Return why the credentials of a plan with -changed are probably for another account."""
-        if isinstance(self.strategy, ChangedScope):
-            return self.strategy.find_wrong_account(self.last)
-        return None
+    def __init__(self, root: RootModule, request: Request, planned: Planned) -> None:
+        self.invocation, self.request, self.root = root.invocation, request, root
+        self.last, self.plan, self.objection = planned.last, planned.last.plan, planned.objection
+        self.links, self.policies = planned.links, planned.policies
 
 
 def plan_request(planner: Planner, request: Request) -> Planned:

@@ -13,7 +13,7 @@ from cli.planning.lock_access import explain_refused_lock
 from cli.planning.request import FULL_BY_CHOICE, Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
-from cli.planning.verdict import Finding
+from cli.planning.verdict import Objection
 from cli.terraform import flags as terraform_flags
 
 _GENERATE: Final = "-generate-config-out"
@@ -51,7 +51,7 @@ class PlainScope:
         """Explain a refused lock. Other errors are Terraform's own."""
         return explain_refused_lock(self._root, self.flags)
 
-    def objection(self, last: Round) -> Finding | None:  # noqa: ARG002
+    def objection(self, last: Round) -> Objection | None:  # noqa: ARG002
         """Return None: nothing is left out."""
         return None
 

@@ -19,7 +19,7 @@ from cli.planning.request import FULL_BY_CHOICE
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Progress, Round, plan_cut, plan_directory, plan_plain
 from cli.planning.state_client import bookkeeping
-from cli.planning.verdict import Finding
+from cli.planning.verdict import Objection
 from cli.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
 
@@ -53,7 +53,7 @@ class Strategy(Protocol):
         """Return the lines to print after Terraform's errors."""
         ...
 
-    def objection(self, last: Round) -> Finding | None:
+    def objection(self, last: Round) -> Objection | None:
         """Return why the final plan must not be saved or applied as it is."""
         ...
 

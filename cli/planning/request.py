@@ -20,7 +20,7 @@ FULL_BY_CHOICE: Final = "-changed is not given"
 class Request:
     """The options for planning one root module."""
 
-    # "plan" or "apply".
+    # "plan" or "apply", or "check" for the guards of `kl check`.
     command: str
     # The flags for Terraform, in the form -name=value.
     flags: Sequence[str]
@@ -40,6 +40,8 @@ class Request:
     will_apply: bool = False
     # The apply is unattended: -auto-approve or a review file has approved it in advance.
     is_approved: bool = False
+    # With `is_recursive`: a review file bounds the apply.
+    has_review: bool = False
     # With `changed`: plan all blocks and use no receipts, as -recursive does without -changed.
     full: bool = False
     # The plan is part of a run with -recursive, which checks policies and reports conflicts with

@@ -43,8 +43,6 @@ class RootModule:
                 else f"not in an initialized root module; use -chdir, or run: {binary.name} init",
             )
         self.state = StateClient(invocation, settings)
-        # The checksum of the review file that is being applied. Each apply run records it.
-        self.review: str | None = None
         self.backend = BackendRecord(binary.data)
         self.runs = Runs(binary.data, self.state)
         binary.variables.update(dict.fromkeys(flags.VARIABLES))  # flags.collect reads them

@@ -1,25 +1,24 @@
-"""Decide whether a plan may be applied.
+"""The table of guards, and the verdict that their checks add up to.
 
-A *guard* is one reason to refuse a plan. `RULES` says what each guard does at each *entrance*, that
-is, in each way of making, checking or applying a plan. An entrance decides nothing: it hands
-`judge` a *check* for each guard, a function that returns what is wrong, and acts on the verdict.
+A *guard* is one reason to refuse a plan, and its *objection* says what is wrong. `RULES` says what
+each guard does at each *entrance*, that is, in each way of making, checking or applying a plan.
+guards.py selects the guards by this table, and has their checks.
 
 The guards run beside Terraform, and not in the database, for two reasons. Most need the checkout,
 the plan file or the user's answer, which the server does not have. And a guard must stop an apply
 before it starts: when Terraform saves, the infrastructure has changed, so rejecting that write
 would only lose the record of it. Plain Terraform therefore bypasses all guards.
 
-To add a guard, add a member of `Guard`, its rule, its checks, and its row in docs/plan-rules.md.
+To add a guard, add a member of `Guard` and its rule here, its check in guards.py, and its row in
+docs/plan-rules.md.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from enum import Enum, auto
-from functools import partial
+from enum import Enum, StrEnum, auto
 from typing import Final
 
 from cli.conflicts.links import OVERRIDE as IGNORE_OTHER_STATES
-from cli.conflicts.links import Link, Relation, describe
 from cli.policies.report import OVERRIDE as IGNORE_POLICY
 
 
@@ -42,7 +41,7 @@ class Effect(Enum):
     STOPS = auto()
     # The user must answer yes, even if the plan has no changes.
     ASKS = auto()
-    # The notices of the plan name the problem.
+    # A notice names the problem.
     WARNS = auto()
     # The check does not run.
     OFF = auto()
@@ -68,6 +67,18 @@ class Guard(Enum):
     POLICY = "has not passed a mandatory policy"
 
 
+class Mode(StrEnum):
+    """A kind of request that has guards of its own. The value has the arguments that select it."""
+
+    FILES = "-f"
+    TARGETS = "-target"
+    # This includes -recursive, which plans every root module as with -changed.
+    CHANGED = "-changed"
+    RECURSIVE = "-recursive"
+    REVIEW = "-recursive FILE"
+    DESTROY = "-recursive -destroy"
+
+
 @dataclass(frozen=True)
 class Rule:
     """One row of the table of guards."""
@@ -77,33 +88,38 @@ class Rule:
     # The flag that overrides the guard. One that takes a name overrides only a part of it, so the
     # check itself must respect that flag.
     override: str | None = None
-    # The guard exists only with one of these arguments. Without any, an entrance at which it stops
-    # must not omit it.
-    only_with: tuple[str, ...] = ()
+    # The guard exists only in these modes. Without any, it applies to every plan.
+    only_with: tuple[Mode, ...] = ()
+
+    def effect_at(self, entrance: Entrance) -> Effect:
+        """Return what the guard does at an entrance."""
+        return self.effects[entrance.value]
 
 
 STOPS, ASKS, WARNS, OFF = Effect.STOPS, Effect.ASKS, Effect.WARNS, Effect.OFF
 
 RULES: Final[Mapping[Guard, Rule]] = {
-    Guard.OTHER_INPUTS: Rule((OFF, STOPS, OFF, OFF, OFF, OFF), None, ("-recursive FILE",)),
+    Guard.OTHER_INPUTS: Rule((OFF, STOPS, OFF, OFF, OFF, OFF), None, (Mode.REVIEW,)),
     Guard.STILL_READ: Rule(
-        (STOPS, STOPS, OFF, OFF, WARNS, OFF), IGNORE_OTHER_STATES, ("-recursive -destroy",)
+        (STOPS, STOPS, OFF, OFF, WARNS, OFF), IGNORE_OTHER_STATES, (Mode.DESTROY,)
     ),
-    Guard.OUTSIDE_SCOPE: Rule((STOPS, STOPS, OFF, OFF, WARNS, STOPS), None, ("-f", "-target")),
+    Guard.OUTSIDE_SCOPE: Rule(
+        (STOPS, STOPS, OFF, OFF, WARNS, STOPS), None, (Mode.FILES, Mode.TARGETS)
+    ),
     Guard.INCOMPLETE: Rule(
-        (STOPS, STOPS, OFF, OFF, WARNS, STOPS), "-allow-incomplete", ("-f", "-target")
+        (STOPS, STOPS, OFF, OFF, WARNS, STOPS), "-allow-incomplete", (Mode.FILES, Mode.TARGETS)
     ),
     Guard.REMOVED_BLOCK: Rule(
-        (ASKS, STOPS, OFF, OFF, WARNS, STOPS), "-allow-removed", ("-changed",)
+        (ASKS, STOPS, OFF, OFF, WARNS, STOPS), "-allow-removed", (Mode.CHANGED,)
     ),
-    Guard.LOCKED_BLOCK: Rule((ASKS, STOPS, OFF, OFF, WARNS, STOPS), None, ("-changed",)),
+    Guard.LOCKED_BLOCK: Rule((ASKS, STOPS, OFF, OFF, WARNS, STOPS), None, (Mode.CHANGED,)),
     Guard.WRONG_ACCOUNT: Rule(
-        (ASKS, STOPS, OFF, OFF, WARNS, STOPS), "-accept-deletions", ("-changed", "-recursive")
+        (ASKS, STOPS, OFF, OFF, WARNS, STOPS), "-accept-deletions", (Mode.CHANGED, Mode.RECURSIVE)
     ),
-    Guard.OVERLAP: Rule((ASKS, STOPS, OFF, OFF, OFF, OFF), None, ("-changed",)),
-    Guard.UNREVIEWED: Rule((OFF, STOPS, OFF, OFF, OFF, OFF), None, ("-recursive FILE",)),
+    Guard.OVERLAP: Rule((ASKS, STOPS, OFF, OFF, OFF, OFF), None, (Mode.CHANGED,)),
+    Guard.UNREVIEWED: Rule((OFF, STOPS, OFF, OFF, OFF, OFF), None, (Mode.REVIEW,)),
     Guard.PENDING_IMPORT: Rule(
-        (STOPS, STOPS, OFF, OFF, OFF, OFF), IGNORE_OTHER_STATES, ("-recursive",)
+        (STOPS, STOPS, OFF, OFF, OFF, OFF), IGNORE_OTHER_STATES, (Mode.RECURSIVE,)
     ),
     Guard.CONFLICT: Rule((WARNS, STOPS, STOPS, STOPS, WARNS, WARNS), IGNORE_OTHER_STATES),
     # Plain Terraform never records that a move is complete. In `kl check`, an old move would
@@ -111,18 +127,21 @@ RULES: Final[Mapping[Guard, Rule]] = {
     Guard.MOVED_HERE: Rule((WARNS, STOPS, STOPS, WARNS, WARNS, WARNS), IGNORE_OTHER_STATES),
     Guard.IN_USE: Rule((WARNS, WARNS, WARNS, WARNS, WARNS, WARNS)),
     Guard.LOOKED_UP: Rule(
-        (WARNS, STOPS, OFF, OFF, WARNS, OFF), IGNORE_OTHER_STATES, ("-recursive -destroy",)
+        (WARNS, STOPS, OFF, OFF, WARNS, OFF), IGNORE_OTHER_STATES, (Mode.DESTROY,)
     ),
     Guard.POLICY: Rule((STOPS, STOPS, STOPS, STOPS, STOPS, STOPS), IGNORE_POLICY),
 }
+
+# These guards judge the plan's links to other states. The plan's own notices name every link.
+_OF_LINKS: Final = (Guard.CONFLICT, Guard.MOVED_HERE, Guard.IN_USE, Guard.LOOKED_UP)
 
 # Returns what is wrong with the plan, or None.
 Check = Callable[[], str | None]
 
 
 @dataclass(frozen=True)
-class Finding:
-    """What one guard has found in a plan."""
+class Objection:
+    """What one guard has against a plan."""
 
     guard: Guard
     reason: str
@@ -130,72 +149,42 @@ class Finding:
 
 @dataclass(frozen=True)
 class Verdict:
-    """The findings about a plan, by their effect."""
+    """The objections to a plan, by their effect."""
 
     # Why the plan must not be applied, or None if it may be.
-    refusal: Finding | None = None
-    questions: Sequence[Finding] = ()
-    warnings: Sequence[Finding] = ()
+    refusal: Objection | None = None
+    questions: Sequence[Objection] = ()
+    warnings: Sequence[Objection] = ()
+
+    @property
+    def unreported_warnings(self) -> list[Objection]:
+        """Return the warnings that the plan's own notices do not have."""
+        return [warning for warning in self.warnings if warning.guard not in _OF_LINKS]
 
 
-def judge(
-    entrance: Entrance,
-    checks: Mapping[Guard, Check],
-    overrides: Collection[str] = (),
-    *,
-    is_last: bool = True,
+def weigh(
+    entrance: Entrance, checks: Mapping[Guard, Check], overrides: Collection[str] = ()
 ) -> Verdict:
-    """Run the checks in their order, until one stops the plan.
+    """Run the checks in their order, until one stops the plan. Only `guards.judge` calls this.
 
     A check may start Terraform, so it runs only if its result matters. `overrides` has the given
     flags, each with its value if it takes one.
-
-    A run of many roots judges in steps, such as before and after a root's plan. Only the last step
-    needs the checks that apply to every plan.
     """
-    for guard, rule in RULES.items():
-        is_required = is_last and not rule.only_with and rule.effects[entrance.value] is STOPS
-        if is_required and guard not in checks:
-            raise ValueError(f"{entrance} has no check for {guard}")
-
-    questions: list[Finding] = []
-    warnings: list[Finding] = []
+    questions: list[Objection] = []
+    warnings: list[Objection] = []
     for guard, check in checks.items():
         rule = RULES[guard]
-        effect = rule.effects[entrance.value]
+        effect = rule.effect_at(entrance)
         if effect is OFF or rule.override in overrides:
             continue
         reason = check()
         if reason is None:
             continue
-        finding = Finding(guard, reason)
+        objection = Objection(guard, reason)
         if effect is STOPS:
-            return Verdict(finding, questions, warnings)
+            return Verdict(objection, questions, warnings)
         if effect is ASKS:
-            questions.append(finding)
+            questions.append(objection)
         else:
-            warnings.append(finding)
+            warnings.append(objection)
     return Verdict(None, questions, warnings)
-
-
-def link_checks(
-    find_links: Callable[[], Sequence[Link]], explain: Callable[[Sequence[Link]], str | None]
-) -> dict[Guard, Check]:
-    """Return the checks of a plan's links to other states. `explain` words their refusal."""
-
-    def check(guard: Guard) -> str | None:
-        links = find_links()
-        found = [link for link in links if _guard_of(link) is guard]
-        if not found:
-            return None
-        # One flag overrides all conflicts, so a refusal names them all.
-        return "; ".join(describe(found)) if guard is Guard.IN_USE else explain(links)
-
-    guards = (Guard.CONFLICT, Guard.MOVED_HERE, Guard.IN_USE)
-    return {guard: partial(check, guard) for guard in guards}
-
-
-def _guard_of(link: Link) -> Guard:
-    if link.relation is Relation.ARRIVED:
-        return Guard.MOVED_HERE
-    return Guard.CONFLICT if link.stops_apply else Guard.IN_USE

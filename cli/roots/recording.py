@@ -14,7 +14,6 @@ from cli.applying import failures
 from cli.invocation import STOPPED, Failure
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import Outcomes
-from cli.roots.reviewing.review_file import Review
 from cli.text import shorten
 from pyengine.errors import KilolockError
 
@@ -22,9 +21,7 @@ from pyengine.errors import KilolockError
 _SERVER_ERRORS: Final = ("server_unavailable", "server_too_old")
 
 
-def record_unfinished(
-    repository: Repository, outcomes: Outcomes, review: Review | None, missing: list[str]
-) -> None:
+def record_unfinished(repository: Repository, outcomes: Outcomes, missing: list[str]) -> None:
     """Record each unfinished root, and add it to the failures that kl may post to KL_WEBHOOK.
 
     `missing` describes the roots that are in the review file, but not in the checkout. If a result
@@ -49,7 +46,7 @@ def record_unfinished(
             unrecorded[error].append(root.name)
             continue
 
-        info = invocation.describe(review.checksum if review else None, root.name)
+        info = invocation.describe(root.name)
         try:
             settings = repository.servers.settings(root)
             reason = failures.record(invocation, settings, failure, info, commit)

@@ -7,15 +7,17 @@ all root modules, and writes the reports. running/decisions.py follows a single 
 import uuid
 from collections.abc import Callable
 from dataclasses import replace
+from typing import Any
 
 from cli.invocation import Invocation
+from cli.planning.guards import judge
 from cli.planning.request import Request
 from cli.planning.unfinished_runs import (
     warn_of_unfinished,
 )
-from cli.planning.verdict import Entrance, Guard, judge
 from cli.policies.checking import require_known
 from cli.policies.report import OVERRIDE, Report
+from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.finding.servers import own_states
 from cli.roots.outcome import Outcomes
@@ -27,23 +29,29 @@ from cli.roots.reviewing.policies import check_run, find_policies
 from cli.roots.reviewing.review_file import Review, find_missing, review_of
 from cli.roots.reviewing.shared_objects import add_warnings
 from cli.roots.root import DiscoveredRoot
+from cli.roots.running.cases import EndedRun
 from cli.roots.running.decisions import Decisions
 from cli.roots.running.jobs import Jobs
 from cli.roots.running.scheduler import run_roots
 from cli.roots.running.work import RunOptions
+from cli.roots.skipping.survey import ReceiptComparison
+from cli.terraform import flags as terraform_flags
 from pyengine.errors import EXIT_FAILED
 
 
 def run_repository(
     repository: Repository,
-    request: Request,
+    given: Request,
     options: RunOptions,
     command_with: Callable[[list[str]], str],
 ) -> int:
     """Plan or apply the selected roots, and return the exit status as for -detailed-exitcode.
 
-    For advice in the report, `command_with` returns the user's command for other roots.
+    `given` has the user's flags. For advice in the report, `command_with` returns the user's
+    command for other roots.
     """
+    request = _request_for_roots(given, options)
+    repository.invocation.review = options.review.checksum if options.review else None
     missing = find_missing(options.review, repository) if options.review else []
     if request.ignored_policies:
         require_known(request.ignored_policies, find_policies(repository))
@@ -75,12 +83,12 @@ def run_repository(
     warnings = add_warnings(repository, outcomes)
     refusal = None
     if request.will_apply:  # each root has had its verdict
-        record_unfinished(repository, outcomes, options.review, missing)
+        record_unfinished(repository, outcomes, missing)
         policies = sum((outcome.policies for outcome in outcomes.values()), Report())
     else:
         _add_unfinished_runs(repository, outcomes)
         policies = check_run(repository, outcomes, request.ignored_policies)
-        refusal = judge(Entrance.PLAN, {Guard.POLICY: lambda: policies.refusal}).refusal
+        refusal = judge(EndedRun(repository, request, outcomes, policies)).refusal
 
     if options.out:
         review = review_of(review_id, repository, outcomes, digests, request, policies)
@@ -97,6 +105,38 @@ def run_repository(
         return EXIT_FAILED
     named = {root.name: outcome for root, outcome in outcomes.items()}
     return report.exit_code(request.command, named, has_review=bool(options.out))
+
+
+def list_roots(repository: Repository, given: Request, options: RunOptions) -> list[dict[str, Any]]:
+    """Return the rows of -list: the roots in their order, and whether each would be planned."""
+    request, order = _request_for_roots(given, options), Order(repository)
+    comparison = ReceiptComparison(
+        repository, order, changed=not request.full, refreshes=request.refreshes
+    )
+    return report.describe(repository, order, comparison)
+
+
+def _request_for_roots(given: Request, options: RunOptions) -> Request:
+    """Return the request for each root, from the user's flags."""
+    flags, is_apply = given.flags, given.command == "apply"
+    has_review = options.review is not None
+    has_review_file = has_review or options.out is not None
+    plans_all_blocks = not given.changed
+    # Only a plan of the changed blocks that nobody will apply needs no access to the cloud.
+    refreshes = is_apply or has_review_file or plans_all_blocks
+    return replace(
+        given,
+        flags=[*terraform_flags.without(flags, "-json"), "-input=false"],
+        # Every root is planned as with -changed. `full` then leaves out no block.
+        changed=True,
+        full=plans_all_blocks,
+        allow_removed=given.allow_removed or plans_all_blocks or has_review_file,
+        will_apply=is_apply,
+        is_approved=given.is_approved or has_review,
+        has_review=has_review,
+        is_recursive=True,
+        refreshes=terraform_flags.is_on(flags, "-refresh", default=refreshes),
+    )
 
 
 def _hash_roots(repository: Repository, options: RunOptions) -> dict[DiscoveredRoot, RootDigest]:

@@ -1,13 +1,15 @@
 """The verdict on a plan, and the manual's table of guards."""
 
+from functools import partial
 from pathlib import Path
 
 import pytest
 
-from cli.applying.guard import single_root_checks
+from cli.checking.run import GivenPlans
 from cli.commands.apply import apply
 from cli.conflicts.links import Link, Relation
-from cli.planning.verdict import RULES, Effect, Entrance, Finding, Guard, Verdict, judge
+from cli.planning import guards
+from cli.planning.verdict import RULES, Effect, Entrance, Guard, Objection, Verdict, weigh
 from cli.policies.report import Report
 
 MANUAL = Path(__file__).parents[2] / "docs" / "plan-rules.md"
@@ -26,8 +28,8 @@ def table() -> str:
     return "\n".join(rows)
 
 
-def failing(*guards):
-    return PASSING | dict.fromkeys(guards, lambda: "wrong")
+def failing(*failed):
+    return PASSING | dict.fromkeys(failed, lambda: "wrong")
 
 
 def must_not_run():
@@ -44,55 +46,57 @@ def test_each_override_is_a_flag_of_apply():
 
 
 @pytest.mark.parametrize("entrance", Entrance)
-def test_a_harmless_plan_has_no_findings(entrance):
-    assert judge(entrance, PASSING) == Verdict(None, [], [])
+def test_a_harmless_plan_has_no_objections(entrance):
+    assert weigh(entrance, PASSING) == Verdict(None, [], [])
 
 
 @pytest.mark.parametrize("entrance", Entrance)
 def test_a_policy_stops_despite_other_overrides(entrance):
     overrides = ["-ignore-other-states", "-allow-removed", "-ignore-policy another"]
-    verdict = judge(entrance, failing(Guard.CONFLICT, Guard.POLICY), overrides)
-    assert verdict.refusal == Finding(Guard.POLICY, "wrong")
+    verdict = weigh(entrance, failing(Guard.CONFLICT, Guard.POLICY), overrides)
+    assert verdict.refusal == Objection(Guard.POLICY, "wrong")
 
 
 def test_a_prompt_leaves_the_decision_to_the_user():
-    verdict = judge(Entrance.PROMPT, failing(Guard.WRONG_ACCOUNT, Guard.CONFLICT))
+    verdict = weigh(Entrance.PROMPT, failing(Guard.WRONG_ACCOUNT, Guard.CONFLICT))
     assert verdict.refusal is None
-    assert verdict.questions == [Finding(Guard.WRONG_ACCOUNT, "wrong")]
-    assert verdict.warnings == [Finding(Guard.CONFLICT, "wrong")]
+    assert verdict.questions == [Objection(Guard.WRONG_ACCOUNT, "wrong")]
+    assert verdict.warnings == [Objection(Guard.CONFLICT, "wrong")]
 
 
 def test_a_plan_that_would_be_stopped_is_shown_but_not_saved():
-    finding = Finding(Guard.REMOVED_BLOCK, "wrong")
-    assert judge(Entrance.PLAN, failing(finding.guard)) == Verdict(None, [], [finding])
-    assert judge(Entrance.PLAN_TO_SAVE, failing(finding.guard)).refusal == finding
+    objection = Objection(Guard.REMOVED_BLOCK, "wrong")
+    assert weigh(Entrance.PLAN, failing(objection.guard)) == Verdict(None, [], [objection])
+    assert weigh(Entrance.PLAN_TO_SAVE, failing(objection.guard)).refusal == objection
 
 
 def test_a_root_can_be_stopped_before_it_has_a_plan():
     checks = {Guard.STILL_READ: lambda: "read"}
-    assert judge(Entrance.PROMPT, checks, is_last=False).refusal.reason == "read"
-    assert judge(Entrance.PROMPT, checks, ["-ignore-other-states"], is_last=False).refusal is None
+    assert weigh(Entrance.PROMPT, checks).refusal.reason == "read"
+    assert weigh(Entrance.PROMPT, checks, ["-ignore-other-states"]).refusal is None
 
 
 def test_a_check_runs_only_if_it_matters():
     checks = PASSING | {Guard.WRONG_ACCOUNT: must_not_run}
-    assert judge(Entrance.SAVED_PLAN, checks).refusal is None
-    assert judge(Entrance.UNATTENDED, checks, ["-accept-deletions"]).refusal is None
+    assert weigh(Entrance.SAVED_PLAN, checks).refusal is None
+    assert weigh(Entrance.UNATTENDED, checks, ["-accept-deletions"]).refusal is None
     checks[Guard.REMOVED_BLOCK] = lambda: "gone"
-    assert judge(Entrance.UNATTENDED, checks).refusal == Finding(Guard.REMOVED_BLOCK, "gone")
+    assert weigh(Entrance.UNATTENDED, checks).refusal == Objection(Guard.REMOVED_BLOCK, "gone")
 
 
-def test_an_entrance_cannot_omit_a_general_guard():
+def test_an_entrance_cannot_omit_a_general_guard(invocation, monkeypatch):
+    monkeypatch.setattr(guards, "CHECKS", {Guard.POLICY: lambda _: None})
     with pytest.raises(ValueError, match=r"no check for Guard\.CONFLICT"):
-        judge(Entrance.CHECK, {Guard.POLICY: lambda: None})
+        guards.judge(GivenPlans(invocation, [], Report()))
 
 
 @pytest.mark.parametrize("relation", Relation, ids=lambda relation: relation.name)
-def test_where_a_link_stops(relation):
+def test_where_a_link_stops(invocation, relation):
     applies = {Entrance.UNATTENDED, Entrance.SAVED_PLAN}
     exceptions = {Relation.USES: set(), Relation.UNSEARCHED: set(), Relation.ARRIVED: applies}
-    checks = single_root_checks(Report(), [Link(relation, "aws_vpc.main", "network")])
+    case = GivenPlans(invocation, [Link(relation, "aws_vpc.main", "network")], Report())
+    checks = {guard: partial(guards.CHECKS[guard], case) for guard in guards.select_guards(case)}
 
-    stopping = {entrance for entrance in Entrance if judge(entrance, checks).refusal}
+    stopping = {entrance for entrance in Entrance if weigh(entrance, checks).refusal}
     assert stopping == exceptions.get(relation, applies | {Entrance.CHECK})
-    assert judge(Entrance.UNATTENDED, checks, ["-ignore-other-states"]).refusal is None
+    assert weigh(Entrance.UNATTENDED, checks, ["-ignore-other-states"]).refusal is None

@@ -35,7 +35,7 @@ from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
 from cli.planning.scratch_checks import find_other_provider
 from cli.planning.state_client import bookkeeping
-from cli.planning.verdict import Finding, Guard
+from cli.planning.verdict import Guard, Objection
 from cli.terraform import flags as terraform_flags
 
 # Planning this many instances costs less than one more round.
@@ -218,20 +218,20 @@ class ChangedScope:
         """Return none: the full plan would fail in the same way."""
         return []
 
-    def objection(self, last: Round) -> Finding | None:
+    def objection(self, last: Round) -> Objection | None:
         """Object to deleted blocks, an empty plan that omits locked ones, and the wrong account."""
         request = self._request
         if not request.allow_removed and (objection := report.find_objection(self, last)):
-            return Finding(Guard.REMOVED_BLOCK, objection)
+            return Objection(Guard.REMOVED_BLOCK, objection)
         if not last.needs_apply and (left_out := report.name_left_out(self, last)):
             # That run may be dead, and this plan meant to undo its change.
-            return Finding(Guard.LOCKED_BLOCK, left_out)
+            return Objection(Guard.LOCKED_BLOCK, left_out)
         # With -recursive, the account is checked later, once the order of the roots is certain.
-        if not request.is_recursive and (wrong_account := self.find_wrong_account(last)):
-            return Finding(Guard.WRONG_ACCOUNT, wrong_account)
+        if not request.is_recursive and (wrong_account := self._find_wrong_account(last)):
+            return Objection(Guard.WRONG_ACCOUNT, wrong_account)
         return None
 
-    def find_wrong_account(self, last: Round) -> str | None:
+    def _find_wrong_account(self, last: Round) -> str | None:
         """Return why the credentials are probably for another account. This may read objects."""
         return accounts.find_wrong_account(self.root, last, self._request)
 

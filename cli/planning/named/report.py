@@ -21,7 +21,7 @@ from cli.planning.hints import as_targets, names
 from cli.planning.orphans import Orphans
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
-from cli.planning.verdict import Finding, Guard
+from cli.planning.verdict import Guard, Objection
 from cli.planning.verification import compare, report_differences
 from cli.terraform.plan import PlannedChange
 from cli.text import shorten
@@ -75,13 +75,13 @@ def _is_skipped_by_target(node: Node) -> bool:
     return node.kind == "check" or is_root_output(node)
 
 
-def find_objection(named: NamedResult, last: Round, *, allow_incomplete: bool) -> Finding | None:
+def find_objection(named: NamedResult, last: Round, *, allow_incomplete: bool) -> Objection | None:
     """Return why a plan must be neither saved nor applied."""
     if named.outside:
         outside = {change.node for change in named.outside}
-        return Finding(Guard.OUTSIDE_SCOPE, named.needs_change(outside))
+        return Objection(Guard.OUTSIDE_SCOPE, named.needs_change(outside))
     if not allow_incomplete and (reason := _name_broken_dependents(named, last)):
-        return Finding(Guard.INCOMPLETE, reason)
+        return Objection(Guard.INCOMPLETE, reason)
     return None
 
 

@@ -33,7 +33,7 @@ from cli.planning.orphans import Orphans
 from cli.planning.request import Request
 from cli.planning.root_module import RootModule
 from cli.planning.rounds import Round
-from cli.planning.verdict import Finding
+from cli.planning.verdict import Objection
 from cli.terraform import flags as terraform_flags
 from cli.terraform.plan import PlannedChange
 from pyengine.errors import KilolockError
@@ -172,7 +172,7 @@ class NamedScope:
             return explain_refused_lock(self.root, self.flags)
         return [f"the plan fails without its dependencies' changes; {self.needs_change(self.held)}"]
 
-    def objection(self, last: Round) -> Finding | None:
+    def objection(self, last: Round) -> Objection | None:
         """Object to changes outside the scope, and to leaving dependents broken."""
         return report.find_objection(self, last, allow_incomplete=self._request.allow_incomplete)
 

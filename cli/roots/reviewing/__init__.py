@@ -18,7 +18,7 @@ Checks across roots:
 Bounding the apply:
 
 - review_file.py writes and reads the file of -out, and digests.py hashes a root's files for it.
-- guards.py compares a root's files and its new plan with that file, and
+- bounds.py compares a root's files and its new plan with that file, and
   bound_values.py its values.
 - bound_inputs.py binds unknown values by the inputs that reach them, and inputs.py looks those up.
 - given_variables.py finds the variables of the plan that the apply has forgotten.

@@ -15,7 +15,7 @@ from typing import Any
 
 from msgspec import UNSET, UnsetType
 
-from cli.applying.overlap import name_changes
+from cli.planning.overlap import name_changes
 from cli.planning.state_client import StateClient
 from cli.planning.summary import ChangeRecord
 from cli.roots.reviewing.review_file import Review, ReviewedRoot

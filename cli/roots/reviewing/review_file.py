@@ -30,6 +30,7 @@ from cli.roots.outcome import BoundInput, Outcomes
 from cli.roots.reviewing.digests import RootDigest
 from cli.roots.reviewing.given_variables import find_given
 from cli.roots.root import DiscoveredRoot
+from cli.terraform import flags as terraform_flags
 from cli.text import encode_json, shorten
 from pyengine import textfile
 from pyengine.errors import KilolockError
@@ -180,6 +181,19 @@ def review_of(
         exclude=repository.exclude,
         roots=roots,
     )
+
+
+def with_flags_of_plan(flags: list[str], review: Review) -> list[str]:
+    """Add the flags that the apply of a review file needs to repeat the reviewed plan.
+
+    A saved plan would have kept them. They come first, so that the apply's own flags win.
+    """
+    inherited = ["-refresh=false"] if review.refresh is False else []
+    for flag in terraform_flags.from_environment("plan"):
+        name = flag.partition("=")[0]
+        if name in ("-var", "-var-file", "-refresh") and flag not in flags:
+            inherited.append(flag)
+    return [*inherited, *flags]
 
 
 def find_missing(review: Review, repository: Repository) -> list[str]:

@@ -6,6 +6,7 @@ In the main process:
     progress.py          the stages of a root, and when its turn has come
     planned_outputs.py   which planned outputs of other roots it reads
     skips.py             whether it can still be skipped at its turn
+    cases.py             what the guards are given at each step, also in a root's process
     cycles.py            roots that read each other
     scheduler.py         the loop that starts roots until all have ended
     jobs.py              the child processes, with their output, prompts and signals

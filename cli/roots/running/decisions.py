@@ -23,19 +23,18 @@ four reasons to run a root again.
 """
 
 from dataclasses import replace
-from functools import partial
 
 from cli.configuration.addresses import node_of
 from cli.notices import as_warning
+from cli.planning.guards import judge
 from cli.planning.request import Request
-from cli.planning.verdict import Check, Entrance, Guard, judge
 from cli.roots.finding.order import Order
 from cli.roots.finding.repository import Repository
 from cli.roots.outcome import Outcomes, RootOutcome, Status, name_unfinished
-from cli.roots.reviewing.destruction import name_lookups, name_remaining_readers, skip_if_empty
-from cli.roots.reviewing.guards import find_difference
+from cli.roots.reviewing.destruction import skip_if_empty
 from cli.roots.root import DiscoveredRoot
 from cli.roots.running.apply_root import RootApply
+from cli.roots.running.cases import EndedRoot, RootAtTurn
 from cli.roots.running.cycles import Cycles
 from cli.roots.running.jobs import Work
 from cli.roots.running.plan_root import RootPlan
@@ -132,22 +131,13 @@ class Decisions:
 
     def _end_before_plan(self, root: DiscoveredRoot) -> RootOutcome | None:
         """Return the outcome of a root that must not be applied, or has nothing to destroy."""
-        checks: dict[Guard, Check] = {}
-        if review := self._options.review:
-            key = self._options.review_keys.get(root)
-            checks[Guard.OTHER_INPUTS] = partial(find_difference, root, root.checkout, review, key)
-        empty = skip_if_empty(root, self.repository) if self._request.is_destroy else None
-        if self._request.is_destroy and not empty:
-            checks[Guard.STILL_READ] = partial(self._name_readers, root)
-
-        entrance = Entrance.UNATTENDED if self._request.is_approved else Entrance.PROMPT
-        refusal = judge(
-            entrance, checks, self.repository.invocation.overrides, is_last=False
-        ).refusal
+        request, repository = self._request, self.repository
+        empty = skip_if_empty(root, repository) if request.is_destroy else None
+        case = RootAtTurn(
+            root, request, self._options, repository, self.order, is_empty=bool(empty)
+        )
+        refusal = judge(case).refusal
         return RootOutcome(Status.STOPPED, refusal.reason) if refusal else empty
-
-    def _name_readers(self, root: DiscoveredRoot) -> str | None:
-        return name_remaining_readers(root, self.repository, self.order)
 
     def _decide_destroy_plan(self, root: DiscoveredRoot) -> RootOutcome | Work:
         """Return the work that plans a root's destruction, unless its state is empty.
@@ -165,12 +155,8 @@ class Decisions:
         outcome = self.outcomes[root]
         if outcome.status is not Status.CHANGED:
             return
-        links = outcome.effects.links if outcome.effects else []
-        checks = {
-            Guard.STILL_READ: partial(self._name_readers, root),
-            Guard.LOOKED_UP: partial(name_lookups, links, self.repository),
-        }
-        if warnings := judge(Entrance.PLAN, checks, is_last=False).warnings:
+        case = EndedRoot(root, outcome, self._request, self.repository, self.order)
+        if warnings := judge(case).warnings:
             notice = f"the apply will stop, because {warnings[0].reason}"
             outcome.notices.insert(0, as_warning(notice))
 

@@ -21,9 +21,9 @@ from cli.configuration.items import FallbackError
 from cli.configuration.remote_state_urls import reading_blocks
 from cli.configuration.remote_states import unaffected_outputs
 from cli.notices import as_warning
-from cli.planning.accounts import find_wrong_account
 from cli.planning.affected_states import reader_notices
 from cli.planning.entry import plan_request
+from cli.planning.guards import judge
 from cli.planning.links import find_links, read_moves
 from cli.planning.orphans import Orphans
 from cli.planning.planned_reads import planned_urls
@@ -35,7 +35,6 @@ from cli.planning.rounds import PlanFailedError, Round, Workplace
 from cli.planning.summary import addresses_in
 from cli.planning.values.exposure import Previewed
 from cli.planning.values.masking import PlanValues, read_values
-from cli.planning.verdict import Entrance, Guard, judge
 from cli.policies.checking import stored_policies
 from cli.roots.outcome import RootOutcome, Status
 from cli.roots.reviewing.bound_inputs import ReviewInputs
@@ -46,6 +45,7 @@ from cli.roots.reviewing.plan_json import write_plan
 from cli.roots.reviewing.preview import PlannedState, preview
 from cli.roots.reviewing.secret_outputs import SecretOutputs
 from cli.roots.root import DiscoveredRoot, name_roots
+from cli.roots.running.cases import PlannedRoot
 from cli.roots.running.results import conclude_failure, conclude_success, outcome_of
 from cli.roots.running.work import PreviewSource, RootTask
 from cli.terraform.masking import mask_keys, without_secrets
@@ -122,8 +122,10 @@ class RootPlan:
         for notice in self._add_values(outcome, planned.last, show, Previewed()):
             outcome.notices.append(notice)
             self.task.reporter.notice(notice)
-        checks = planned.strategy_checks() | {Guard.WRONG_ACCOUNT: planned.find_wrong_account}
-        for warning in judge(Entrance.PLAN, checks, is_last=False).warnings:
+        verdict = judge(PlannedRoot(task, module, planned.last, planned.objection))
+        if verdict.refusal:
+            return self._stop(verdict.refusal.reason)
+        for warning in verdict.unreported_warnings:
             outcome.notices.insert(0, as_warning(warning.reason))
             self.task.reporter.notice(warning.reason)
 
@@ -202,14 +204,22 @@ class RootPlan:
         outcome.detail += f" (preview after {names})"
 
         outcome.notices += self._add_values(outcome, last, show, previewed)
-        checks = {Guard.WRONG_ACCOUNT: lambda: find_wrong_account(module, last, task.request)}
-        for warning in judge(Entrance.PLAN, checks, is_last=False).warnings:
+        verdict = judge(PlannedRoot(task, module, last, None))
+        if verdict.refusal:
+            return self._stop(verdict.refusal.reason)
+        for warning in verdict.unreported_warnings:
             outcome.notices.append(as_warning(warning.reason))
         outcome.notices += warn_of_reverted_drift(module, last.plan, outcome.masked_addresses)
         outcome.notices += reader_notices(module, last.plan, task.request.states_of_run)
         for notice in outcome.notices:
             self.task.reporter.notice(notice)
         return outcome
+
+    def _stop(self, reason: str) -> RootOutcome:
+        """Return the outcome of a plan that a guard has refused."""
+        self.task.reporter.notice(reason)
+        self.task.drop_receipts()
+        return RootOutcome(Status.STOPPED, reason)
 
     def _failed_preview(self, output: bytes, states: dict[str, PlannedState]) -> RootOutcome:
         """Return a failure, or raise _NoPreviewError if the pending applies explain the errors."""

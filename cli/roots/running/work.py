@@ -49,8 +49,6 @@ class RunOptions:
 
     # Also plan the roots that -changed would skip, and compare scoped plans with unscoped ones.
     verify: bool
-    # Apply a plan even if it conflicts with another state.
-    ignore_other_states: bool
     # The review file that bounds an apply.
     review: Review | None
     # Where a plan writes its review file.

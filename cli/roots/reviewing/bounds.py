@@ -34,8 +34,7 @@ def check_review(task: RootTask, module: RootModule, last: Round, notices: list[
     A notice about the differences that the review allows is reported, and added to `notices`.
     """
     review, root = task.options.review, task.root
-    if review is None:
-        return None
+    assert review is not None
     show = Workplace(module, last.run, task.request.flags).show
     compare_values = partial(name_other_values, task, module, last.plan, show, notices)
     if not last.needs_apply:  # it may be empty because it lacks a reviewed value

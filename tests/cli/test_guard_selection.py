@@ -1,0 +1,90 @@
+"""Which guards judge each kind of request. No entrance chooses them itself."""
+
+from dataclasses import replace
+
+import pytest
+
+from cli.configuration.addresses import parse_target
+from cli.planning import guards
+from cli.planning.guards import Case, Step, judge, select_guards
+from cli.planning.request import Request
+from cli.planning.verdict import Entrance, Guard
+
+PLAN = Request("plan", [])
+APPLY = Request("apply", [], will_apply=True, is_approved=True)
+RECURSIVE = {"changed": True, "is_recursive": True}
+DESTROY = {**RECURSIVE, "flags": ["-destroy"]}
+
+LINKS = "CONFLICT MOVED_HERE IN_USE"
+NAMED = "OUTSIDE_SCOPE INCOMPLETE"
+CHANGED = "REMOVED_BLOCK LOCKED_BLOCK WRONG_ACCOUNT"
+
+
+def case_of(invocation, request, step=None, **facts):
+    case = Case()
+    vars(case).update(invocation=invocation, request=request, step=step, **facts)
+    return case
+
+
+def names(case):
+    return " ".join(guard.name for guard in select_guards(case))
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        (replace(PLAN, is_plain=True), f"POLICY {LINKS}"),
+        (replace(PLAN, files=["a.tf"]), f"POLICY {NAMED} {LINKS}"),
+        (replace(PLAN, changed=True, will_apply=True), f"POLICY {CHANGED} {LINKS}"),
+        (replace(APPLY, is_plain=True), f"POLICY {LINKS}"),
+        (replace(APPLY, targets=[parse_target("a.b")]), f"{NAMED} POLICY {LINKS}"),
+        (replace(APPLY, changed=True), f"{CHANGED} OVERLAP POLICY {LINKS}"),
+        (replace(APPLY, changed=True, is_approved=False), f"{CHANGED} OVERLAP POLICY {LINKS}"),
+    ],
+)
+def test_the_guards_of_one_root_module(invocation, given, expected):
+    assert names(case_of(invocation, given)) == expected
+
+
+@pytest.mark.parametrize("entrance", [Entrance.SAVED_PLAN, Entrance.CHECK])
+def test_the_guards_of_a_plan_from_elsewhere(invocation, entrance):
+    case = case_of(invocation, Request("apply", []), entrance=entrance)
+    assert names(case) == f"POLICY {LINKS}"
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        (replace(PLAN, **RECURSIVE), ["", CHANGED, "", f"{LINKS} POLICY"]),
+        (replace(PLAN, **DESTROY), ["", CHANGED, "STILL_READ LOOKED_UP", f"{LINKS} POLICY"]),
+        (
+            replace(APPLY, **RECURSIVE),
+            ["", f"{CHANGED} OVERLAP PENDING_IMPORT {LINKS} POLICY", "", ""],
+        ),
+        (
+            replace(APPLY, **DESTROY, has_review=True),
+            [
+                "OTHER_INPUTS STILL_READ",
+                f"{CHANGED} OVERLAP UNREVIEWED PENDING_IMPORT {LINKS} LOOKED_UP POLICY",
+                "",
+                "",
+            ],
+        ),
+    ],
+)
+def test_the_guards_at_each_step_of_many_roots(invocation, given, expected):
+    assert [names(case_of(invocation, given, step)) for step in Step] == expected
+
+
+def test_every_guard_has_a_check():
+    assert list(guards.CHECKS) == list(Guard)
+
+
+def test_a_missing_fact_is_an_error(invocation):
+    with pytest.raises(AttributeError, match="Case has no result of policies"):
+        judge(case_of(invocation, replace(APPLY, is_plain=True)))
+
+
+def test_a_recursive_request_cannot_be_judged_as_a_single_root(invocation):
+    with pytest.raises(ValueError, match="in steps"):
+        judge(case_of(invocation, replace(APPLY, **RECURSIVE)))
